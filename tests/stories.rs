@@ -70,10 +70,10 @@ async fn group(base: &str, owner_token: &str, name: &str, members: &[&str]) -> S
     make_group(base, owner_token, json!({"name": name, "members": members})).await
 }
 
-async fn make_group(base: &str, owner_token: &str, what: Value) -> String {
-    let answer = http::post(base, "/v1/groups", owner_token, what).await;
-    assert_eq!(answer.status, 201, "{}", answer.body);
-    text(&answer.body["conversation_id"])
+async fn make_group(base: &str, owner_token: &str, request: Value) -> String {
+    let response = http::post(base, "/v1/groups", owner_token, request).await;
+    assert_eq!(response.status, 201, "{}", response.body);
+    text(&response.body["conversation_id"])
 }
 
 fn text(value: &Value) -> String {

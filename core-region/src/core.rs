@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::moving::order::{MoveAnswer, MoveOrder, MoveProgress, MoveRequest};
+use conversation::moving::order::{MoveCommand, MoveProgress, MoveRequest, MoveResponse};
 use mesh::Mesh;
 use store::Store;
 use tasks::Tasks;
@@ -109,7 +109,7 @@ impl Core {
             shard_client: shard_client.clone(),
             consumers,
             lease_renewers,
-            failed_over: failover.known(),
+            failed_over: failover.subscribe(),
         };
         let shards = Ownership::start(ownership_options, draining_rx.clone());
         let intake = Intake {
@@ -198,14 +198,14 @@ impl Core {
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         self.running
-            .drive_move(conversation, MoveOrder::new(original_shard, shard), &zone.regions)
+            .drive_move(conversation, MoveCommand::new(original_shard, shard), &zone.regions)
             .await
     }
 
     /// Returns the regions that are currently failed over in this core's zones.
     #[must_use]
     pub fn failed_over(&self) -> FailedOver {
-        self.running.failover.known().borrow().clone()
+        self.running.failover.subscribe().borrow().clone()
     }
 
     /// Estimates the data that [`Core::fail_over`] would lose if called now. Changes nothing.
@@ -277,7 +277,7 @@ impl Running {
     async fn drive_move(
         &self,
         conversation: ConversationId,
-        mut order: MoveOrder,
+        mut order: MoveCommand,
         zone: &[RegionId],
     ) -> Result<Home, Refusal> {
         loop {
@@ -291,14 +291,14 @@ impl Running {
                 );
                 return Err(Refusal::new(ErrorCode::HomeUnavailable, message));
             }
-            let response = self.shard_client.ask(shard, conversation, MeshCommand::Move { to });
+            let response = self.shard_client.request(shard, conversation, MeshCommand::Move { to });
             let answer = match response.await {
-                Response::Moved(home) => MoveAnswer::Moved(home),
-                Response::Answered(Ok(Answer::Moving(home))) => MoveAnswer::Moving(home),
+                Response::Moved(home) => MoveResponse::Moved(home),
+                Response::Answered(Ok(Answer::Moving(home))) => MoveResponse::Moving(home),
                 Response::Answered(Err(refusal)) => return Err(refusal),
                 Response::Answered(Ok(_)) => return Err(shard_not_found()),
             };
-            match order.on(answer) {
+            match order.on_response(answer) {
                 MoveProgress::Retry => {}
                 MoveProgress::Arrived(home) => return Ok(home),
                 MoveProgress::Inconsistent => return Err(shard_not_found()),

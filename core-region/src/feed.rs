@@ -27,10 +27,10 @@ pub(crate) struct Feed {
     region: RegionId,
     streams: HashMap<u64, Stream>,
     watches: HashMap<ConversationId, Vec<Watch>>,
-    behind_max: usize,
-    generations: u64,
+    buffered_max: usize,
+    last_generation: u64,
     delivered: metrics::Counter,
-    crossed: CrossRegionCounters,
+    cross_region: CrossRegionCounters,
     lagged: metrics::Counter,
 }
 
@@ -40,13 +40,13 @@ struct Stream {
 }
 
 struct Watch {
-    to: Arc<Outbox>,
+    outbox: Arc<Outbox>,
     /// Distinguishes this watch from earlier watches of the same stream.
     generation: u64,
     /// All changes up to this version have been delivered or are being replayed.
     last_ver: u64,
     /// During a replay, the buffered live deliveries, oldest first.
-    behind: Option<Vec<Bytes>>,
+    buffered: Option<Vec<Bytes>>,
 }
 
 /// Counts the deliveries sent to other regions.
@@ -57,11 +57,11 @@ struct CrossRegionCounters {
 
 impl CrossRegionCounters {
     fn new() -> Self {
-        let of = |kind| metrics::counter!("hearth_feed_crossings_total", "kind" => kind);
-        Self { conversations: of("conversations"), user_streams: of("user-streams") }
+        let counter = |kind| metrics::counter!("hearth_feed_crossings_total", "kind" => kind);
+        Self { conversations: counter("conversations"), user_streams: counter("user-streams") }
     }
 
-    fn of(&self, kind: ConversationKind) -> &metrics::Counter {
+    fn for_kind(&self, kind: ConversationKind) -> &metrics::Counter {
         match kind {
             ConversationKind::User => &self.user_streams,
             ConversationKind::Group
@@ -74,15 +74,15 @@ impl CrossRegionCounters {
 }
 
 impl Feed {
-    pub(crate) fn new(region: RegionId, behind_max: usize) -> Self {
+    pub(crate) fn new(region: RegionId, buffered_max: usize) -> Self {
         Self {
             region,
             streams: HashMap::new(),
             watches: HashMap::new(),
-            behind_max,
-            generations: 0,
+            buffered_max,
+            last_generation: 0,
             delivered: metrics::counter!("hearth_feed_deliveries_total"),
-            crossed: CrossRegionCounters::new(),
+            cross_region: CrossRegionCounters::new(),
             lagged: metrics::counter!("hearth_feed_lagged_total"),
         }
     }
@@ -110,24 +110,25 @@ impl Feed {
     }
 
     /// Starts a watch after `last_ver`, replacing the stream's previous watch of the conversation.
-    /// Returns the generation of the watch, or `None` if the stream is closed. If `replayed` is
-    /// set, live deliveries are buffered until [`Feed::replayed`] is called.
+    /// Returns the generation of the watch, or `None` if the stream is closed. If `needs_replay` is
+    /// set, live deliveries are buffered until [`Feed::finish_replay`] is called.
     pub(crate) fn watch(
         &mut self,
-        to: &Arc<Outbox>,
+        outbox: &Arc<Outbox>,
         conversation: ConversationId,
         last_ver: u64,
-        replayed: bool,
+        needs_replay: bool,
     ) -> Option<u64> {
-        let stream = self.streams.get_mut(&to.id())?;
+        let stream = self.streams.get_mut(&outbox.id())?;
         if !stream.watched.insert(conversation) {
-            remove(&mut self.watches, &conversation, to.id());
+            remove(&mut self.watches, &conversation, outbox.id());
         }
-        self.generations += 1;
-        let behind = replayed.then(Vec::new);
-        let watch = Watch { to: to.clone(), generation: self.generations, last_ver, behind };
+        self.last_generation += 1;
+        let buffered = needs_replay.then(Vec::new);
+        let watch =
+            Watch { outbox: outbox.clone(), generation: self.last_generation, last_ver, buffered };
         self.watches.entry(conversation).or_default().push(watch);
-        Some(self.generations)
+        Some(self.last_generation)
     }
 
     /// Ends a watch.
@@ -145,67 +146,67 @@ impl Feed {
         let conversation = change.conversation;
         let Some(watches) = self.watches.get_mut(&conversation) else { return };
         let encoded = Delivery::encode(change, view);
-        let (mut lagged, mut crossed) = (Vec::new(), 0);
+        let (mut lagged, mut cross_region) = (Vec::new(), 0);
         for watch in watches.iter_mut() {
-            if !watch.take(change.ver, &encoded, self.behind_max) {
-                lagged.push(watch.to.clone());
-            } else if watch.to.peer().region != self.region {
-                crossed += 1;
+            if !watch.push(change.ver, &encoded, self.buffered_max) {
+                lagged.push(watch.outbox.clone());
+            } else if watch.outbox.peer().region != self.region {
+                cross_region += 1;
             }
         }
         self.delivered.increment((watches.len() - lagged.len()) as u64);
-        self.crossed.of(conversation.kind).increment(crossed);
+        self.cross_region.for_kind(conversation.kind).increment(cross_region);
         for outbox in lagged {
-            self.lag(&outbox, conversation);
+            self.drop_lagged(&outbox, conversation);
         }
     }
 
     /// Forwards a signal to all watchers that are not being replayed.
-    pub(crate) fn signal(&self, signalled: SignalDelivery) {
-        let Some(watches) = self.watches.get(&signalled.conversation) else { return };
-        let encoded = FromOwner::Signal(signalled).to_bytes();
-        for watch in watches.iter().filter(|watch| watch.behind.is_none()) {
-            watch.to.signal(&encoded);
+    pub(crate) fn signal(&self, signal: SignalDelivery) {
+        let Some(watches) = self.watches.get(&signal.conversation) else { return };
+        let encoded = FromOwner::Signal(signal).to_bytes();
+        for watch in watches.iter().filter(|watch| watch.buffered.is_none()) {
+            watch.outbox.signal(&encoded);
         }
     }
 
     /// Handles the end of a replay. Sends the buffered live deliveries, or ends the watch as lagged
     /// if the replay failed.
-    pub(crate) fn replayed(&mut self, done: &replay::Done) {
+    pub(crate) fn finish_replay(&mut self, done: &replay::Done) {
         let watches = self.watches.get_mut(&done.conversation);
         let watch = watches.and_then(|watches| {
             watches.iter_mut().find(|watch| watch.generation == done.generation)
         });
         // During the replay the watch was removed or replaced, or the stream closed.
         let Some(watch) = watch else { return };
-        let behind = watch.behind.take().unwrap_or_default();
-        let kept_up = done.complete && behind.iter().all(|encoded| watch.to.deliver(encoded));
+        let buffered = watch.buffered.take().unwrap_or_default();
+        let kept_up = done.complete && buffered.iter().all(|encoded| watch.outbox.deliver(encoded));
         if !kept_up {
-            let outbox = watch.to.clone();
-            self.lag(&outbox, done.conversation);
+            let outbox = watch.outbox.clone();
+            self.drop_lagged(&outbox, done.conversation);
         }
     }
 
     /// Ends all watches of a conversation that has moved, and sends the watchers its new shard.
-    pub(crate) fn moved(&mut self, conversation: ConversationId, placement: Home) {
-        for to in self.take_watches(&conversation) {
-            to.moved(None, conversation, placement);
+    pub(crate) fn redirect(&mut self, conversation: ConversationId, placement: Home) {
+        for outbox in self.take_watches(&conversation) {
+            outbox.moved(None, conversation, placement);
         }
     }
 
     /// Ends all watches of a conversation as lagged, because its changes no longer arrive.
-    fn lag_all(&mut self, conversation: ConversationId) {
-        self.take_watches(&conversation).iter().for_each(|to| to.lagged(conversation));
+    fn drop_all_lagged(&mut self, conversation: ConversationId) {
+        self.take_watches(&conversation).iter().for_each(|outbox| outbox.lagged(conversation));
     }
 
     fn take_watches(&mut self, conversation: &ConversationId) -> Vec<Arc<Outbox>> {
         let watches = self.watches.remove(conversation).unwrap_or_default();
         for watch in &watches {
-            if let Some(stream) = self.streams.get_mut(&watch.to.id()) {
+            if let Some(stream) = self.streams.get_mut(&watch.outbox.id()) {
                 stream.watched.remove(conversation);
             }
         }
-        watches.into_iter().map(|watch| watch.to).collect()
+        watches.into_iter().map(|watch| watch.outbox).collect()
     }
 
     /// Returns whether any stream watches the conversation.
@@ -213,7 +214,7 @@ impl Feed {
         self.watches.contains_key(conversation)
     }
 
-    fn lag(&mut self, outbox: &Arc<Outbox>, conversation: ConversationId) {
+    fn drop_lagged(&mut self, outbox: &Arc<Outbox>, conversation: ConversationId) {
         self.lagged.increment(1);
         self.unwatch(outbox, &conversation);
         outbox.lagged(conversation);
@@ -222,15 +223,15 @@ impl Feed {
 
 impl Watch {
     /// Delivers or buffers a change. Returns `false` if the stream has fallen behind.
-    fn take(&mut self, ver: u64, encoded: &Bytes, behind_max: usize) -> bool {
+    fn push(&mut self, ver: u64, encoded: &Bytes, buffered_max: usize) -> bool {
         if ver <= self.last_ver {
             return true;
         }
         self.last_ver = ver;
-        match &mut self.behind {
-            None => self.to.deliver(encoded),
-            Some(behind) if behind.len() < behind_max => {
-                behind.push(encoded.clone());
+        match &mut self.buffered {
+            None => self.outbox.deliver(encoded),
+            Some(buffered) if buffered.len() < buffered_max => {
+                buffered.push(encoded.clone());
                 true
             }
             Some(_) => false,
@@ -243,9 +244,9 @@ fn remove(
     conversation: &ConversationId,
     stream: u64,
 ) {
-    if let Some(of_conversation) = watches.get_mut(conversation) {
-        of_conversation.retain(|watch| watch.to.id() != stream);
-        if of_conversation.is_empty() {
+    if let Some(watchers) = watches.get_mut(conversation) {
+        watchers.retain(|watch| watch.outbox.id() != stream);
+        if watchers.is_empty() {
             watches.remove(conversation);
         }
     }
@@ -284,7 +285,7 @@ mod tests {
     /// number of `Lagged` frames.
     pub(super) async fn delivered(outbox: &Outbox) -> (Vec<u64>, Vec<u64>, usize) {
         let (mut vers, mut heads, mut lagged) = (Vec::new(), Vec::new(), 0);
-        if outbox.waiting() == 0 {
+        if outbox.queued() == 0 {
             return (vers, heads, lagged);
         }
         let mut taken = VecDeque::new();
@@ -334,7 +335,11 @@ mod tests {
         feed.publish(&change(5), &None);
         feed.publish(&change(6), &None);
         assert_eq!(delivered(&a).await, (vec![], vec![], 0));
-        feed.replayed(&replay::Done { conversation: conversation(), generation, complete: true });
+        feed.finish_replay(&replay::Done {
+            conversation: conversation(),
+            generation,
+            complete: true,
+        });
         feed.publish(&change(7), &None);
         assert_eq!(delivered(&a).await, (vec![6, 7], vec![], 0));
     }
@@ -345,13 +350,13 @@ mod tests {
         let (a, b) = (stream(&mut feed, 1000), stream(&mut feed, 1000));
         feed.watch(&a, conversation(), 0, false);
         let placement = Home { generation: 1, shard: conversation().shard };
-        feed.moved(conversation(), placement);
+        feed.redirect(conversation(), placement);
         feed.publish(&change(1), &None);
         let mut taken = VecDeque::new();
         a.take(&mut taken).await;
         assert_eq!(taken, [Outgoing::Moved { rid: None, conversation: conversation(), placement }]);
         assert!(!feed.is_watching(&a, &conversation()));
-        assert_eq!(b.waiting(), 0);
+        assert_eq!(b.queued(), 0);
     }
 
     #[tokio::test]

@@ -57,7 +57,7 @@ pub struct InboxNotifier {
 impl InboxNotifier {
     /// Returns a factory for the notifiers of one core, to pass to
     /// [`Consumers::with`](consumer::Consumers::with).
-    pub fn of_core() -> impl Fn() -> Self + Send + Sync {
+    pub fn factory() -> impl Fn() -> Self + Send + Sync {
         let pace = Arc::<Pace>::default();
         move || Self {
             paced: PacedFrames::new(pace.clone()),
@@ -75,7 +75,7 @@ impl InboxNotifier {
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
-        let notes = self.activity.about(frame, context)?;
+        let notes = self.activity.notes_for(frame, context)?;
         Some(self.paced.wait_until_sent(frame).then(|_| notes))
     }
 }
@@ -86,12 +86,12 @@ impl Consumer for InboxNotifier {
         "notes"
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        self.paced.note_messages(&frame);
+        self.paced.record_messages(&frame);
         let (mut immediate, mut paced) = (Vec::new(), Vec::new());
         for change in &frame.changes {
             let notes = self.commands_for(change, frame.slot, context).await?;
@@ -102,10 +102,10 @@ impl Consumer for InboxNotifier {
         let user_notes = self.user_stream_notes_in(&frame, context).await?;
         if immediate.is_empty() && paced.is_empty() && user_notes.is_empty() {
             let Some(activity) = self.activity_notes(&frame, context) else { return Ok(Done::Now) };
-            self.paced.note_open();
+            self.paced.record_open_frame();
             return Ok(Done::When(Box::pin(activity)));
         }
-        self.paced.note_open();
+        self.paced.record_open_frame();
         let permits = (immediate.len() + user_notes.len()).min(OUTSTANDING_MAX) as u32;
         // The semaphore is never closed. Outstanding work of earlier frames continues during the
         // wait.
@@ -250,7 +250,7 @@ impl InboxNotifier {
         if let Some(metadata) = self.metadata.get(&id) {
             return Ok(Some(metadata.clone()));
         }
-        context.projected(slot).await;
+        context.wait_projected(slot).await;
         let rows = retry_forever(|| context.store().conversation(id)).await?;
         let new_name = rows.as_ref().and_then(|rows| rows.new_name().cloned());
         let Some(metadata) = rows.and_then(|rows| rows.facts) else {
@@ -285,12 +285,12 @@ enum NoteTarget<'a> {
 /// Returns the commands that a change in a user stream causes in other conversations.
 fn user_stream_notes(
     change: &Change,
-    id: impl Fn(NoteTarget<'_>) -> Option<ConversationId>,
+    resolve: impl Fn(NoteTarget<'_>) -> Option<ConversationId>,
 ) -> Vec<(ConversationId, MeshCommand)> {
     match &change.event {
         Event::Blocked(Blocked { user, active, since, .. }) => {
             let (user, active, since) = (user.clone(), *active, *since);
-            let direct = id(NoteTarget::Direct(&user));
+            let direct = resolve(NoteTarget::Direct(&user));
             let note = MeshCommand::NoteBlocked { user, active, since };
             direct.map(|direct| (direct, note)).into_iter().collect()
         }
@@ -303,7 +303,7 @@ fn user_stream_notes(
             let note = |letter| {
                 let (display_name, since) = (name.clone(), *since);
                 let command = MeshCommand::NoteListed { letter, display_name, since };
-                Some((id(NoteTarget::Directory(letter))?, command))
+                Some((resolve(NoteTarget::Directory(letter))?, command))
             };
             letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
         }

@@ -56,7 +56,7 @@ pub(crate) async fn run(intake: Arc<Intake>) {
             }
             Purpose::Feed { shard, owner } => {
                 let span = tracing::debug_span!("feed", %shard, %owner, %peer);
-                let stream_kind = StreamKind::Feed { shard, owner };
+                let stream_kind = StreamKind::FeedBatch { shard, owner };
                 let run = stream::run(intake, stream_kind, peer, channel);
                 tasks.spawn("feed", run.instrument(span));
             }

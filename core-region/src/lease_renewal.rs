@@ -25,7 +25,7 @@ pub(crate) struct TimedLease {
     /// The registered incarnation, unless it is known to be revoked.
     pub(crate) incarnation: Option<Incarnation>,
     /// The time until which this process may acknowledge.
-    pub(crate) hold: Option<LeaseGrant>,
+    pub(crate) grant: Option<LeaseGrant>,
 }
 
 /// The timed leases of this process. Cheap to clone.
@@ -51,26 +51,26 @@ impl LeaseRenewers {
             };
             world.nodes().iter().any(|other| other != node && core(other))
         });
-        let acknowledged_by = |zone: &Zone| zone.regions.len() > 1;
+        let acks_under_lease = |zone: &Zone| zone.regions.len() > 1;
         let zones = zones.map(|zone| {
-            let (held_out, held) = watch::channel(TimedLease::default());
+            let (lease_tx, lease) = watch::channel(TimedLease::default());
             let renewer = LeaseRenewer {
                 zone: zone.id,
                 node: node.clone(),
                 store: store.clone(),
                 timing,
-                held: held_out,
+                lease: lease_tx,
             };
             tasks.spawn("lease", renewer.run());
-            (zone.id, (acknowledged_by(zone), held))
+            (zone.id, (acks_under_lease(zone), lease))
         });
         Self { zones: Arc::new(zones.collect()) }
     }
 
     /// Returns the lease for a zone in which another region could take over shards, so that shards
     /// there may acknowledge under it. Returns `None` for other zones.
-    pub(crate) fn of(&self, zone: ZoneId) -> Option<watch::Receiver<TimedLease>> {
-        self.zones.get(&zone).filter(|(by_lease, _)| *by_lease).map(|(_, held)| held.clone())
+    pub(crate) fn for_zone(&self, zone: ZoneId) -> Option<watch::Receiver<TimedLease>> {
+        self.zones.get(&zone).filter(|(by_lease, _)| *by_lease).map(|(_, lease)| lease.clone())
     }
 }
 
@@ -79,42 +79,42 @@ struct LeaseRenewer {
     node: NodeId,
     store: Arc<dyn Store>,
     timing: Timing,
-    held: watch::Sender<TimedLease>,
+    lease: watch::Sender<TimedLease>,
 }
 
 impl LeaseRenewer {
     /// Registers a lease and renews it until it is revoked, then starts a new incarnation. Returns
     /// when no shard needs the lease any more.
     async fn run(self) {
-        let unused = self.held.clone();
+        let unused = self.lease.clone();
         tokio::select! {
             () = unused.closed() => {}
-            () = self.live_on() => {}
+            () = self.renew_forever() => {}
         }
     }
 
-    async fn live_on(self) {
+    async fn renew_forever(self) {
         loop {
             let incarnation = Nonce(rand::random());
-            let broken = self.live(incarnation).await;
-            self.held.send_replace(TimedLease::default());
+            let revoked = self.renew_until_revoked(incarnation).await;
+            self.lease.send_replace(TimedLease::default());
             metrics::counter!("hearth_leases_broken_total").increment(1);
             tracing::warn!(
                 zone = self.zone.0,
-                %broken,
+                %revoked,
                 "timed lease was revoked, registering a new one"
             );
         }
     }
 
-    async fn live(&self, incarnation: Nonce) -> LeaseRevoked {
+    async fn renew_until_revoked(&self, incarnation: Nonce) -> LeaseRevoked {
         let mut renewal = Renewal::new(incarnation, self.timing);
         loop {
             let next = match renewal.next(clock::now()) {
                 Ok(next) => next,
-                Err(broken) => return broken,
+                Err(revoked) => return revoked,
             };
-            let renewed = match next {
+            let result = match next {
                 RenewalOp::Wait { until } => {
                     clock::until(until).await;
                     continue;
@@ -124,15 +124,15 @@ impl LeaseRenewer {
                     RenewalResult::Unknown
                 }),
             };
-            let unknown = renewed == RenewalResult::Unknown;
-            if let Err(broken) = renewal.on(renewed) {
-                return broken;
+            let unknown = result == RenewalResult::Unknown;
+            if let Err(revoked) = renewal.on(result) {
+                return revoked;
             }
             let incarnation = renewal
                 .is_registered()
                 .then_some(Incarnation { nonce: incarnation, timing: self.timing });
-            let held = TimedLease { incarnation, hold: renewal.hold() };
-            self.held.send_if_modified(|before| std::mem::replace(before, held) != held);
+            let lease = TimedLease { incarnation, grant: renewal.grant() };
+            self.lease.send_if_modified(|before| std::mem::replace(before, lease) != lease);
             if unknown {
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }

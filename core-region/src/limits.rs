@@ -18,8 +18,8 @@ config::section! {
     /// Resource limits of a core. The defaults assume a dedicated machine.
     #[derive(Clone, Debug)]
     pub struct Limits: Default {
-        /// Maximum number of requests queued for one shard. At the limit, the core stops reading from
-        /// the shard's streams.
+        /// Maximum number of requests queued for one shard. At the limit, the core stops reading
+        /// from the shard's streams.
         inputs_per_shard: usize = default("1024") in COUNT,
         /// Maximum number of outstanding requests per stream. At the limit, the core stops reading
         /// from that stream.

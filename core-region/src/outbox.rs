@@ -51,18 +51,18 @@ pub(crate) struct Outbox {
     id: u64,
     /// The authenticated ID of the peer.
     peer: NodeId,
-    waiting: Mutex<Waiting>,
+    state: Mutex<QueueState>,
     /// Notified when an item is queued or the outbox is closed.
     filled: Notify,
     /// One permit per request that can still be admitted.
-    room: Semaphore,
+    permits: Semaphore,
     feed_bytes_max: usize,
     /// Notified when the queue is drained or the outbox is closed.
     emptied: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     queue: VecDeque<Outgoing>,
     feed_bytes: usize,
     /// Whether the stream has ended or disconnected. A closed outbox discards new items.
@@ -77,9 +77,9 @@ impl Outbox {
             // A random ID avoids a global counter, which all cores in a process would share.
             id: rand::random(),
             peer,
-            waiting: Mutex::default(),
+            state: Mutex::default(),
             filled: Notify::new(),
-            room: Semaphore::new(requests),
+            permits: Semaphore::new(requests),
             feed_bytes_max,
             emptied: Notify::new(),
         }
@@ -97,7 +97,7 @@ impl Outbox {
 
     /// Waits for a permit for one more open request. Cancel safe.
     pub(crate) async fn admit(&self) {
-        if let Ok(permit) = self.room.acquire().await {
+        if let Ok(permit) = self.permits.acquire().await {
             permit.forget();
         }
     }
@@ -115,35 +115,35 @@ impl Outbox {
     /// Queues a feed delivery. Returns `false` without queuing it if the byte limit is reached.
     #[must_use]
     pub(crate) fn deliver(&self, encoded: &Bytes) -> bool {
-        let mut waiting = self.waiting.lock();
-        if waiting.closed {
+        let mut state = self.state.lock();
+        if state.closed {
             return true;
         }
-        if waiting.feed_bytes + encoded.len() > self.feed_bytes_max && waiting.feed_bytes > 0 {
+        if state.feed_bytes + encoded.len() > self.feed_bytes_max && state.feed_bytes > 0 {
             return false;
         }
-        waiting.feed_bytes += encoded.len();
-        waiting.queue.push_back(Outgoing::Delivery(encoded.clone()));
-        drop(waiting);
+        state.feed_bytes += encoded.len();
+        state.queue.push_back(Outgoing::Delivery(encoded.clone()));
+        drop(state);
         self.filled.notify_one();
         true
     }
 
     /// Queues a signal, or drops it if the feed is backed up, so that signals never delay changes.
     pub(crate) fn signal(&self, encoded: &Bytes) {
-        let mut waiting = self.waiting.lock();
-        if waiting.closed || waiting.feed_bytes > self.feed_bytes_max / 8 {
+        let mut state = self.state.lock();
+        if state.closed || state.feed_bytes > self.feed_bytes_max / 8 {
             metrics::counter!("hearth_signals_shed_total").increment(1);
             return;
         }
-        waiting.feed_bytes += encoded.len();
-        waiting.queue.push_back(Outgoing::Signal(encoded.clone()));
-        drop(waiting);
+        state.feed_bytes += encoded.len();
+        state.queue.push_back(Outgoing::Signal(encoded.clone()));
+        drop(state);
         self.filled.notify_one();
     }
 
     /// Like [`Outbox::deliver`], but waits for capacity. Cancel safe.
-    pub(crate) async fn deliver_when_room(&self, encoded: &Bytes) {
+    pub(crate) async fn deliver_or_wait(&self, encoded: &Bytes) {
         loop {
             let emptied = self.emptied.notified();
             tokio::pin!(emptied);
@@ -173,22 +173,22 @@ impl Outbox {
 
     /// Queues the last frame and closes the outbox. Later items are discarded.
     pub(crate) fn end(&self, end: StreamEnd) {
-        let mut waiting = self.waiting.lock();
-        if !waiting.closed {
-            waiting.queue.push_back(Outgoing::End(end));
-            waiting.closed = true;
+        let mut state = self.state.lock();
+        if !state.closed {
+            state.queue.push_back(Outgoing::End(end));
+            state.closed = true;
         }
-        drop(waiting);
+        drop(state);
         self.filled.notify_one();
         self.emptied.notify_waiters();
     }
 
     /// Closes the outbox after a disconnect, discarding queued and later items.
     pub(crate) fn abandon(&self) {
-        let mut waiting = self.waiting.lock();
-        waiting.closed = true;
-        waiting.queue.clear();
-        drop(waiting);
+        let mut state = self.state.lock();
+        state.closed = true;
+        state.queue.clear();
+        drop(state);
         self.filled.notify_one();
         self.emptied.notify_waiters();
     }
@@ -198,43 +198,43 @@ impl Outbox {
     pub(crate) async fn take(&self, taken: &mut VecDeque<Outgoing>) -> bool {
         loop {
             {
-                let mut waiting = self.waiting.lock();
-                if !waiting.queue.is_empty() {
-                    std::mem::swap(&mut waiting.queue, taken);
-                    waiting.feed_bytes = 0;
+                let mut state = self.state.lock();
+                if !state.queue.is_empty() {
+                    std::mem::swap(&mut state.queue, taken);
+                    state.feed_bytes = 0;
                     self.emptied.notify_waiters();
                     break;
                 }
-                if waiting.closed {
+                if state.closed {
                     return false;
                 }
             }
             self.filled.notified().await;
         }
-        let answers = |out: &&Outgoing| {
+        let releases_permit = |out: &&Outgoing| {
             matches!(
                 out,
                 Outgoing::Reply { admitted: true, .. } | Outgoing::Moved { rid: Some(_), .. }
             )
         };
-        let answered = taken.iter().filter(answers).count();
-        self.room.add_permits(answered);
+        let released = taken.iter().filter(releases_permit).count();
+        self.permits.add_permits(released);
         true
     }
 
     /// Returns the number of queued items.
     #[cfg(test)]
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting.lock().queue.len()
+    pub(crate) fn queued(&self) -> usize {
+        self.state.lock().queue.len()
     }
 
     fn push(&self, out: Outgoing) {
-        let mut waiting = self.waiting.lock();
-        if waiting.closed {
+        let mut state = self.state.lock();
+        if state.closed {
             return;
         }
-        waiting.queue.push_back(out);
-        drop(waiting);
+        state.queue.push_back(out);
+        drop(state);
         self.filled.notify_one();
     }
 }

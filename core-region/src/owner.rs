@@ -77,7 +77,7 @@ pub(crate) struct OwnerOptions {
     /// The regions of the shard's zone.
     pub(crate) zone: Vec<RegionId>,
     /// How long the log retains rows after all readers have passed them.
-    pub(crate) log_kept: Duration,
+    pub(crate) log_retention: Duration,
     pub(crate) node: NodeId,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) limits: Arc<Limits>,

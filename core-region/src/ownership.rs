@@ -105,11 +105,11 @@ impl Ownership {
     pub(crate) fn is_drained(&self) -> bool {
         self.progress.iter().all(|progress| {
             let status = progress.status();
-            let kept = self
+            let has_no_successor = self
                 .desired_owners
                 .get(&status.shard)
                 .is_some_and(|desired_owner| *desired_owner.borrow() == DesiredOwner::Nobody);
-            kept || matches!(status.stage, Stage::Elsewhere)
+            has_no_successor || matches!(status.stage, Stage::Elsewhere)
         })
     }
 }
@@ -131,9 +131,10 @@ async fn supervise(
 ) {
     let mut membership = options.mesh.membership();
     let mut failed_over = options.failed_over.clone();
-    let all_there = membership.wait_for(|membership| sees_all_cores(&options.world, membership));
+    let all_cores_alive =
+        membership.wait_for(|membership| sees_all_cores(&options.world, membership));
     // A timeout is harmless: a core that appears later is handed its shards then.
-    let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, all_there).await;
+    let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, all_cores_alive).await;
     loop {
         let live =
             {
@@ -167,7 +168,7 @@ fn desired(
     owners: &Owners,
     live: &LiveNodes,
 ) -> DesiredOwner {
-    match owners.of(shard) {
+    match owners.get(shard) {
         Some(owner) if *owner != options.node => DesiredOwner::Other(owner.clone()),
         Some(_) if placement::may_claim(&options.world, shard, &options.node, live) => {
             DesiredOwner::ThisCore

@@ -2,11 +2,11 @@
 //!
 //! Frames are projected in batches, so a row that every message rewrites (a head, a last message, a
 //! read cursor) is written once per batch. A batch starts as soon as one of these conditions holds:
-//! - [`GATHER_INTERVAL`] has passed since the previous batch started, so the first frame after an
+//! - [`BATCH_INTERVAL`] has passed since the previous batch started, so the first frame after an
 //!   idle period is projected immediately.
 //! - The queued changes or bytes fill a batch.
-//! - A reader is waiting for one of the frames ([`Projected::reach`]), so reads through the owner
-//!   never lag.
+//! - A reader is waiting for one of the frames ([`Projected::wait_for`]), so reads through the
+//!   owner never lag.
 //! - The term is draining.
 //!
 //! Reads that bypass the owner lag by about the interval, for example the heads of other shards in
@@ -39,10 +39,10 @@ use self::marks::Marks;
 use crate::limits::Limits;
 
 /// Delay before a failed write of a projection or a mark is retried.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Time between the starts of two batches, unless a batch is needed sooner. It is a fraction of the
 /// checkpoint interval.
-const GATHER_INTERVAL: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of frames received from the queue per iteration.
 const FRAMES_PER_ITERATION: usize = 64;
 
@@ -66,31 +66,37 @@ impl Projector {
     ) -> Self {
         // Large enough for all frames that the term leaves unprojected, because each frame counts
         // as at least one change.
-        let (frames, frames_in) =
+        let (frames, frames_rx) =
             mpsc::channel(limits.changes_unprojected + limits.frames_in_flight + 1);
-        let (committed, committed_in) = watch::channel(start);
-        let (projected, projected_out, wanted_in) = Projected::channel(start);
-        let (finish, finish_in) = oneshot::channel();
-        let here = (shard.durability == Durability::Region).then_some(region);
-        let marks =
-            Marks { store: store.clone(), shard, here, epoch, checkpoint: None, committed: None };
+        let (committed, committed_rx) = watch::channel(start);
+        let (projected, projected_tx, wanted_rx) = Projected::channel(start);
+        let (finish, finish_rx) = oneshot::channel();
+        let local_region = (shard.durability == Durability::Region).then_some(region);
+        let marks = Marks {
+            store: store.clone(),
+            shard,
+            local_region,
+            epoch,
+            checkpoint: None,
+            committed: None,
+        };
         let task = Task {
             store,
             shard,
-            at_once: limits.projections_at_once,
-            gathered: FrameBatch::new(limits.changes_unprojected),
-            projected: projected_out,
-            wanted: wanted_in,
+            concurrency: limits.projections_at_once,
+            batch: FrameBatch::new(limits.changes_unprojected),
+            projected: projected_tx,
+            wanted: wanted_rx,
         };
-        let every = (limits.checkpoint_every, limits.committed_every);
-        tasks.spawn("projector", task.run(frames_in));
-        tasks.spawn("marks", marks.run(committed_in, projected.clone(), finish_in, every));
+        let intervals = (limits.checkpoint_every, limits.committed_every);
+        tasks.spawn("projector", task.run(frames_rx));
+        tasks.spawn("marks", marks.run(committed_rx, projected.clone(), finish_rx, intervals));
         Self { frames, committed, projected, finish: Some(finish) }
     }
 
     /// Queues a committed frame. Frames must arrive in slot order. Never waits, because the term
     /// limits the number of unprojected changes.
-    pub(crate) fn take(&self, frame: Arc<LogFrame>) {
+    pub(crate) fn push(&self, frame: Arc<LogFrame>) {
         self.committed.send_replace(frame.slot.next());
         // The task is gone only when the core is being killed. If the queue were full, a committed
         // frame would never be projected, so the term must panic and let the next owner project it.
@@ -123,8 +129,8 @@ struct Task {
     store: Arc<dyn Store>,
     shard: ShardId,
     /// Maximum number of concurrent batches.
-    at_once: usize,
-    gathered: FrameBatch,
+    concurrency: usize,
+    batch: FrameBatch,
     projected: watch::Sender<Slot>,
     /// A reader is waiting for all slots before this one.
     wanted: watch::Receiver<Slot>,
@@ -132,27 +138,27 @@ struct Task {
 
 impl Task {
     async fn run(mut self, mut frames: mpsc::Receiver<Arc<LogFrame>>) {
-        let mut under_way: FuturesOrdered<Pin<Box<dyn Future<Output = Slot> + Send>>> =
+        let mut in_flight: FuturesOrdered<Pin<Box<dyn Future<Output = Slot> + Send>>> =
             FuturesOrdered::new();
-        let mut taken = Vec::with_capacity(FRAMES_PER_ITERATION);
+        let mut received = Vec::with_capacity(FRAMES_PER_ITERATION);
         let mut next_at = Instant::now();
         let mut open = true;
-        while open || !under_way.is_empty() || !self.gathered.is_empty() {
-            let may_begin = !self.gathered.is_empty() && under_way.len() < self.at_once;
+        while open || !in_flight.is_empty() || !self.batch.is_empty() {
+            let may_begin = !self.batch.is_empty() && in_flight.len() < self.concurrency;
             if may_begin && (!open || self.is_urgent() || Instant::now() >= next_at) {
-                next_at = Instant::now() + GATHER_INTERVAL;
-                let frames = self.gathered.take();
-                under_way.push_back(Box::pin(project(self.store.clone(), self.shard, frames)));
+                next_at = Instant::now() + BATCH_INTERVAL;
+                let frames = self.batch.take();
+                in_flight.push_back(Box::pin(project(self.store.clone(), self.shard, frames)));
                 continue;
             }
             tokio::select! {
                 biased;
-                Some(slot) = under_way.next() => { self.projected.send_replace(slot.next()); }
-                count = frames.recv_many(&mut taken, FRAMES_PER_ITERATION),
-                    if open && !self.gathered.is_full() =>
+                Some(slot) = in_flight.next() => { self.projected.send_replace(slot.next()); }
+                count = frames.recv_many(&mut received, FRAMES_PER_ITERATION),
+                    if open && !self.batch.is_full() =>
                 {
                     open = count > 0;
-                    taken.drain(..).for_each(|frame| self.gathered.add(frame));
+                    received.drain(..).for_each(|frame| self.batch.add(frame));
                 }
                 Ok(()) = self.wanted.changed(), if may_begin => {}
                 () = tokio::time::sleep_until(next_at), if may_begin => {}
@@ -162,7 +168,7 @@ impl Task {
 
     fn is_urgent(&self) -> bool {
         let wanted = *self.wanted.borrow();
-        self.gathered.is_full() || self.gathered.first().is_some_and(|first| first < wanted)
+        self.batch.is_full() || self.batch.first().is_some_and(|first| first < wanted)
     }
 }
 
@@ -210,6 +216,6 @@ pub(crate) async fn project_frames<F: Borrow<LogFrame>>(
     while let Err(error) = store.project(shard, rows(frames)).await {
         let first = frames.first().map(|frame| frame.borrow().slot.0);
         tracing::debug!(%error, first, "projection failed, retrying");
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

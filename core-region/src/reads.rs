@@ -29,13 +29,13 @@ use shard_client::ShardClient;
 /// A read that takes longer is rejected, and the edge may retry.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of a response in bytes: a mesh frame minus room for the envelope.
-const ANSWER_BYTES: usize = MESH_FRAME_BYTES - 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = MESH_FRAME_BYTES - 64 * 1024;
 /// Upper estimate of the size of the group view attached to a change, in bytes.
 const VIEW_BYTES: usize = 2_560;
 /// Upper estimate of the size of an inbox line, in bytes.
 const LINE_BYTES: usize = 360;
 /// Maximum number of inbox lines per response.
-pub(crate) const LINES_MAX: usize = ANSWER_BYTES / LINE_BYTES;
+pub(crate) const LINES_MAX: usize = RESPONSE_BYTES_MAX / LINE_BYTES;
 
 /// A read from the projections. All heads in it are committed.
 pub(crate) enum Read {
@@ -87,7 +87,7 @@ pub(crate) struct Pages {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) shard_client: ShardClient,
     /// One permit per running store read.
-    pub(crate) reading: Arc<Semaphore>,
+    pub(crate) read_permits: Arc<Semaphore>,
 }
 
 impl Reads {
@@ -96,10 +96,11 @@ impl Reads {
         store: Arc<dyn Store>,
         projected: Projected,
         shard_client: ShardClient,
-        at_once: usize,
+        concurrency: usize,
     ) -> Self {
-        let pages = Pages { store, shard_client, reading: Arc::new(Semaphore::new(at_once)) };
-        Self { pages, projected, admitted: Arc::new(Semaphore::new(at_once * 16)) }
+        let pages =
+            Pages { store, shard_client, read_permits: Arc::new(Semaphore::new(concurrency)) };
+        Self { pages, projected, admitted: Arc::new(Semaphore::new(concurrency * 16)) }
     }
 
     /// Returns a future that waits until all slots before `committed` are projected, then reads and
@@ -119,7 +120,7 @@ impl Reads {
         };
         let mut this = self.clone();
         Some(async move {
-            match tokio::time::timeout(READ_TIMEOUT, this.projected.reach(committed)).await {
+            match tokio::time::timeout(READ_TIMEOUT, this.projected.wait_for(committed)).await {
                 Ok(Ok(())) => {
                     let outcome = this.pages.read(read).await;
                     to.reply(rid, outcome);
@@ -135,7 +136,7 @@ impl Reads {
 
 impl Pages {
     pub(crate) async fn read(&self, read: Read) -> Outcome {
-        let Ok(_permit) = self.reading.acquire().await else { return Err(unavailable()) };
+        let Ok(_permit) = self.read_permits.acquire().await else { return Err(unavailable()) };
         let answer = match read {
             Read::History { conversation, page, reader, head_seq, head_ver } => {
                 self.history(conversation, page, reader.as_ref(), (head_seq, head_ver)).await
@@ -177,10 +178,10 @@ impl Pages {
             retry_within(READ_TIMEOUT, || self.store.notes(conversation, from, to, reader)).await
         };
         let (mut messages, mut notes) = tokio::try_join!(messages, notes)?;
-        let cut = page.cut(&mut messages);
+        let truncated = page.truncate(&mut messages);
         // A deleted message has no annotations and no thread.
         notes.retain(|notes| !messages.iter().any(|change| is_deleted(change, notes.seq)));
-        Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || cut, notes })
+        Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || truncated, notes })
     }
 
     async fn changes(
@@ -200,7 +201,7 @@ impl Pages {
         for change in page {
             let view = change.event.view_needed().then(|| view.clone()).flatten();
             bytes += change_bytes(&change) + view.as_ref().map_or(0, |_| VIEW_BYTES);
-            if change.ver > head_ver || (bytes > ANSWER_BYTES && !changes.is_empty()) {
+            if change.ver > head_ver || (bytes > RESPONSE_BYTES_MAX && !changes.is_empty()) {
                 break;
             }
             changes.push(Delivery { change, view });
@@ -221,8 +222,8 @@ fn unavailable() -> Refusal {
 }
 
 /// Returns the effective page size for a requested limit.
-pub(crate) fn page_limit(asked: u16) -> u16 {
-    if asked == 0 { HISTORY_PAGE_DEFAULT } else { asked.min(HISTORY_PAGE_MAX) }
+pub(crate) fn page_limit(requested: u16) -> u16 {
+    if requested == 0 { HISTORY_PAGE_DEFAULT } else { requested.min(HISTORY_PAGE_MAX) }
 }
 
 /// The range of seqs in a page of history.
@@ -239,7 +240,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn of(before: Option<u64>, after: Option<u64>, limit: u16, head_seq: u64) -> Self {
+    pub(crate) fn new(before: Option<u64>, after: Option<u64>, limit: u16, head_seq: u64) -> Self {
         let limit = u64::from(page_limit(limit));
         let end = before.map_or(head_seq, |before| before.saturating_sub(1)).min(head_seq);
         match after {
@@ -262,7 +263,7 @@ impl Page {
 
     /// Returns whether `messages` are the messages of this page without gaps, allowing for
     /// truncation at the far end.
-    pub(crate) fn is_dense(self, messages: &[Recorded]) -> bool {
+    pub(crate) fn is_contiguous(self, messages: &[Recorded]) -> bool {
         let seqs = messages.iter().filter_map(|change| Some(change.event.message()?.seq));
         if self.forwards {
             seqs.eq((self.from..=self.to).take(messages.len()))
@@ -273,19 +274,19 @@ impl Page {
 
     /// Truncates the far end of the page so that it fits into one response. Returns whether
     /// anything was removed.
-    fn cut(self, messages: &mut Vec<Recorded>) -> bool {
+    fn truncate(self, messages: &mut Vec<Recorded>) -> bool {
         let mut bytes = 0;
         let mut fits = |change: &Recorded| {
             bytes += change_bytes(change);
-            bytes <= ANSWER_BYTES
+            bytes <= RESPONSE_BYTES_MAX
         };
         let before = messages.len();
         if self.forwards {
-            let kept = messages.iter().take_while(|change| fits(change)).count();
-            messages.truncate(kept);
+            let fitting = messages.iter().take_while(|change| fits(change)).count();
+            messages.truncate(fitting);
         } else {
-            let kept = messages.iter().rev().take_while(|change| fits(change)).count();
-            messages.drain(..before - kept);
+            let fitting = messages.iter().rev().take_while(|change| fits(change)).count();
+            messages.drain(..before - fitting);
         }
         messages.len() < before
     }
@@ -296,7 +297,7 @@ mod tests {
     use super::*;
 
     fn page(before: Option<u64>, after: Option<u64>, head: u64) -> (u64, u64, bool) {
-        let page = Page::of(before, after, 10, head);
+        let page = Page::new(before, after, 10, head);
         (page.from, page.to, page.has_more)
     }
 

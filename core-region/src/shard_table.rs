@@ -27,12 +27,12 @@ pub(crate) enum ShardState {
 }
 
 impl ShardState {
-    /// Returns the owner of the shard as known to the core `here`.
-    pub(crate) fn owner(&self, here: &NodeId) -> Option<NodeId> {
+    /// Returns the owner of the shard as known to the core `local`.
+    pub(crate) fn owner(&self, local: &NodeId) -> Option<NodeId> {
         match self {
             Self::Starting | Self::Claiming => None,
             Self::Elsewhere { owner } => owner.clone(),
-            Self::Serving(_) | Self::HandingOver(_) => Some(here.clone()),
+            Self::Serving(_) | Self::HandingOver(_) => Some(local.clone()),
         }
     }
 
@@ -89,9 +89,9 @@ impl ShardTable {
     ) -> Result<TermHandle, NotOwner> {
         let Some(state) = self.shards.get(shard) else { return Err(NotOwner { owner: None }) };
         let mut state = state.clone();
-        let came = Instant::now();
+        let started_at = Instant::now();
         loop {
-            let (hold, owner) = {
+            let (timeout, owner) = {
                 let state = state.borrow_and_update();
                 if let Some(term) = state.term() {
                     return Ok(term.clone());
@@ -105,7 +105,7 @@ impl ShardTable {
                     ShardState::Elsewhere { owner } => (limits.hold_while_elsewhere, owner.clone()),
                 }
             };
-            let changed = tokio::time::timeout_at(came + hold, state.changed()).await;
+            let changed = tokio::time::timeout_at(started_at + timeout, state.changed()).await;
             if !matches!(changed, Ok(Ok(()))) {
                 return Err(NotOwner { owner });
             }

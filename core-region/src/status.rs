@@ -150,7 +150,7 @@ impl Progress {
         ShardStatus { stage, owner, ..self.status.lock().clone() }
     }
 
-    pub(crate) fn began(&self, term: &Term) {
+    pub(crate) fn on_term_start(&self, term: &Term) {
         let mut status = self.status.lock();
         status.epoch = term.epoch.0;
         status.committed = term.start.0;
@@ -160,7 +160,7 @@ impl Progress {
         status.consumers.clear();
     }
 
-    pub(crate) fn salvaged(&self) {
+    pub(crate) fn on_fork_salvaged(&self) {
         let mut status = self.status.lock();
         status.forks = status.forks.saturating_sub(1);
     }
@@ -169,29 +169,29 @@ impl Progress {
         self.status.lock().forks > 0
     }
 
-    pub(crate) fn committed(&self, committed: Slot, cached: (usize, usize), waiting: usize) {
+    pub(crate) fn set_committed(&self, committed: Slot, cached: (usize, usize), waiting: usize) {
         let mut status = self.status.lock();
         status.committed = committed.0;
         (status.conversations, status.cached_bytes) = cached;
         status.waiting = waiting;
     }
 
-    pub(crate) fn sheds(&self, shed: &'static [Work]) {
+    pub(crate) fn set_shed(&self, shed: &'static [Work]) {
         self.status.lock().shed = shed;
     }
 
-    pub(crate) fn projected(&self, projected: Slot) {
+    pub(crate) fn set_projected(&self, projected: Slot) {
         self.status.lock().projected = projected.0;
     }
 }
 
 impl LagObserver for Progress {
-    fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool) {
-        let now = ConsumerStatus { name, lag_frames, is_failing };
+    fn record_lag(&self, name: &'static str, lag_frames: u64, is_failing: bool) {
+        let status = ConsumerStatus { name, lag_frames, is_failing };
         let consumers = &mut self.status.lock().consumers;
         match consumers.iter_mut().find(|consumer| consumer.name == name) {
-            Some(consumer) => *consumer = now,
-            None => consumers.push(now),
+            Some(consumer) => *consumer = status,
+            None => consumers.push(status),
         }
     }
 }

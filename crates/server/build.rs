@@ -20,8 +20,8 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-fn list(dist: &Path, folder: &Path, rows: &mut Vec<String>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn list(dist: &Path, dir: &Path, rows: &mut Vec<String>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() {
             list(dist, &path, rows)?;

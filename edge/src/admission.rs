@@ -61,7 +61,8 @@ pub(crate) struct Admission {
     /// times the CPU share of a user with one.
     large_frames: ByteRateLimiter<(TenantId, UserId)>,
     device_sessions: KeyedSemaphore<DeviceGroup>,
-    /// Sessions over plain HTTP occupy a connection slot, so they may take at most half of the slots.
+    /// Sessions over plain HTTP occupy a connection slot, so they may take at most half of the
+    /// slots.
     http_sessions: Arc<Semaphore>,
     handshakes: Arc<HandshakeLimiter>,
     draining: AtomicBool,
@@ -97,7 +98,7 @@ impl Admission {
             return Err(refused.retry_after_ms(1_000).alternatives(alternatives));
         }
         if endpoint == Endpoint::Api {
-            self.rates.take(actor, RequestKind::Request)?;
+            self.rates.acquire(actor, RequestKind::Request)?;
         }
         Ok(())
     }
@@ -111,7 +112,7 @@ impl Admission {
     pub(crate) fn check_session(&self, actor: &Actor, open: usize) -> Result<(), Refused> {
         if !self
             .device_sessions
-            .is_available(&DeviceGroup::of(actor), self.sessions_max(&actor.tenant))
+            .is_available(&DeviceGroup::for_actor(actor), self.sessions_max(&actor.tenant))
         {
             return Err(too_many_sessions(actor));
         }
@@ -129,7 +130,7 @@ impl Admission {
     ) -> Result<(Permit<DeviceGroup>, HandshakePermit), Refused> {
         let device = self
             .device_sessions
-            .try_acquire(DeviceGroup::of(actor), self.sessions_max(&actor.tenant));
+            .try_acquire(DeviceGroup::for_actor(actor), self.sessions_max(&actor.tenant));
         let device = device.ok_or_else(|| too_many_sessions(actor))?;
         if open >= self.env.limits.sessions {
             return Err(overloaded());
@@ -145,7 +146,7 @@ impl Admission {
 
     /// Releases the device permit that a session [forgot](Permit::forget) when it began.
     pub(crate) fn release_session(&self, actor: &Actor) {
-        self.device_sessions.release(&DeviceGroup::of(actor));
+        self.device_sessions.release(&DeviceGroup::for_actor(actor));
     }
 
     /// Acquires the additional permit of a session that stays on its HTTP connection.
@@ -156,7 +157,7 @@ impl Admission {
     /// Counts a session against the client address that a proxy forwarded.
     pub(crate) fn acquire_address(&self, address: IpAddr) -> Result<AddressPermit, Refused> {
         self.addresses.connect(address).map_err(|LimitExceeded| {
-            rates::refused(SESSIONS_RETRY, "address", "sessions from one address").into()
+            rates::rate_limited(SESSIONS_RETRY, "address", "sessions from one address").into()
         })
     }
 
@@ -195,11 +196,11 @@ fn overloaded() -> Refused {
 
 pub(crate) fn too_many_sessions(actor: &Actor) -> Refused {
     let kind = device_type(actor.device.as_ref());
-    let what = format!("sessions for this user on devices of type \"{kind}\"");
-    rates::refused(SESSIONS_RETRY, "session", &what).into()
+    let resource = format!("sessions for this user on devices of type \"{kind}\"");
+    rates::rate_limited(SESSIONS_RETRY, "session", &resource).into()
 }
 
 pub(crate) fn too_many_unauthenticated() -> Refused {
-    let what = "unauthenticated connections from one address";
-    rates::refused(UNAUTHENTICATED_RETRY, "stranger", what).into()
+    let resource = "unauthenticated connections from one address";
+    rates::rate_limited(UNAUTHENTICATED_RETRY, "stranger", resource).into()
 }

@@ -32,15 +32,14 @@ pub(crate) async fn resolve(
     head.path.extend(draft.attachments.iter().map(|attachment| attachment.media_id.to_string()));
     let mut reply = Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(""))).await?;
     let body = calls::read(&mut reply.body, HTTP_BODY_BYTES).await?;
-    let described: Vec<AttachmentPayload> =
-        serde_json::from_slice(&body).map_err(|_| internal())?;
-    let resolved: Option<_> = described.into_iter().map(resolved).collect();
+    let payloads: Vec<AttachmentPayload> = serde_json::from_slice(&body).map_err(|_| internal())?;
+    let resolved: Option<_> = payloads.into_iter().map(to_attachment).collect();
     draft.attachments = resolved.ok_or_else(internal)?;
     Ok(())
 }
 
-fn resolved(described: AttachmentPayload) -> Option<Attachment> {
-    let AttachmentPayload { media_id, name, content_type, bytes, width, height } = described;
+fn to_attachment(payload: AttachmentPayload) -> Option<Attachment> {
+    let AttachmentPayload { media_id, name, content_type, bytes, width, height } = payload;
     let (media_id, name, content_type) = (media_id.into(), name?.into(), content_type?.into());
     Some(Attachment { media_id, name, content_type, bytes: bytes?, width, height })
 }

@@ -1,6 +1,6 @@
-//! Authentication: verifies tokens, rejects deleted bots and suspended users, prevents the replay of
-//! single-use credentials, and closes sessions whose credentials are revoked. The token formats are
-//! defined in the `auth` crate.
+//! Authentication: verifies tokens, rejects deleted bots and suspended users, prevents the replay
+//! of single-use credentials, and closes sessions whose credentials are revoked. The token formats
+//! are defined in the `auth` crate.
 
 mod bots;
 pub(crate) mod issuers;

@@ -36,7 +36,7 @@ pub(crate) struct Session {
     /// connections.
     pub(crate) has_device_id: bool,
     /// The start time, in Unix milliseconds.
-    pub(crate) since_ms: u64,
+    pub(crate) started_ms: u64,
     /// The expiry time in Unix milliseconds, and the key that signed the session's token.
     credential: Mutex<(u64, SignedBy)>,
     /// Closed when the latest `token.renew` has been processed.
@@ -48,7 +48,7 @@ pub(crate) struct Session {
     /// The weighted number of client requests that await a response.
     pending_requests: AtomicU32,
     /// When the client was last active, in milliseconds on the edge's clock.
-    seen_ms: AtomicU64,
+    last_seen_ms: AtomicU64,
     /// When the last ping was sent, on the same clock.
     pinged_ms: AtomicU64,
     /// Since when writes have been blocked, on the same clock, or 0 if they are not.
@@ -76,7 +76,7 @@ pub(crate) struct PrivacySettings {
 
 impl Session {
     pub(crate) fn new(
-        (number, since_ms): (u64, u64),
+        (number, started_ms): (u64, u64),
         mut actor: Actor,
         credential: (u64, SignedBy),
         now_ms: u64,
@@ -90,14 +90,14 @@ impl Session {
             number,
             actor,
             has_device_id,
-            since_ms,
+            started_ms,
             credential: Mutex::new(credential),
             renewal: Mutex::default(),
             ticket: rand::random(),
             has_received_frame: AtomicBool::new(false),
             outbox: Outbox::new(account),
             pending_requests: AtomicU32::new(0),
-            seen_ms: AtomicU64::new(now_ms),
+            last_seen_ms: AtomicU64::new(now_ms),
             pinged_ms: AtomicU64::new(now_ms),
             stalled_ms: AtomicU64::new(0),
             refused_until_ms: AtomicU64::new(0),
@@ -117,10 +117,12 @@ impl Session {
 
     /// Stores the privacy settings unless newer ones are already known.
     pub(crate) fn set_privacy_settings(&self, privacy_settings: PrivacySettings) {
-        let mut known = self.privacy_settings.lock();
-        if known.as_ref().is_none_or(|known| known.privacy.since <= privacy_settings.privacy.since)
+        let mut current = self.privacy_settings.lock();
+        if current
+            .as_ref()
+            .is_none_or(|current| current.privacy.since <= privacy_settings.privacy.since)
         {
-            *known = Some(Arc::new(privacy_settings));
+            *current = Some(Arc::new(privacy_settings));
         }
     }
 
@@ -164,21 +166,21 @@ impl Session {
 
     /// Records an attached conversation. Returns whether it is new, or `None` if the session has
     /// ended and must not be attached.
-    pub(crate) fn note_attached(&self, conversation: ConversationId) -> Option<bool> {
+    pub(crate) fn mark_attached(&self, conversation: ConversationId) -> Option<bool> {
         let mut attached = self.attached.lock();
         let list = attached.as_mut()?;
-        let place = list.binary_search(&conversation);
-        if let Err(at) = place {
-            list.insert(at, conversation);
+        let search = list.binary_search(&conversation);
+        if let Err(index) = search {
+            list.insert(index, conversation);
         }
-        Some(place.is_err())
+        Some(search.is_err())
     }
 
-    pub(crate) fn note_detached(&self, conversation: &ConversationId) {
+    pub(crate) fn mark_detached(&self, conversation: &ConversationId) {
         if let Some(list) = &mut *self.attached.lock()
-            && let Ok(at) = list.binary_search(conversation)
+            && let Ok(index) = list.binary_search(conversation)
         {
-            list.remove(at);
+            list.remove(index);
         }
     }
 
@@ -188,7 +190,7 @@ impl Session {
     }
 
     /// Prevents further attaches and returns the attached conversations.
-    pub(crate) fn end_attached(&self) -> Vec<ConversationId> {
+    pub(crate) fn take_attached(&self) -> Vec<ConversationId> {
         self.attached.lock().take().unwrap_or_default()
     }
 
@@ -204,7 +206,7 @@ impl Session {
     }
 
     /// Returns the actor without a device ID that was generated for this connection.
-    pub(crate) fn named_actor(&self) -> Actor {
+    pub(crate) fn stable_actor(&self) -> Actor {
         let device = self.actor.device.clone().filter(|_| self.has_device_id);
         Actor { device, ..self.actor.clone() }
     }
@@ -236,7 +238,7 @@ impl Session {
     }
 
     /// Returns the weighted number of pending requests.
-    pub(crate) fn requests(&self) -> usize {
+    pub(crate) fn pending_requests(&self) -> usize {
         self.pending_requests.load(Ordering::Relaxed) as usize
     }
 
@@ -252,17 +254,17 @@ impl Session {
         until.checked_sub(now_ms).filter(|wait| *wait > 0)
     }
 
-    pub(crate) fn note_alive(&self, now_ms: u64) {
-        self.seen_ms.store(now_ms, Ordering::Relaxed);
+    pub(crate) fn mark_alive(&self, now_ms: u64) {
+        self.last_seen_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    pub(crate) fn note_stalled(&self, now_ms: u64) {
+    pub(crate) fn mark_stalled(&self, now_ms: u64) {
         if self.stalled_ms.load(Ordering::Relaxed) == 0 {
             self.stalled_ms.store(now_ms.max(1), Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn note_progress(&self) {
+    pub(crate) fn clear_stall(&self) {
         self.stalled_ms.store(0, Ordering::Relaxed);
     }
 
@@ -270,8 +272,8 @@ impl Session {
     pub(crate) fn tick(&self, now_ms: u64, wall_ms: u64, limits: &Limits) {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let heartbeat = millis(limits.heartbeat);
-        let [stalled, seen, pinged] =
-            [&self.stalled_ms, &self.seen_ms, &self.pinged_ms].map(|at| at.load(Ordering::Relaxed));
+        let [stalled, seen, pinged] = [&self.stalled_ms, &self.last_seen_ms, &self.pinged_ms]
+            .map(|at| at.load(Ordering::Relaxed));
         if wall_ms >= self.credential.lock().0 {
             self.outbox.close(TOKEN_EXPIRED);
         } else if stalled != 0 && now_ms.saturating_sub(stalled) >= millis(limits.stall) {
@@ -321,7 +323,7 @@ mod tests {
     fn session() -> Session {
         let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("u").unwrap());
         let actor = Actor { tenant, user, device: None };
-        Session::new((1, 1), actor, (100 * SECOND, signed_by()), 0, Account::alone(usize::MAX))
+        Session::new((1, 1), actor, (100 * SECOND, signed_by()), 0, Account::standalone(usize::MAX))
     }
 
     fn signed_by() -> SignedBy {
@@ -353,7 +355,7 @@ mod tests {
             for session in [&responsive, &silent] {
                 session.tick(now, 0, &limits());
             }
-            responsive.note_alive(now);
+            responsive.mark_alive(now);
             assert_eq!(code(&silent).is_some(), now >= 40 * SECOND, "{now}");
         }
         assert_eq!((code(&responsive), code(&silent)), (None, Some(close::HEARTBEAT_MISSED)));
@@ -366,7 +368,7 @@ mod tests {
         assert_eq!(code(&expired), None);
         expired.tick(0, 100 * SECOND, &limits());
         assert_eq!(code(&expired), Some(close::TOKEN_EXPIRED));
-        stalled.note_stalled(5 * SECOND);
+        stalled.mark_stalled(5 * SECOND);
         stalled.tick(35 * SECOND - 1, 0, &limits());
         assert_eq!(code(&stalled), None);
         stalled.tick(35 * SECOND, 0, &limits());

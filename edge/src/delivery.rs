@@ -25,7 +25,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conversation::delivery::cursor::ChangeAt;
-use conversation::delivery::{ChangePosition, Effect, Pause, Progress, Rejoined, StartAt, Watched};
+use conversation::delivery::{
+    ChangePosition, Effect, Pause, Progress, RejoinOutcome, StartAt, Watched,
+};
 use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, Epoch, UserId};
 
@@ -80,22 +82,22 @@ impl Entry {
 
 /// Applies the decisions of the delivery rules that are safe under the lock, and records the rest
 /// in `effects`.
-fn collect(
+fn apply_decisions(
     conversation: ConversationId,
     stream: u64,
-    decided: Vec<Effect<Recipient>>,
+    decisions: Vec<Effect<Recipient>>,
     effects: &mut Effects,
 ) {
-    for effect in decided {
+    for effect in decisions {
         match effect {
-            Effect::Backfill { to: Recipient { session, .. }, have, overflow } => {
+            Effect::Backfill { to: Recipient { session, .. }, position: have, overflow } => {
                 if let Some(to_seq) = overflow {
                     encoder::notify_behind(&session, conversation, have.seq, to_seq);
                 }
                 let slow = overflow.is_some();
                 effects.backfills.push(Backfill { session, conversation, have, slow });
             }
-            Effect::Detached(recipient) => recipient.session.note_detached(&conversation),
+            Effect::Detached(recipient) => recipient.session.mark_detached(&conversation),
             Effect::Hole { after_ver } => {
                 effects.holes.push(Hole { conversation, after_ver, stream })
             }
@@ -117,18 +119,18 @@ impl Interest {
         guard: Option<AttachGuard>,
         effects: &mut Effects,
     ) {
-        let Some(is_new) = session.note_attached(conversation) else { return };
+        let Some(is_new) = session.mark_attached(conversation) else { return };
         let watched = &mut self.conversations.entry(conversation).or_default().watched;
         let recipient = || Recipient::new(session.clone(), guard);
         match from {
             // The notice that the user was added again may arrive before the change that removed
             // them.
-            StartAt::After(ver) if !is_new => watched.note_readd(session.id(), ver),
+            StartAt::After(ver) if !is_new => watched.record_readd(session.id(), ver),
             StartAt::Now { .. } if !is_new => {}
             StartAt::After(ver) => {
-                let decided = watched.join(recipient(), ver);
+                let decisions = watched.join(recipient(), ver);
                 let is_unwatched = watched.is_unwatched();
-                collect(conversation, self.streams, decided, effects);
+                apply_decisions(conversation, self.streams, decisions, effects);
                 if is_unwatched {
                     self.mark_dirty(conversation);
                 } else if let Some(entry) = self.conversations.get(&conversation) {
@@ -145,7 +147,7 @@ impl Interest {
     /// Records that an attached session has ended.
     pub(crate) fn detach(&mut self, conversation: &ConversationId) {
         let Some(entry) = self.conversations.get_mut(conversation) else { return };
-        entry.watched.note_ended();
+        entry.watched.record_ended();
         self.note_if_idle(conversation);
     }
 
@@ -156,7 +158,7 @@ impl Interest {
     }
 
     /// Handles the owner's response to a watch.
-    pub(crate) fn watching(
+    pub(crate) fn on_watch_response(
         &mut self,
         rid: u64,
         result: Result<Answer, Refusal>,
@@ -172,25 +174,28 @@ impl Interest {
                 let head = ChangePosition { ver: head_ver, seq: head_seq };
                 // Older owners omit the timestamp, so assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
-                let at = ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
+                let head_at =
+                    ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
                 let pending = watched
-                    .asked_by(rid)
+                    .waiting_for(rid)
                     .filter(|recipient| is_member(&recipient.session.actor.user));
-                pending.for_each(|recipient| recipient.report(conversation, at));
+                pending.for_each(|recipient| recipient.report(conversation, head_at));
                 if skips_gaps() {
                     watched.skip_to(head, head_epoch);
                 }
-                let decided = watched.answered(rid, head, head_epoch, is_member);
-                collect(conversation, self.streams, decided, effects);
+                let decisions = watched.on_response(rid, head, head_epoch, is_member);
+                apply_decisions(conversation, self.streams, decisions, effects);
                 entry.pair = pair;
                 entry.add_direct_peer(effects);
-                self.want_relay(conversation);
+                self.queue_relay_watch(conversation);
             }
             Err(refusal) if refusal.code.is_retryable() => {
-                watched.put_off(rid);
+                watched.retry_later(rid);
                 entry.retry = true;
             }
-            Ok(_) | Err(_) => collect(conversation, self.streams, watched.refused(rid), effects),
+            Ok(_) | Err(_) => {
+                apply_decisions(conversation, self.streams, watched.on_not_found(rid), effects)
+            }
         }
         self.note_if_idle(&conversation);
     }
@@ -201,7 +206,7 @@ impl Interest {
     }
 
     /// Delivers a change from the feed, or from a query that fills a hole.
-    pub(crate) fn delivered(
+    pub(crate) fn deliver(
         &mut self,
         delivery: Delivery,
         encoder: &EventEncoder,
@@ -209,19 +214,19 @@ impl Interest {
     ) {
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
-        let decided = entry.watched.offer(encoder.encode(delivery), effects);
-        if decided.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
+        let decisions = entry.watched.offer(encoder.encode(delivery), effects);
+        if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
             entry.shown_ver = 0;
         }
-        if !decided.is_empty() {
-            collect(conversation, self.streams, decided, effects);
+        if !decisions.is_empty() {
+            apply_decisions(conversation, self.streams, decisions, effects);
             self.note_if_idle(&conversation);
         }
         self.leave_owner(&conversation);
     }
 
     /// Handles the result of a query for a hole. `changes` is empty if the query failed.
-    pub(crate) fn hole_answered(
+    pub(crate) fn on_hole_response(
         &mut self,
         hole: Hole,
         changes: Vec<Delivery>,
@@ -235,10 +240,10 @@ impl Interest {
             return;
         }
         if changes.is_empty() {
-            return self.lagged(&conversation);
+            return self.rewatch(&conversation);
         }
         for delivery in changes {
-            self.delivered(delivery, encoder, effects);
+            self.deliver(delivery, encoder, effects);
         }
         let entry = self.conversations.get_mut(&conversation);
         if let Some(after_ver) = entry.and_then(|entry| entry.watched.retry_hole()) {
@@ -263,12 +268,13 @@ impl Interest {
         conversation: &ConversationId,
         progress: &mut Progress,
         effects: &mut Effects,
-    ) -> Rejoined {
+    ) -> RejoinOutcome {
         let entry = self.conversations.get_mut(conversation);
-        let rejoined = entry
-            .map_or(Rejoined::Gone, |entry| entry.watched.rejoin(session.id(), progress, effects));
-        if rejoined == Rejoined::Gone {
-            session.note_detached(conversation);
+        let rejoined = entry.map_or(RejoinOutcome::Gone, |entry| {
+            entry.watched.rejoin(session.id(), progress, effects)
+        });
+        if rejoined == RejoinOutcome::Gone {
+            session.mark_detached(conversation);
             self.note_if_idle(conversation);
         }
         rejoined
@@ -285,7 +291,7 @@ impl Interest {
         let entry = self.conversations.get_mut(conversation)?;
         let readd = entry.watched.remove(session.id(), ver);
         if readd.is_none() {
-            session.note_detached(conversation);
+            session.mark_detached(conversation);
             self.note_if_idle(conversation);
         }
         readd
@@ -311,7 +317,7 @@ fn skips_gaps() -> bool {
 #[cfg(test)]
 impl Interest {
     /// Creates an interest with no watches and one pending unwatch.
-    pub(crate) fn to_unwatch(shard: wire::ShardId) -> Self {
+    pub(crate) fn with_unwatch(shard: wire::ShardId) -> Self {
         let conversation =
             ConversationId { kind: wire::ConversationKind::Group, shard, unique: [7; 16] };
         Self { unwatch: vec![conversation], ..Self::default() }

@@ -42,7 +42,10 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     for (n, session) in sessions.iter().enumerate() {
         let end = started + slot(n) + GRACE;
         tokio::time::sleep_until(end).await;
-        while session.requests() > 0 && end.elapsed() < ACK_TIMEOUT && !session.outbox.is_closed() {
+        while session.pending_requests() > 0
+            && end.elapsed() < ACK_TIMEOUT
+            && !session.outbox.is_closed()
+        {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         session.outbox.close(GOING_AWAY);

@@ -49,9 +49,13 @@ impl Env {
         conversation: &ConversationId,
     ) -> Result<(), Refusal> {
         let zone = self.world.tenancy(tenant).map(|tenant| tenant.zone);
-        let fits = zone == Some(conversation.shard.zone)
+        let is_valid = zone == Some(conversation.shard.zone)
             && self.world.has_shard(&conversation.shard)
             && conversation.kind.is_chat();
-        if fits { Ok(()) } else { Err(Refusal::new(ErrorCode::NotFound, "no such conversation")) }
+        if is_valid {
+            Ok(())
+        } else {
+            Err(Refusal::new(ErrorCode::NotFound, "no such conversation"))
+        }
     }
 }

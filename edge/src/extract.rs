@@ -42,7 +42,7 @@ impl FromRequestParts<Arc<Shared>> for User {
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
         let user = Self::admit(parts, shared).await?;
-        Parameters::<NoParams>::of(&parts.uri)?;
+        Parameters::<NoParams>::from_uri(&parts.uri)?;
         Ok(user)
     }
 }
@@ -137,12 +137,12 @@ pub(crate) struct Parameters<T>(T);
 pub(crate) struct NoParams {}
 
 impl<T: DeserializeOwned> Parameters<T> {
-    pub(crate) fn of(uri: &Uri) -> Result<T, Refused> {
-        let read = Query::<T>::try_from_uri(uri);
-        read.map(|Query(parameters)| parameters).map_err(|error| {
-            let why = error.source().map(ToString::to_string).unwrap_or_default();
-            let why = truncate_middle(&why);
-            Refused::bad_request(format!("invalid query parameters: {why}"))
+    pub(crate) fn from_uri(uri: &Uri) -> Result<T, Refused> {
+        let parsed = Query::<T>::try_from_uri(uri);
+        parsed.map(|Query(parameters)| parameters).map_err(|error| {
+            let reason = error.source().map(ToString::to_string).unwrap_or_default();
+            let reason = truncate_middle(&reason);
+            Refused::bad_request(format!("invalid query parameters: {reason}"))
         })
     }
 }
@@ -155,7 +155,7 @@ impl<T: DeserializeOwned> FromRequestParts<Arc<Shared>> for UserQuery<T> {
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
         let user = User::admit(parts, shared).await?;
-        Ok(Self(user, Parameters::of(&parts.uri)?))
+        Ok(Self(user, Parameters::from_uri(&parts.uri)?))
     }
 }
 
@@ -199,7 +199,7 @@ pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>,
         let next = next.map_err(|_| Refused::bad_request("the request body timed out"))?;
         let Some(chunk) = next else { break };
         let chunk = chunk.map_err(|_| Refused::bad_request("the request body was truncated"))?;
-        progress.note(chunk.len());
+        progress.record(chunk.len());
         len += chunk.len();
         if len <= limits::HTTP_BODY_BYTES {
             body.extend_from_slice(&chunk);
@@ -225,8 +225,8 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
         return Err(Refused::bad_request("the body must be a JSON object"));
     }
     serde_json::from_str(text).map_err(|error| {
-        let why = truncate_middle(&error.to_string());
-        Refused::bad_request(format!("invalid request body: {why}"))
+        let reason = truncate_middle(&error.to_string());
+        Refused::bad_request(format!("invalid request body: {reason}"))
     })
 }
 
@@ -246,7 +246,7 @@ mod tests {
         let long = "x".repeat(10_000);
         let body = parse::<CreateGroup>(format!(r#"{{"{long}":1}}"#).as_bytes()).err().unwrap();
         let uri = format!("/v1/inbox?{long}=1").parse().unwrap();
-        let parameters = Parameters::<NoParams>::of(&uri).err().unwrap();
+        let parameters = Parameters::<NoParams>::from_uri(&uri).err().unwrap();
         for detail in [body.detail, parameters.detail] {
             assert!(detail.contains("x`, ") && detail.len() < 300, "{detail}");
         }

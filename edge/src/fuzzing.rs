@@ -38,7 +38,7 @@ pub fn body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 /// # Errors
 /// The problem that the client would get.
 pub fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    Parameters::of(uri).map_err(problem)
+    Parameters::from_uri(uri).map_err(problem)
 }
 
 /// Extracts the token of a stream request.
@@ -85,14 +85,14 @@ pub fn open_ticket(ticket: &[u8]) -> Option<Vec<u8>> {
         .open(ticket, TICKET_TIME_S)
 }
 
-/// Reads a WebSocket stream to its end and passes each text message to `take`. Returns the close
+/// Reads a WebSocket stream to its end and passes each text message to `on_text`. Returns the close
 /// code if the client violated the protocol.
-pub fn websocket(bytes: &[u8], mut take: impl FnMut(&str)) -> Option<u16> {
+pub fn websocket(bytes: &[u8], mut on_text: impl FnMut(&str)) -> Option<u16> {
     let mut socket = Socket::new(tokio::io::join(bytes, tokio::io::sink()), Bytes::new());
     let mut cx = Context::from_waker(Waker::noop());
     loop {
         match socket.poll_read(&mut cx) {
-            Poll::Ready(Incoming::Text(text)) => take(&text),
+            Poll::Ready(Incoming::Text(text)) => on_text(&text),
             Poll::Ready(Incoming::Heartbeat) => {}
             Poll::Ready(Incoming::Closed | Incoming::Disconnected) => return None,
             Poll::Ready(Incoming::Violation(close)) => return Some(close.code),

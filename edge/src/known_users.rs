@@ -19,13 +19,13 @@ const CONCURRENT_LOOKUPS: usize = 64;
 /// # Errors
 /// The error from the user's home.
 pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> Result<(), Refusal> {
-    let Some(own) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else {
+    let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return Ok(());
     };
     if !is_required(route, actor) {
         return Ok(());
     }
-    route.command(own, actor.clone(), UserCommand::Register).await.map(|_| ())
+    route.command(user_stream, actor.clone(), UserCommand::Register).await.map(|_| ())
 }
 
 /// Checks that `actor` may add these users.
@@ -42,7 +42,7 @@ pub(crate) async fn check(
     }
     let others = users.iter().filter(|user| **user != actor.user);
     stream::iter(others.map(Ok))
-        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| is_known(route, actor, user))
+        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| ensure_known(route, actor, user))
         .await
 }
 
@@ -50,14 +50,16 @@ fn is_required(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> bool {
     route.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.known_members_only)
 }
 
-async fn is_known(
+async fn ensure_known(
     route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    let Some(own) = route.env.world.user_stream_id(&actor.tenant, user) else { return Ok(()) };
+    let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, user) else {
+        return Ok(());
+    };
     // Query on the edge's own behalf, because users can only read their own stream.
-    match route.query(own, None, Query::View { members_after: None }).await? {
+    match route.query(user_stream, None, Query::View { members_after: None }).await? {
         Answer::View { view, .. } if view.head_ver > 0 => Ok(()),
         Answer::View { .. } => {
             let message = format!("{user} has never connected and cannot be added yet");

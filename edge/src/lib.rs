@@ -2,7 +2,8 @@
 //! durable state.
 //!
 //! Modules depend only on those listed below them. Requests travel down the list; events travel up
-//! through traits that the lower layer defines (`route::feed::Feed`, `delivery::dispatcher::Observer`).
+//! through traits that the lower layer defines (`route::feed::Feed`,
+//! `delivery::dispatcher::Observer`).
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -24,7 +25,7 @@
 //! | `admission` | data residency, connection, rate and memory limits, load shedding |
 //! | `problem`, `env`, `options` | error responses, node identity, configured limits |
 //!
-//! A new transport is one folder in `transport` that calls `auth`, `admission` and `session`.
+//! A new transport is one directory in `transport` that calls `auth`, `admission` and `session`.
 //!
 //! The edge makes no decisions about conversations. The shard owner decides on permissions,
 //! duplicates and membership, `topology` on shard ownership, and `conversation::delivery` on which
@@ -166,17 +167,17 @@ impl Edge {
 
     /// Replaces the TLS configuration for new handshakes. Open connections are unaffected. Has no
     /// effect on an edge that was started without TLS.
-    pub fn renew(&self, tls: Tls) {
+    pub fn renew_tls(&self, tls: Tls) {
         self.listener.renew_tls(tls);
     }
 
     /// Closes the sessions of a tenant, or of one of its users, with 4001. Returns their number.
     #[must_use]
     pub fn end_sessions(&self, tenant: &TenantId, user: Option<&UserId>) -> usize {
-        let of =
+        let is_target =
             |actor: &Actor| actor.tenant == *tenant && user.is_none_or(|user| actor.user == *user);
         let sessions = self.shared.sessions.registry.all();
-        let ended: Vec<_> = sessions.iter().filter(|session| of(&session.actor)).collect();
+        let ended: Vec<_> = sessions.iter().filter(|session| is_target(&session.actor)).collect();
         ended.iter().for_each(|session| session.outbox.close(client::ENDED_BY_OPERATOR));
         ended.len()
     }

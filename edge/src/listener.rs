@@ -76,7 +76,7 @@ pub(crate) fn into_stream(upgraded: Upgraded) -> Result<(CountedStream, Bytes), 
 /// Accepts connections until the edge stops.
 pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, router: Router) {
     let connections = Connections::new(listener.env.limits.http_connections);
-    let mut overdue = 0;
+    let mut accepts_before_yield = 0;
     loop {
         let (stream, from) = match socket.accept().await {
             Ok(accepted) => accepted,
@@ -91,23 +91,27 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
         let proxy = listener.proxies.header_of(from.ip());
         let check = match proxy {
             Some(_) => Some(AddressCheck::default()),
-            None => AddressCheck::of(&listener, from.ip()),
+            None => AddressCheck::run(&listener, from.ip()),
         };
         let Some(check) = check else { continue };
-        let connection = connections.take().await;
+        let connection = connections.acquire().await;
         let accepted = Accepted { stream, from: from.ip(), proxy, check };
-        let served = serve(listener.clone(), router.clone(), connection, accepted);
-        listener.env.tasks.spawn_until_stop("connection", served);
-        overdue = if overdue == 0 { yield_to_sessions().await } else { overdue - 1 };
+        let task = serve(listener.clone(), router.clone(), connection, accepted);
+        listener.env.tasks.spawn_until_stop("connection", task);
+        accepts_before_yield = if accepts_before_yield == 0 {
+            yield_to_sessions().await
+        } else {
+            accepts_before_yield - 1
+        };
     }
 }
 
 /// Yields so that a burst of connections does not starve sessions. Returns how many connections to
 /// accept without yielding, to make up for the wait.
 async fn yield_to_sessions() -> u128 {
-    let began = Instant::now();
+    let started = Instant::now();
     tokio::task::yield_now().await;
-    began.elapsed().as_micros() / ACCEPT_INTERVAL_MAX.as_micros()
+    started.elapsed().as_micros() / ACCEPT_INTERVAL_MAX.as_micros()
 }
 
 struct Accepted {
@@ -129,7 +133,7 @@ struct AddressCheck {
 
 impl AddressCheck {
     /// Returns `None` if the connection must be closed without a response.
-    fn of(listener: &Listener, address: IpAddr) -> Option<Self> {
+    fn run(listener: &Listener, address: IpAddr) -> Option<Self> {
         let Ok(permit) = listener.admission.addresses.connect(address) else {
             count_rejected("address");
             return None;
@@ -175,7 +179,7 @@ async fn serve(
         unsent: None,
     };
     if http == HttpVersion::Http2 {
-        let io = DeadlineIo::unwatched(client, connection.clone(), deadlines);
+        let io = DeadlineIo::write_only(client, connection.clone(), deadlines);
         let (tasks, limits) = (listener.env.tasks.clone(), &listener.env.limits);
         let served = http2::serve(tasks, connection.clone(), io, requests, limits);
         tokio::select! {
@@ -217,7 +221,7 @@ async fn negotiate(
             return None;
         };
         if let Some(client) = forwarded {
-            check = AddressCheck::of(listener, client)?;
+            check = AddressCheck::run(listener, client)?;
         }
     }
     let (stream, http) = match &listener.tls {

@@ -61,7 +61,7 @@ fn tick_sessions(shared: &Shared, stripe: usize) {
     shared.sessions.registry.for_each_in(stripe, |session| {
         session.tick(now_ms, wall_ms, &shared.env.limits);
         if sends_presence && session.outbox.take_lost_presence() {
-            shared.presences.repeat(session);
+            shared.presences.resend(session);
         }
     });
 }

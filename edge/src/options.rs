@@ -18,8 +18,8 @@ config::section! {
         /// Maximum number of sessions between the upgrade and `hello`. The edge lowers this limit
         /// while it is overloaded. Further sessions are rejected with 503 `overloaded`.
         starting: usize = default("4096") in COUNT,
-        /// Maximum number of concurrent HTTP connections, not counting sessions. At the limit, a new
-        /// connection evicts the oldest unauthenticated one, or else the one that has been idle
+        /// Maximum number of concurrent HTTP connections, not counting sessions. At the limit, a
+        /// new connection evicts the oldest unauthenticated one, or else the one that has been idle
         /// longest. If every connection has a request in progress, the edge stops accepting.
         http_connections: usize = default("8192") in COUNT,
         /// Maximum number of connections and sessions per IPv4 address or IPv6 /64. Further
@@ -35,19 +35,19 @@ config::section! {
         /// slow request gets extra time according to `http_bytes_per_second_min`, but must never
         /// pause for longer than this.
         http_head as "http_head_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
-        /// Timeout for the request body, extended in the same way. The request is then rejected with
-        /// 400 `bad_request`.
+        /// Timeout for the request body, extended in the same way. The request is then rejected
+        /// with 400 `bad_request`.
         http_read as "http_read_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
-        /// Minimum average rate of a request head or body. The timeout grows by one second each time
-        /// this many bytes arrive.
+        /// Minimum average rate of a request head or body. The timeout grows by one second each
+        /// time this many bytes arrive.
         http_bytes_per_second_min: u32 = default("200") in COUNT,
         /// Closes the connection if the client reads nothing of a response for this long.
         http_write as "http_write_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Closes the connection after this long without a request. Keep it above the idle timeout
         /// of any proxy in front of the edge.
         http_idle as "http_idle_seconds": Duration = default("75") in SECONDS => Duration::from_secs,
-        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed after
-        /// this many responses; HTTP/2 refuses further streams until one completes.
+        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
+        /// after this many responses; HTTP/2 refuses further streams until one completes.
         http_pipelined: u32 = default("32") in COUNT,
         /// Maximum number of outstanding requests per shard. Further requests fail with
         /// `overloaded`.
@@ -63,14 +63,15 @@ config::section! {
         /// Memory for the queued events of all sessions. One user can use 1/16 of the free part. On
         /// overflow, the users with the most queued events are marked `behind` first.
         outbox_memory_bytes: usize = default("268435456") in MEMORY,
-        /// Memory for history pages that clients have not read yet. One user can use 1/16 of it. When
-        /// it is full, further pages wait; HTTP requests fail with 503 `overloaded` after 5 seconds.
+        /// Memory for history pages that clients have not read yet. One user can use 1/16 of it.
+        /// When it is full, further pages wait; HTTP requests fail with 503 `overloaded` after 5
+        /// seconds.
         page_memory_bytes: usize = default("268435456") in MEMORY,
-        /// How long a request waits for the conversation's home, including takeovers, before it fails
-        /// with `home_unavailable`.
+        /// How long a request waits for the conversation's home, including takeovers, before it
+        /// fails with `home_unavailable`.
         home_deadline as "home_deadline_seconds": Duration = default("30") in SECONDS => Duration::from_secs,
-        /// How long `hello` waits for the homes of the user's conversations. Conversations whose home
-        /// responds later are attached then.
+        /// How long `hello` waits for the homes of the user's conversations. Conversations whose
+        /// home responds later are attached then.
         hello_wait as "hello_wait_ms": Duration = default("3000") in MILLIS => Duration::from_millis,
         /// How long events are held after `hello` for the client's first frame. If that frame is a
         /// `sync`, its response is sent first.
@@ -86,11 +87,11 @@ config::section! {
         bad_frames: u32 = default("20") in COUNT,
         /// Time window for `bad_frames`.
         abuse_window as "abuse_window_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
-        /// How long the edge stays subscribed to a conversation after its last session ends, in case
-        /// clients reconnect.
+        /// How long the edge stays subscribed to a conversation after its last session ends, in
+        /// case clients reconnect.
         linger as "linger_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
-        /// Maximum lifetime of a session, even if its token is valid for longer. The session is then
-        /// closed with code 4001.
+        /// Maximum lifetime of a session, even if its token is valid for longer. The session is
+        /// then closed with code 4001.
         session as "session_seconds": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
         /// Lifetime of a stream token.
         stream_token as "stream_token_seconds": Duration = default("60") in 1..=60 => Duration::from_secs,

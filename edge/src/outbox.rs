@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
     state: Mutex<State>,
     account: Account,
     /// Wakes the session's task.
-    pump: AtomicWaker,
+    waker: AtomicWaker,
 }
 
 #[derive(Default)]
@@ -41,11 +41,11 @@ struct State {
     /// Holds events back while the client may still sync.
     settling: Settling,
     /// Whether any event has been sent.
-    has_begun: bool,
+    has_sent_event: bool,
     closed: bool,
     close: Option<Close>,
     /// The backfill task, while it waits for space or for settling to end.
-    room: Option<Waker>,
+    backfill_waker: Option<Waker>,
 }
 
 /// A queued event.
@@ -88,20 +88,20 @@ pub(crate) enum Pushed {
 impl Outbox {
     /// Creates an empty outbox that charges its events to `account`.
     pub(crate) fn new(account: Account) -> Self {
-        Self { state: Mutex::default(), account, pump: AtomicWaker::new() }
+        Self { state: Mutex::default(), account, waker: AtomicWaker::new() }
     }
 
     /// Modifies the queued events and updates the memory account.
-    fn change<T>(&self, state: &mut State, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T>(&self, state: &mut State, change: impl FnOnce(&mut State) -> T) -> T {
         let before = state.events.load();
-        let done = change(state);
-        self.account.change(before, state.events.load());
-        done
+        let result = change(state);
+        self.account.update(before, state.events.load());
+        result
     }
 
     /// Returns the effective bound, which is a single event once the user has exhausted their
     /// memory share.
-    fn within(&self, bound: Bound) -> Bound {
+    fn effective_bound(&self, bound: Bound) -> Bound {
         if bound.bytes == usize::MAX || self.account.has_room() {
             bound
         } else {
@@ -121,14 +121,14 @@ impl Outbox {
             return Pushed::Closed;
         }
         if self.account.sheds(lane) {
-            return state.events.lose(lane);
+            return state.events.reject(lane);
         }
-        let bound = self.within(bound);
-        let pushed = self.change(&mut state, |state| state.events.push(lane, event, bound));
-        let is_quiet = state.settling.holds();
+        let bound = self.effective_bound(bound);
+        let pushed = self.update(&mut state, |state| state.events.push(lane, event, bound));
+        let is_held_back = state.settling.holds_events();
         drop(state);
-        if pushed == Pushed::Queued && !is_quiet {
-            self.pump.wake();
+        if pushed == Pushed::Queued && !is_held_back {
+            self.waker.wake();
         }
         pushed
     }
@@ -145,33 +145,33 @@ impl Outbox {
         if !state.closed {
             state.responses.push_back(frame);
             drop(state);
-            self.pump.wake();
+            self.waker.wake();
         }
     }
 
     /// Queues a ping.
     pub(crate) fn ping(&self) {
         self.state.lock().ping = true;
-        self.pump.wake();
+        self.waker.wake();
     }
 
     /// Closes the session after the queued responses are written. Only the first reason is kept.
     pub(crate) fn close(&self, close: Close) {
         self.state.lock().close.get_or_insert(close);
-        self.pump.wake();
+        self.waker.wake();
     }
 
     /// Ready with true when the outbox is at most half full, or with false when the session has
     /// ended.
-    pub(crate) fn poll_room(&self, cx: &mut Context<'_>, bound: Bound) -> Poll<bool> {
+    pub(crate) fn poll_capacity(&self, cx: &mut Context<'_>, bound: Bound) -> Poll<bool> {
         let mut state = self.state.lock();
         if state.closed {
             return Poll::Ready(false);
         }
-        if state.events.is_half_empty(self.within(bound)) {
+        if state.events.is_half_empty(self.effective_bound(bound)) {
             return Poll::Ready(true);
         }
-        state.room = Some(cx.waker().clone());
+        state.backfill_waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
@@ -183,53 +183,53 @@ impl Outbox {
     pub(crate) fn withdraw(&self, conversation: &ConversationId, after: SyncAfter) {
         let mut state = self.state.lock();
         let after = match after {
-            SyncAfter::Seq(_) if !state.has_begun => SyncAfter::Seq(0),
+            SyncAfter::Seq(_) if !state.has_sent_event => SyncAfter::Seq(0),
             SyncAfter::Seq(_) | SyncAfter::Ver(_) => after,
         };
-        self.change(&mut state, |state| state.events.withdraw(conversation, after));
+        self.update(&mut state, |state| state.events.withdraw(conversation, after));
     }
 
     /// Updates the settling state, and releases the events if nothing holds them back any more.
     pub(crate) fn settle(&self, change: impl FnOnce(&mut Settling)) {
         let mut state = self.state.lock();
-        let held = state.settling.holds();
+        let was_held_back = state.settling.holds_events();
         change(&mut state.settling);
-        let is_released = held && !state.settling.holds();
-        let waiting = if is_released { state.room.take() } else { None };
+        let is_released = was_held_back && !state.settling.holds_events();
+        let backfill_waker = if is_released { state.backfill_waker.take() } else { None };
         drop(state);
         if is_released {
-            self.pump.wake();
+            self.waker.wake();
         }
-        if let Some(waiting) = waiting {
-            waiting.wake();
+        if let Some(backfill_waker) = backfill_waker {
+            backfill_waker.wake();
         }
     }
 
     /// Ready when events are not held back, or the session has ended.
     pub(crate) fn poll_settled(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
-        if !state.settling.holds() || state.closed {
+        if !state.settling.holds_events() || state.closed {
             return Poll::Ready(());
         }
-        state.room = Some(cx.waker().clone());
+        state.backfill_waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
     /// Registers the session's task to be woken by later pushes.
     pub(crate) fn register(&self, cx: &Context<'_>) {
-        self.pump.register(cx.waker());
+        self.waker.register(cx.waker());
     }
 
     /// Wakes the session's task.
     pub(crate) fn wake(&self) {
-        self.pump.wake();
+        self.waker.wake();
     }
 
     /// Passes the next frames to `write`: at least one, and more while their total size is at most
     /// `max` bytes.
     pub(crate) fn take(&self, bound: Bound, max: usize, mut write: impl FnMut(Outgoing)) {
         let mut state = self.state.lock();
-        self.change(&mut state, |state| {
+        self.update(&mut state, |state| {
             let mut bytes = 0;
             while let Some(len) = state.peek_len() {
                 if bytes > 0 && bytes + len > max {
@@ -241,11 +241,11 @@ impl Outbox {
             }
         });
         state.shrink();
-        if let Some(room) = state.room.take() {
-            if state.events.is_half_empty(self.within(bound)) {
-                room.wake();
+        if let Some(backfill_waker) = state.backfill_waker.take() {
+            if state.events.is_half_empty(self.effective_bound(bound)) {
+                backfill_waker.wake();
             } else {
-                state.room = Some(room);
+                state.backfill_waker = Some(backfill_waker);
             }
         }
     }
@@ -269,13 +269,13 @@ impl Outbox {
     /// Discards all queued frames and rejects further ones.
     pub(crate) fn end(&self) {
         let mut state = self.state.lock();
-        let room = state.room.take();
-        self.change(&mut state, |state| {
+        let backfill_waker = state.backfill_waker.take();
+        self.update(&mut state, |state| {
             *state = State { closed: true, close: state.close, ..State::default() };
         });
         drop(state);
-        if let Some(room) = room {
-            room.wake();
+        if let Some(backfill_waker) = backfill_waker {
+            backfill_waker.wake();
         }
     }
 
@@ -293,8 +293,8 @@ impl State {
         if let Some(response) = self.responses.pop_front() {
             return Some(Outgoing::Frame(response));
         }
-        let event = if self.settling.holds() { None } else { self.events.pop() };
-        self.has_begun |= event.is_some();
+        let event = if self.settling.holds_events() { None } else { self.events.pop() };
+        self.has_sent_event |= event.is_some();
         event.map(|event| Outgoing::Frame(event.frame))
     }
 
@@ -302,7 +302,7 @@ impl State {
         if self.ping {
             return Some(1);
         }
-        let event = || if self.settling.holds() { None } else { self.events.peek_len() };
+        let event = || if self.settling.holds_events() { None } else { self.events.peek_len() };
         self.responses.front().map(Encoded::len).or_else(event)
     }
 
@@ -329,7 +329,7 @@ mod tests {
     }
 
     fn event(n: u8, seq: u64, len: usize) -> Queued {
-        Queued { conversation: Some(conversation(n)), seq, frame: Encoded::of(n, len) }
+        Queued { conversation: Some(conversation(n)), seq, frame: Encoded::dummy(n, len) }
     }
 
     /// Returns the first byte of each frame in the next batch.
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_full_outbox_rejects_new_events_and_keeps_the_queued_ones() {
-        let outbox = Outbox::new(Account::alone(usize::MAX));
+        let outbox = Outbox::new(Account::standalone(usize::MAX));
         for seq in 1..=4 {
             assert_eq!(outbox.push(event(1, seq, 10), BOUND), Pushed::Queued);
         }
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn an_outbox_accepts_only_one_event_when_the_memory_budget_is_exhausted() {
-        let outbox = Outbox::new(Account::alone(0));
+        let outbox = Outbox::new(Account::standalone(0));
         assert_eq!(outbox.push(event(1, 1, 50), BOUND), Pushed::Queued);
         assert_eq!(outbox.push(event(1, 2, 1), BOUND), Pushed::Full);
         outbox.push_always(event(1, 0, 1));
@@ -375,20 +375,20 @@ mod tests {
 
     #[test]
     fn responses_overtake_events_and_settling_holds_only_events() {
-        let outbox = Outbox::new(Account::alone(usize::MAX));
+        let outbox = Outbox::new(Account::standalone(usize::MAX));
         outbox.settle(|settling| *settling = Settling::begin());
         outbox.push(event(1, 1, 3), BOUND);
-        outbox.respond(Encoded::of(b'a', 6));
+        outbox.respond(Encoded::dummy(b'a', 6));
         outbox.ping();
         assert_eq!(take(&outbox, 100), [b'p', b'a']);
         assert!(take(&outbox, 100).is_empty());
-        outbox.settle(Settling::pass);
+        outbox.settle(Settling::stop_waiting);
         assert_eq!(take(&outbox, 100), [1]);
     }
 
     #[test]
     fn a_sync_before_the_first_event_also_withdraws_messages_the_client_has() {
-        let outbox = Outbox::new(Account::alone(usize::MAX));
+        let outbox = Outbox::new(Account::standalone(usize::MAX));
         for queued in [event(1, 270, 1), event(1, 272, 1), event(1, 0, 1), event(2, 9, 1)] {
             outbox.push(queued, BOUND);
         }
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_later_sync_withdraws_only_newer_messages_of_its_conversation() {
-        let outbox = Outbox::new(Account::alone(usize::MAX));
+        let outbox = Outbox::new(Account::standalone(usize::MAX));
         outbox.push(event(2, 8, 1), BOUND);
         assert_eq!(take(&outbox, 100), [2]);
         for queued in [event(1, 1, 1), event(1, 2, 1), event(1, 0, 1), event(2, 9, 1)] {

@@ -40,7 +40,7 @@ use watchers::{LimitExceeded, Watchers};
 pub(crate) struct Presences {
     state: Mutex<State>,
     /// Notified when there is something to send to the hub.
-    work: Arc<Notify>,
+    wakeup: Arc<Notify>,
     hub: Arc<HubService>,
     started: Instant,
     world: Arc<World>,
@@ -82,16 +82,16 @@ impl Presences {
             resuming: HashMap::new(),
         };
         let hub = HubService::start(node.clone(), world.clone(), mesh.clone(), tasks);
-        let (state, work) = (Mutex::new(state), Arc::<Notify>::default());
+        let (state, wakeup) = (Mutex::new(state), Arc::<Notify>::default());
         let presences = Arc::new(Self {
             state,
-            work: work.clone(),
+            wakeup: wakeup.clone(),
             hub,
             started: Instant::now(),
             world: world.clone(),
             region: node.region,
         });
-        let link = link::run(mesh.clone(), node.region, presences.clone(), work);
+        let link = link::run(mesh.clone(), node.region, presences.clone(), wakeup);
         tasks.spawn_until_stop("presence", link);
         presences
     }
@@ -114,11 +114,11 @@ impl Presences {
     pub(crate) fn begin(&self, session: &Session) {
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.state.lock();
-        state.devices.come(&user, session.number, now_ms);
+        state.devices.connect(&user, session.number, now_ms);
         if let Some(privacy_settings) = session.privacy_settings() {
-            state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
+            state.devices.set_privacy(&user, privacy_settings.privacy.clone(), now_ms);
         }
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Applies the privacy settings of a session's user, to how they are seen and to what they see.
@@ -126,9 +126,9 @@ impl Presences {
         let Some(privacy_settings) = session.privacy_settings() else { return };
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.state.lock();
-        if state.devices.has(&user) {
-            state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
-            self.work.notify_one();
+        if state.devices.contains(&user) {
+            state.devices.set_privacy(&user, privacy_settings.privacy.clone(), now_ms);
+            self.wakeup.notify_one();
         }
         state.watchers.refresh(session);
     }
@@ -136,8 +136,8 @@ impl Presences {
     /// Applies changed privacy settings of a user who may have no session.
     pub(crate) fn update_privacy(&self, actor: &Actor, privacy: Privacy) {
         let now_ms = self.now_ms();
-        self.state.lock().devices.allow(&user_key(actor), Arc::new(privacy), now_ms);
-        self.work.notify_one();
+        self.state.lock().devices.set_privacy(&user_key(actor), Arc::new(privacy), now_ms);
+        self.wakeup.notify_one();
     }
 
     /// Sets the status that a device has chosen.
@@ -148,7 +148,7 @@ impl Presences {
             resuming.has_set_state = true;
         }
         state.devices.set(&user_key(&session.actor), session.number, presence, now);
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Subscribes a session to the presence of users.
@@ -159,11 +159,11 @@ impl Presences {
         let now_ms = self.now_ms();
         let mut state = self.state.lock();
         let new_users = state.watchers.watch(session, users, now_ms).map_err(|LimitExceeded| {
-            let most = wire::limits::PRESENCE_WATCHES;
-            Refusal::new(ErrorCode::TooLarge, format!("a session can watch at most {most} users"))
+            let max = wire::limits::PRESENCE_WATCHES;
+            Refusal::new(ErrorCode::TooLarge, format!("a session can watch at most {max} users"))
         })?;
         new_users.into_iter().for_each(|user| state.subscription.watch(user));
-        self.work.notify_one();
+        self.wakeup.notify_one();
         Ok(())
     }
 
@@ -176,7 +176,7 @@ impl Presences {
         }
         if let Some(user) = state.watchers.add_direct_peer(session, user, now_ms) {
             state.subscription.watch(user);
-            self.work.notify_one();
+            self.wakeup.notify_one();
         }
     }
 
@@ -184,15 +184,15 @@ impl Presences {
     pub(crate) fn unwatch(&self, session: &Session, users: &[UserId]) {
         let mut state = self.state.lock();
         if let Some(resuming) = state.resuming.get_mut(&session.number) {
-            let room = wire::limits::PRESENCE_WATCHES - resuming.unwatched.len();
-            resuming.unwatched.extend(users.iter().take(room).cloned());
+            let capacity = wire::limits::PRESENCE_WATCHES - resuming.unwatched.len();
+            resuming.unwatched.extend(users.iter().take(capacity).cloned());
         }
         for user in users {
             if let Some(user) = state.watchers.unwatch(session, user) {
                 state.subscription.unwatch(&user);
             }
         }
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Records that a session has ended.
@@ -202,14 +202,14 @@ impl Presences {
         let user = user_key(&session.actor);
         if let Some(device) = state.device(&user, session.number) {
             let expires_ms = now.0 + self.retention_ms(&session.actor.tenant);
-            state.ended.keep(user.clone(), session.ticket, device, expires_ms);
+            state.ended.insert(user.clone(), session.ticket, device, expires_ms);
         }
         state.resuming.remove(&session.number);
-        state.devices.leave(&user, session.number, now);
+        state.devices.disconnect(&user, session.number, now);
         for user in state.watchers.end(session) {
             state.subscription.unwatch(&user);
         }
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Handles timeouts. Called about once a second.
@@ -221,8 +221,8 @@ impl Presences {
     }
 
     /// Resends all watched presence to a session that has dropped updates.
-    pub(crate) fn repeat(&self, session: &Session) {
-        self.state.lock().watchers.repeat(session);
+    pub(crate) fn resend(&self, session: &Session) {
+        self.state.lock().watchers.resend(session);
     }
 }
 
@@ -246,7 +246,7 @@ impl link::HubClient for Presences {
             frames.push(devices::next_report_frame(&mut state.unsent, is_all));
             state.has_sent_snapshot |= state.unsent.is_empty();
         }
-        frames.extend(state.subscription.frame());
+        frames.extend(state.subscription.next_frame());
         if frames.is_empty() {
             let due = state.devices.next_due_ms();
             return Err(due.map(|due| Duration::from_millis(due.saturating_sub(now_ms))));
@@ -259,7 +259,7 @@ impl link::HubClient for Presences {
         let State { subscription, watchers, .. } = &mut *state;
         for (number, privacy) in privacy {
             if let Some(user) = subscription.user(number) {
-                watchers.allow(user, privacy);
+                watchers.set_privacy(user, privacy);
             }
         }
         for (number, presence) in users {

@@ -89,7 +89,7 @@ impl Region {
     }
 
     /// Returns whether a session is at this edge.
-    pub(crate) fn is_here(&self, session: &SessionEntry) -> bool {
+    pub(crate) fn is_local(&self, session: &SessionEntry) -> bool {
         session.run == self.run
     }
 
@@ -142,10 +142,10 @@ impl Region {
 
     /// Queues the end of a session for publication.
     pub(crate) fn note_ended(&self, session: &Session) {
-        self.note_gone(self.entry_of(session));
+        self.queue_ended(self.entry_of(session));
     }
 
-    fn note_gone(&self, session: SessionEntry) {
+    fn queue_ended(&self, session: SessionEntry) {
         let mut unpublished = self.unpublished.lock();
         if unpublished.ended.len() < UNPUBLISHED_MAX {
             unpublished.ended.push(session);
@@ -153,7 +153,7 @@ impl Region {
     }
 
     fn entry_of(&self, session: &Session) -> SessionEntry {
-        self.entry(&session.actor, (session.number, session.since_ms), session.has_device_id)
+        self.entry(&session.actor, (session.number, session.started_ms), session.has_device_id)
     }
 }
 
@@ -162,7 +162,7 @@ pub(crate) struct Registration(Option<(Arc<Region>, SessionEntry)>);
 
 impl Registration {
     /// Keeps the entry, because the session has begun.
-    pub(crate) fn keep(mut self) {
+    pub(crate) fn commit(mut self) {
         self.0 = None;
     }
 }
@@ -170,7 +170,7 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         if let Some((region, session)) = self.0.take() {
-            region.note_gone(session);
+            region.queue_ended(session);
         }
     }
 }

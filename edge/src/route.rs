@@ -121,21 +121,21 @@ impl<F: Feed> Route<F> {
         link
     }
 
-    /// Runs `work` on the watches of a conversation's shard, under its lock. Not reentrant.
+    /// Runs `f` on the watches of a conversation's shard, under its lock. Not reentrant.
     pub(crate) fn interest<T>(
         self: &Arc<Self>,
         conversation: &ConversationId,
-        work: impl FnOnce(&mut F::Watches) -> T,
+        f: impl FnOnce(&mut F::Watches) -> T,
     ) -> T {
         let _guard = self.lock_shared();
-        self.link(&self.homes.shard_of(conversation)).interest(work)
+        self.link(&self.homes.shard_of(conversation)).interest(f)
     }
 
     /// Handles an owner's notice that a conversation has moved. `rid` is the redirected request, or
     /// `None` if an established watch has ended.
-    fn moved(
+    fn on_moved(
         self: &Arc<Self>,
-        at: &Link<F>,
+        link: &Link<F>,
         rid: Option<u64>,
         conversation: ConversationId,
         home: Home,
@@ -146,9 +146,9 @@ impl<F: Feed> Route<F> {
         // Either the move was already known and nothing remains on this link, or the owner's
         // information is older than this edge's.
         match rid {
-            Some(rid) if rid % 2 == 0 => at.answered(rid, Err(unavailable())),
-            Some(rid) => at.interest(|interest| interest.postpone(rid)),
-            None => at.interest(|interest| interest.lagged(&conversation)),
+            Some(rid) if rid % 2 == 0 => link.on_response(rid, Err(unavailable())),
+            Some(rid) => link.interest(|interest| interest.postpone(rid)),
+            None => link.interest(|interest| interest.rewatch(&conversation)),
         }
     }
 
@@ -157,7 +157,7 @@ impl<F: Feed> Route<F> {
     fn follow_move(self: &Arc<Self>, conversation: ConversationId, home: Home) -> bool {
         let guard = self.move_lock.write();
         let old = self.link(&self.homes.shard_of(&conversation));
-        if !self.homes.learn(&self.env.world, conversation, home) {
+        if !self.homes.update(&self.env.world, conversation, home) {
             return false;
         }
         tracing::debug!(%conversation, shard = %home.shard, n = home.generation, "the conversation has moved");
@@ -165,8 +165,8 @@ impl<F: Feed> Route<F> {
         let new = self.link(&home.shard);
         let requests = old.requests().take(&conversation);
         let refused: Vec<_> = {
-            let mut taking = new.requests();
-            requests.into_iter().filter_map(|request| taking.push_again(request)).collect()
+            let mut queue = new.requests();
+            requests.into_iter().filter_map(|request| queue.requeue(request)).collect()
         };
         if let Some(watched) = old.interest(|interest| interest.take(&conversation)) {
             new.interest(|interest| interest.put(conversation, watched));
@@ -175,18 +175,18 @@ impl<F: Feed> Route<F> {
         new.signals().put_receipts(receipts);
         new.wake();
         drop(guard);
-        for to in refused {
-            to(Err(overloaded()));
+        for reply in refused {
+            reply(Err(overloaded()));
         }
         true
     }
 
-    /// Queues a request. `to` receives the response, or `overloaded` if the queue is full.
+    /// Queues a request. `reply` receives the response, or `overloaded` if the queue is full.
     pub(crate) fn submit(
         self: &Arc<Self>,
         conversation: ConversationId,
         request: OwnerRequest,
-        to: Reply,
+        reply: Reply,
     ) {
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
@@ -194,13 +194,14 @@ impl<F: Feed> Route<F> {
         let refused = {
             let _guard = self.lock_shared();
             let link = self.link(&self.homes.shard_of(&conversation));
-            let to = if is_message { Box::new(link.latency.until_ack(started, to)) } else { to };
-            let refused = link.requests().push(conversation, request, to, deadline);
+            let reply =
+                if is_message { Box::new(link.latency.until_ack(started, reply)) } else { reply };
+            let refused = link.requests().push(conversation, request, reply, deadline);
             link.wake();
             refused
         };
-        if let Some(to) = refused {
-            to(Err(overloaded()));
+        if let Some(reply) = refused {
+            reply(Err(overloaded()));
         }
     }
 
@@ -272,9 +273,9 @@ impl<F: Feed> Route<F> {
         for link in links {
             link.interest(|interest| interest.tick(now, linger));
         }
-        if self.homes.len() > homes::KEPT_MAX {
+        if self.homes.len() > homes::ENTRIES_MAX {
             let _guard = self.move_lock.write();
-            self.homes.evict_expired(|conversation, shard| {
+            self.homes.evict_unwatched(|conversation, shard| {
                 self.link(shard).interest(|interest| interest.has(conversation))
             });
         }

@@ -121,7 +121,8 @@ impl Sessions {
     }
 
     /// Registers a session, subscribes it to its conversations and queues `hello`. Events are held
-    /// back until the client has had a chance to sync. `on_progress` receives the user's conversations.
+    /// back until the client has had a chance to sync. `on_progress` receives the user's
+    /// conversations.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -135,7 +136,7 @@ impl Sessions {
         }
         let Starting { handshake, device, registration, id: _ } = *starting;
         device.forget();
-        registration.keep();
+        registration.commit();
         self.region.note_opened(session);
         start::start(self, session, on_progress).await;
         drop(handshake);
@@ -152,7 +153,7 @@ impl Sessions {
     ) {
         session.begin_requests(backfill::weight(after.len()));
         // The sync must be counted before the backfill task can see it.
-        session.outbox.settle(Settling::sync);
+        session.outbox.settle(Settling::on_sync);
         self.backfills.request(session, BackfillRequest::Sync { re, after });
     }
 
@@ -165,7 +166,7 @@ impl Sessions {
         // End the outbox first: while it is open, other tasks may still add presence watches.
         self.presences.end(session);
         session.backfill.end();
-        for conversation in session.end_attached() {
+        for conversation in session.take_attached() {
             self.route.interest(&conversation, |interest| interest.detach(&conversation));
         }
     }
@@ -176,11 +177,11 @@ impl Observer for Sessions {
         self.backfills.request(&session, BackfillRequest::Behind { conversation, have, slow });
     }
 
-    fn direct_peer(&self, session: &Arc<Session>, user: UserId) {
+    fn on_direct_peer(&self, session: &Arc<Session>, user: UserId) {
         self.presences.add_direct_peer(session, user);
     }
 
-    fn settings_read(&self, session: &Session) {
+    fn on_settings_loaded(&self, session: &Session) {
         self.presences.apply_privacy(session);
     }
 }

@@ -1,5 +1,5 @@
-//! The state of the HTTP handlers: one handle for each component. Layers below `api` and `transport`
-//! hold only the handles they need.
+//! The state of the HTTP handlers: one handle for each component. Layers below `api` and
+//! `transport` hold only the handles they need.
 
 use std::sync::Arc;
 

@@ -28,11 +28,11 @@ fn store(cluster: &Cluster, access: &Access) -> String {
 }
 
 /// Returns `store` with the fields in `without` removed and the lines in `with` appended.
-fn changed(store: &str, without: &[&str], with: &str) -> String {
+fn edit_section(store: &str, without: &[&str], with: &str) -> String {
     let is_removed =
         |line: &str| without.iter().any(|field| line.starts_with(&format!("{field} =")));
-    let kept = store.lines().filter(|line| !is_removed(line)).map(|line| format!("{line}\n"));
-    kept.collect::<String>() + with
+    let remaining = store.lines().filter(|line| !is_removed(line)).map(|line| format!("{line}\n"));
+    remaining.collect::<String>() + with
 }
 
 /// Runs `hearth admin schema VERB`, which must fail, and returns its error output.
@@ -52,15 +52,16 @@ fn schema_error(dir: &Path, verb: &str, store: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
 async fn each_store_config_error_identifies_the_field_to_change() {
-    let Some((cluster, _turn)) = Servers::healthy().await else { return };
-    let (Some(access), Some(plain)) = (&cluster.access, cluster.nodes[0].plain()) else {
+    let Some((cluster, _guard)) = Servers::healthy().await else { return };
+    let (Some(access), Some(plain)) = (&cluster.access, cluster.nodes[0].plaintext_address())
+    else {
         test_cluster::skip("the servers in HEARTH_CQL may not require authentication");
         return;
     };
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("world.toml"), world()).unwrap();
     let good = store(&cluster, access);
-    let untrusted = Access::make(&dir.path().join("stranger"), &[]);
+    let untrusted = Access::generate(&dir.path().join("stranger"), &[]);
     let untrusted_file = |name: &str| untrusted.file(name).display().to_string();
     untrusted.write("password", "a guess");
     let plain = format!("contact_points = [\"{plain}\"]\n");
@@ -108,7 +109,7 @@ async fn each_store_config_error_identifies_the_field_to_change() {
             "[store] copies = 3 exceeds the number of servers in datacenter dc1 (1): set copies = 1",
         ),
     ] {
-        let message = schema_error(dir.path(), "apply", &changed(&good, without, &with));
+        let message = schema_error(dir.path(), "apply", &edit_section(&good, without, &with));
         let lines: Vec<_> = message.lines().filter(|line| line.starts_with("hearth: ")).collect();
         assert!(
             lines.len() == 1 && lines[0].contains(expected),
@@ -130,11 +131,11 @@ async fn cores_reload_a_changed_store_password_without_a_restart() {
     };
     let reload = async |admin: String| {
         let token = Some("what operators show");
-        let answer = http::request("POST", &admin, "/reload", token, "").await.unwrap();
-        (answer.status, answer.body.to_string())
+        let response = http::request("POST", &admin, "/reload", token, "").await.unwrap();
+        (response.status, response.body.to_string())
     };
     let cores: Vec<_> = deployment.nodes_with(NodeRole::Core).collect();
-    let old = access.text("password");
+    let old = access.read("password");
     access.write("password", "not yet");
     let (status, message) = reload(cores[0].admin()).await;
     assert!(status == 409 && message.contains("[store] user, password_file"), "{message}");

@@ -32,10 +32,10 @@ fn on_cluster<F: Future<Output = ()>>(body: impl FnOnce(Arc<Cluster>) -> F) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let Some((cluster, _turn)) = Servers::healthy().await else { return };
-        let begun = Instant::now();
+        let Some((cluster, _guard)) = Servers::healthy().await else { return };
+        let started = Instant::now();
         body(cluster).await;
-        eprintln!("finished in {} ms", begun.elapsed().as_millis());
+        eprintln!("finished in {} ms", started.elapsed().as_millis());
     });
     runtime.shutdown_timeout(Duration::from_secs(5));
 }
@@ -52,7 +52,7 @@ fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> ScyllaOptions {
         copies: 1,
         access: access(cluster),
         prefix: prefix.into(),
-        founding: vec![(ZoneId(1), FOUNDING.to_owned())],
+        founding_params: vec![(ZoneId(1), FOUNDING.to_owned())],
         ..ScyllaOptions::new(contact_points, region, datacenters, conformance::zones())
     }
 }
@@ -62,7 +62,7 @@ pub(crate) async fn session(cluster: &Cluster) -> Session {
     let mut builder = SessionBuilder::new().known_node_addr(cluster.nodes[0].address);
     if let Some(access) = &cluster.access {
         builder =
-            builder.user(access.user(), access.text("password")).tls_context(Some(access.tls()));
+            builder.user(access.user(), access.read("password")).tls_context(Some(access.tls()));
     }
     builder.build().await.unwrap()
 }
@@ -70,9 +70,9 @@ pub(crate) async fn session(cluster: &Cluster) -> Session {
 /// Converts the cluster's credentials to the store's format.
 pub(crate) fn access(cluster: &Cluster) -> Access {
     let Some(access) = &cluster.access else { return Access::default() };
-    let login = Login { user: access.user(), password: access.text("password") };
-    let own = Some((access.text("client.pem"), access.text("client.key.pem")));
-    let tls = Tls { authorities: access.text("ca.pem"), server_name: None, own };
+    let login = Login { user: access.user(), password: access.read("password") };
+    let identity = Some((access.read("client.pem"), access.read("client.key.pem")));
+    let tls = Tls { authorities: access.read("ca.pem"), server_name: None, client_cert: identity };
     Access { login: Some(login), tls: Some(tls) }
 }
 
@@ -112,7 +112,7 @@ impl World {
     }
 
     /// Drops the keyspaces, so that a long-running cluster does not fill up.
-    async fn end(self) {
+    async fn cleanup(self) {
         if self.cluster.nodes[0].is_managed() {
             return;
         }
@@ -134,17 +134,17 @@ impl Subject for World {
     /// Searches all files of the region's node: commit log, tables, hints and log. The files of a
     /// cluster in `HEARTH_CQL` are not accessible, so in that case this reads the tables of the
     /// node's datacenter.
-    async fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
+    async fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {
         let node = &self.cluster.nodes[usize::from(region.0) - 1];
-        match node.folder() {
-            Some(folder) => finds(folder, needle),
-            None => self.finds_in_tables(region, needle).await,
+        match node.dir() {
+            Some(dir) => dir_contains(dir, needle),
+            None => self.tables_contain(region, needle).await,
         }
     }
 }
 
 impl World {
-    async fn finds_in_tables(&self, region: RegionId, needle: &[u8]) -> bool {
+    async fn tables_contain(&self, region: RegionId, needle: &[u8]) -> bool {
         use scylla::policies::load_balancing::DefaultPolicy;
         use scylla::statement::{Consistency, Statement};
         use scylla::value::{CqlValue, Row};
@@ -194,26 +194,26 @@ impl World {
     }
 }
 
-fn finds(folder: &Path, needle: &[u8]) -> bool {
-    std::fs::read_dir(folder).into_iter().flatten().flatten().any(|entry| {
+fn dir_contains(dir: &Path, needle: &[u8]) -> bool {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| {
         let path = entry.path();
         // A file may disappear during the search. It was then compacted into another file, which
         // this search or the next one covers.
         if path.is_dir() {
-            finds(&path, needle)
+            dir_contains(&path, needle)
         } else {
             std::fs::read(&path).is_ok_and(|it| contains(&it, needle))
         }
     })
 }
 
-fn contains(hay: &[u8], needle: &[u8]) -> bool {
-    let mut rest = hay;
-    while let Some(at) = rest.iter().position(|byte| *byte == needle[0]) {
-        if rest[at..].starts_with(needle) {
+fn contains(haystack: &[u8], needle: &[u8]) -> bool {
+    let mut rest = haystack;
+    while let Some(index) = rest.iter().position(|byte| *byte == needle[0]) {
+        if rest[index..].starts_with(needle) {
             return true;
         }
-        rest = &rest[at + 1..];
+        rest = &rest[index + 1..];
     }
     false
 }
@@ -223,7 +223,7 @@ fn shard(durability: Durability, home: u16, n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(home), durability, n: 10_000 + n }
 }
 
-fn at(epoch: u64, slot: u64) -> Position {
+fn position(epoch: u64, slot: u64) -> Position {
     Position { epoch: Epoch(epoch), slot: Slot(slot) }
 }
 
@@ -237,7 +237,7 @@ fn the_cql_store_passes_the_conformance_suite() {
     on_cluster(|cluster| async {
         let world = World::new(cluster).await;
         conformance::suite(&world).await;
-        world.end().await;
+        world.cleanup().await;
     });
 }
 
@@ -263,7 +263,7 @@ fn exactly_one_of_two_racing_claims_wins_and_both_learn_the_result() {
             let (won, lost) = if winner == 1 { (one, two) } else { (two, one) };
             assert_eq!((won, lost), (Ok(Cas::Applied), Ok(Cas::Refused)));
         }
-        world.end().await;
+        world.cleanup().await;
     });
 }
 
@@ -283,26 +283,26 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
                 ts_ms: 1,
                 at: Position::default(),
             };
-            store.project(shard, vec![StampedRow::new(&head(5, 3), at(3, 1))]).await.unwrap();
+            store.project(shard, vec![StampedRow::new(&head(5, 3), position(3, 1))]).await.unwrap();
             store.write_fence(shard, Epoch(3)).await.unwrap();
-            store.write_mark(shard, &Mark::Committed, at(3, 1)).await.unwrap();
+            store.write_mark(shard, &Mark::Committed, position(3, 1)).await.unwrap();
             // Late writes from a replaced owner have later wall-clock times and higher slots, but
             // an older epoch.
             let late = world.handle(2);
-            late.project(shard, vec![StampedRow::new(&head(900, 2), at(2, 1 << 39))])
+            late.project(shard, vec![StampedRow::new(&head(900, 2), position(2, 1 << 39))])
                 .await
                 .unwrap();
             late.write_fence(shard, Epoch(2)).await.unwrap();
-            late.write_mark(shard, &Mark::Committed, at(2, 1 << 39)).await.unwrap();
+            late.write_mark(shard, &Mark::Committed, position(2, 1 << 39)).await.unwrap();
             for region in 1..=3 {
                 let store = world.handle(region);
                 assert_eq!(store.heads(&[id]).await.unwrap()[0].as_ref().unwrap().head, head(5, 3));
                 assert_eq!(store.fence(shard).await, Ok(Epoch(3)));
-                assert_eq!(store.mark(shard, &Mark::Committed).await, Ok(Some(at(3, 1))));
+                assert_eq!(store.mark(shard, &Mark::Committed).await, Ok(Some(position(3, 1))));
             }
             // If two rows have the same stamp, all regions pick the same one.
-            store.project(shard, vec![StampedRow::new(&head(7, 4), at(4, 1))]).await.unwrap();
-            late.project(shard, vec![StampedRow::new(&head(6, 4), at(4, 1))]).await.unwrap();
+            store.project(shard, vec![StampedRow::new(&head(7, 4), position(4, 1))]).await.unwrap();
+            late.project(shard, vec![StampedRow::new(&head(6, 4), position(4, 1))]).await.unwrap();
             for region in 1..=3 {
                 assert_eq!(
                     world.handle(region).heads(&[id]).await.unwrap()[0].as_ref().unwrap().head,
@@ -310,7 +310,7 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
                 );
             }
         }
-        world.end().await;
+        world.cleanup().await;
     });
 }
 
@@ -323,71 +323,85 @@ fn a_paused_datacenter_fails_its_single_region_shards_but_not_multi_region_shard
             test_cluster::skip("cannot pause the servers in HEARTH_CQL");
             return;
         }
-        let wide = shard(Durability::MultiRegion, 2, 3);
-        let (there, elsewhere) = (shard(Durability::Region, 2, 4), shard(Durability::Region, 1, 4));
+        let multi_region = shard(Durability::MultiRegion, 2, 3);
+        let (paused_shard, healthy_shard) =
+            (shard(Durability::Region, 2, 4), shard(Durability::Region, 1, 4));
         let paused = Paused::new(&cluster, 1);
         let mut acknowledged = Vec::new();
         for slot in 0..40 {
             let store = world.handle(slot as u16 % 3 + 1);
-            let begun = Instant::now();
+            let started = Instant::now();
             // Until the driver detects the pause, the outcome of an append may be unknown. Retry
             // with the same frame and slot.
             loop {
-                match store.append(wide, at(1, slot), Bytes::from(format!("frame {slot}"))).await {
+                match store
+                    .append(multi_region, position(1, slot), Bytes::from(format!("frame {slot}")))
+                    .await
+                {
                     Ok(()) => break acknowledged.push(slot),
-                    Err(error) => assert!(begun.elapsed() < HANG_TIMEOUT, "slot {slot}: {error}"),
+                    Err(error) => assert!(started.elapsed() < HANG_TIMEOUT, "slot {slot}: {error}"),
                 }
             }
-            assert_eq!(store.fence(wide).await, Ok(Epoch(0)));
+            assert_eq!(store.fence(multi_region).await, Ok(Epoch(0)));
         }
         assert_eq!(
-            world.handle(3).claim(wide, Epoch(0), &node(3), Nonce(3), FenceMode::Read).await,
+            world
+                .handle(3)
+                .claim(multi_region, Epoch(0), &node(3), Nonce(3), FenceMode::Read)
+                .await,
             Ok(Cas::Applied)
         );
-        world.handle(1).append(elsewhere, at(1, 0), Bytes::from_static(b"here")).await.unwrap();
+        world
+            .handle(1)
+            .append(healthy_shard, position(1, 0), Bytes::from_static(b"here"))
+            .await
+            .unwrap();
 
         let refused = world
             .handle(1)
             .at(RegionId(2))
-            .append(there, at(1, 0), Bytes::from_static(b"there"))
+            .append(paused_shard, position(1, 0), Bytes::from_static(b"there"))
             .await;
-        let truthful =
+        let is_expected =
             matches!(refused, Err(StoreError::Unknown | StoreError::Unavailable { needed: 1, .. }));
-        assert!(truthful, "{refused:?}");
-        let unread = world.handle(1).at(RegionId(2)).read_log(there, Slot(0), 9).await;
+        assert!(is_expected, "{refused:?}");
+        let unread = world.handle(1).at(RegionId(2)).read_log(paused_shard, Slot(0), 9).await;
         assert!(
-            matches!(unread, Err(StoreError::Unavailable { needed: 1, answering: 0, .. })),
+            matches!(unread, Err(StoreError::Unavailable { needed: 1, reachable: 0, .. })),
             "{unread:?}"
         );
 
         drop(paused);
-        let begun = Instant::now();
+        let started = Instant::now();
         let rows = loop {
-            match world.handle(2).read_log(wide, Slot(0), 100).await {
+            match world.handle(2).read_log(multi_region, Slot(0), 100).await {
                 Ok(rows) => break rows,
-                Err(error) => assert!(begun.elapsed() < HANG_TIMEOUT, "after the pause: {error}"),
+                Err(error) => assert!(started.elapsed() < HANG_TIMEOUT, "after the pause: {error}"),
             }
         };
-        let want: Vec<LogRow> = acknowledged
+        let expected: Vec<LogRow> = acknowledged
             .iter()
-            .map(|&slot| LogRow { at: at(1, slot), frame: Bytes::from(format!("frame {slot}")) })
+            .map(|&slot| LogRow {
+                at: position(1, slot),
+                frame: Bytes::from(format!("frame {slot}")),
+            })
             .collect();
-        assert_eq!(rows, want);
+        assert_eq!(rows, expected);
         // The write to the paused datacenter may or may not have been applied. After a retry, it
         // exists exactly once.
         loop {
             match world
                 .handle(1)
                 .at(RegionId(2))
-                .append(there, at(1, 0), Bytes::from_static(b"there"))
+                .append(paused_shard, position(1, 0), Bytes::from_static(b"there"))
                 .await
             {
                 Ok(()) => break,
-                Err(error) => assert!(begun.elapsed() < HANG_TIMEOUT, "after the pause: {error}"),
+                Err(error) => assert!(started.elapsed() < HANG_TIMEOUT, "after the pause: {error}"),
             }
         }
-        assert_eq!(world.handle(2).read_log(there, Slot(0), 9).await.unwrap().len(), 1);
-        world.end().await;
+        assert_eq!(world.handle(2).read_log(paused_shard, Slot(0), 9).await.unwrap().len(), 1);
+        world.cleanup().await;
     });
 }
 
@@ -403,7 +417,7 @@ impl<'a> Paused<'a> {
 
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
-        self.0.wake();
+        self.0.resume();
     }
 }
 
@@ -430,27 +444,31 @@ fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix(
         let slow =
             format!("ALTER TABLE {}z_1.shard_log WITH speculative_retry = '99p'", world.prefix);
         world.session.query_unpaged(slow, ()).await.unwrap();
-        let wrong = schema.check().await.unwrap();
-        assert_eq!(wrong.len(), 2, "{wrong:?}");
-        let hint = |about: &str| &wrong.iter().find(|it| it.what.contains(about)).unwrap().hint;
-        assert!(!hint(&keyspace).contains("ALTER"), "a fix must never drop a replica: {wrong:?}");
+        let issues = schema.check().await.unwrap();
+        assert_eq!(issues.len(), 2, "{issues:?}");
+        let hint =
+            |subject: &str| &issues.iter().find(|it| it.problem.contains(subject)).unwrap().hint;
+        assert!(!hint(&keyspace).contains("ALTER"), "a fix must never drop a replica: {issues:?}");
         replicate(format!("'{}': 1", first.datacenter)).await;
         world.session.query_unpaged(hint("shard_log").as_str(), ()).await.unwrap();
         assert_eq!(schema.check().await.unwrap(), vec![], "the fixes resolve the issues");
         let other = ScyllaOptions {
-            founding: vec![(ZoneId(1), "regions 1 2 3, shards 8".to_owned())],
-            log_kept: vec![(ZoneId(1), Duration::from_secs(7 * 24 * 60 * 60))],
+            founding_params: vec![(ZoneId(1), "regions 1 2 3, shards 8".to_owned())],
+            log_retention: vec![(ZoneId(1), Duration::from_secs(7 * 24 * 60 * 60))],
             ..options(&world.cluster, RegionId(1), &world.prefix)
         };
         let other = Scylla::connect(other).await.unwrap();
-        let wrong = other.schema().check().await.unwrap();
-        assert_eq!(wrong.len(), 2, "{wrong:?}");
-        assert!(wrong[0].what.ends_with("default_time_to_live = 1209600, not 604800"), "{wrong:?}");
+        let issues = other.schema().check().await.unwrap();
+        assert_eq!(issues.len(), 2, "{issues:?}");
         assert!(
-            wrong[1].what.contains(FOUNDING) && wrong[1].what.contains("shards 8"),
-            "{wrong:?}"
+            issues[0].problem.ends_with("default_time_to_live = 1209600, not 604800"),
+            "{issues:?}"
         );
-        world.end().await;
+        assert!(
+            issues[1].problem.contains(FOUNDING) && issues[1].problem.contains("shards 8"),
+            "{issues:?}"
+        );
+        world.cleanup().await;
     });
 }
 

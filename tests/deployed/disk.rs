@@ -24,31 +24,31 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(180);
 /// back.
 struct SmallDiskServer<'a> {
     server: &'a Server,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Temporary location of the server's files while they are moved.
-    aside: PathBuf,
+    staging: PathBuf,
 }
 
 impl<'a> SmallDiskServer<'a> {
     /// Restarts the server on a small file system. Returns `None` and reports a skipped test if
     /// mounting fails.
     fn new(server: &'a Server) -> Option<Self> {
-        let folder = server.folder().expect("it is owned by this process").to_owned();
-        let this = Self { server, aside: folder.with_extension("aside"), folder };
+        let dir = server.dir().expect("it is owned by this process").to_owned();
+        let this = Self { server, staging: dir.with_extension("aside"), dir };
         server.kill();
-        let used = run("du", &["-sm", this.folder.to_str().unwrap()]).unwrap();
+        let used = run("du", &["-sm", this.dir.to_str().unwrap()]).unwrap();
         let used: usize = used.split_whitespace().next().unwrap().parse().unwrap();
         let size = format!("size={}m", used + FREE_MIB);
-        fs::rename(&this.folder, &this.aside).unwrap();
-        fs::create_dir(&this.folder).unwrap();
-        let folder = this.folder.to_str().unwrap();
-        let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs", folder]).is_some();
+        fs::rename(&this.dir, &this.staging).unwrap();
+        fs::create_dir(&this.dir).unwrap();
+        let dir = this.dir.to_str().unwrap();
+        let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs", dir]).is_some();
         if mounted {
-            this.copy(&this.aside, &this.folder);
-            fs::remove_dir_all(&this.aside).unwrap();
+            this.copy(&this.staging, &this.dir);
+            fs::remove_dir_all(&this.staging).unwrap();
         } else {
-            fs::remove_dir(&this.folder).unwrap();
-            fs::rename(&this.aside, &this.folder).unwrap();
+            fs::remove_dir(&this.dir).unwrap();
+            fs::rename(&this.staging, &this.dir).unwrap();
             test_cluster::skip("mounting a tmpfs requires root");
         }
         server.start();
@@ -71,7 +71,7 @@ impl<'a> SmallDiskServer<'a> {
     }
 
     fn ballast(&self) -> PathBuf {
-        self.folder.join("ballast")
+        self.dir.join("ballast")
     }
 }
 
@@ -81,11 +81,11 @@ impl Drop for SmallDiskServer<'_> {
         if self.server.pid().is_some() {
             self.server.kill();
         }
-        fs::create_dir(&self.aside).unwrap();
-        self.copy(&self.folder, &self.aside);
-        run("umount", &["--lazy", self.folder.to_str().unwrap()]);
-        fs::remove_dir(&self.folder).unwrap();
-        fs::rename(&self.aside, &self.folder).unwrap();
+        fs::create_dir(&self.staging).unwrap();
+        self.copy(&self.dir, &self.staging);
+        run("umount", &["--lazy", self.dir.to_str().unwrap()]);
+        fs::remove_dir(&self.dir).unwrap();
+        fs::rename(&self.staging, &self.dir).unwrap();
         self.server.start();
     }
 }
@@ -132,10 +132,10 @@ async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_fr
         // the disk is full.
         for n in 0.. {
             let name = format!("beside-{n}");
-            let answer = send(&name).await;
-            let said = answer.body["detail"].as_str().unwrap_or_default();
-            if said.contains("datacenter dc1 of the store has confirmed no write") {
-                return (name, answer);
+            let response = send(&name).await;
+            let detail = response.body["detail"].as_str().unwrap_or_default();
+            if detail.contains("datacenter dc1 of the store has confirmed no write") {
+                return (name, response);
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
@@ -156,18 +156,18 @@ async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_fr
     println!("rejected {:.1?} after the disk filled up: {}", full.elapsed(), refused.body);
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"));
     let filled = Instant::now();
-    for room in &load.rooms {
+    for room in &load.groups {
         load.until_acked(room.home, filled).await;
     }
     let status = core.status().await.unwrap();
     assert!(status["ready"] == false, "{}", status["reasons"]);
     println!("the core reports: {}", status["reasons"]);
-    let warned = |begin: &str| {
-        let is = |line: &Value| {
+    let warned = |prefix: &str| {
+        let is_match = |line: &Value| {
             line["level"] == "WARN"
-                && line["message"].as_str().is_some_and(|it| it.starts_with(begin))
+                && line["message"].as_str().is_some_and(|it| it.starts_with(prefix))
         };
-        core.logged_since(mark).iter().any(is)
+        core.logged_since(mark).iter().any(is_match)
     };
     assert!(warned("the store is unavailable"));
     let gauge = "hearth_store_answers{kind=\"zone global, region\"} 0";
@@ -177,14 +177,18 @@ async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_fr
     drop(disk);
     deployment.repair().await;
     eventually("the retried message to be accepted", || async {
-        let answer = send(&name).await;
-        [200, 201].contains(&answer.status).then_some(())
+        let response = send(&name).await;
+        [200, 201].contains(&response.status).then_some(())
     })
     .await;
     let messages = http::history(&base, group.as_str().unwrap(), &token).await;
     let bodies: Vec<_> = messages.iter().filter_map(|message| message["body"].as_str()).collect();
-    for once in ["before", &name] {
-        assert_eq!(bodies.iter().filter(|body| **body == once).count(), 1, "{once}: {bodies:?}");
+    for expected in ["before", &name] {
+        assert_eq!(
+            bodies.iter().filter(|body| **body == expected).count(),
+            1,
+            "{expected}: {bodies:?}"
+        );
     }
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }

@@ -6,7 +6,7 @@ use hearth_stories::{eventually, http};
 use serde_json::Value;
 
 /// Waits until each of the node's `gauges` has `value`.
-async fn until(node: &Node, gauges: &[&str], value: u8) {
+async fn wait_for_gauges(node: &Node, gauges: &[&str], value: u8) {
     eventually(&format!("{gauges:?} of {} to be {value}", node.name), || async {
         let metrics = node.metrics().await;
         gauges.iter().all(|gauge| metrics.contains(&format!("\n{gauge} {value}\n"))).then_some(())
@@ -14,11 +14,11 @@ async fn until(node: &Node, gauges: &[&str], value: u8) {
     .await;
 }
 
-/// Waits until the response of the node's console for `path` satisfies `wanted`.
-async fn console_shows(node: &Node, path: &str, wanted: impl Fn(&Value) -> bool) {
+/// Waits until the response of the node's console for `path` satisfies `condition`.
+async fn console_shows(node: &Node, path: &str, condition: impl Fn(&Value) -> bool) {
     eventually(&format!("{path} of {} to show the current state", node.name), || async {
-        let answer = http::request("GET", &node.admin(), path, None, "").await.ok()?;
-        wanted(&answer.body).then_some(())
+        let response = http::request("GET", &node.admin(), path, None, "").await.ok()?;
+        condition(&response.body).then_some(())
     })
     .await;
 }
@@ -51,7 +51,7 @@ pub(crate) struct Survivors<'a> {
 
 impl<'a> Survivors<'a> {
     /// Captures the initial state. Must be called while the deployment is healthy.
-    pub(crate) async fn of(deployment: &'a Deployment) -> Self {
+    pub(crate) async fn capture(deployment: &'a Deployment) -> Self {
         let nodes: Vec<&Node> = deployment.nodes.iter().filter(|node| node.region != 1).collect();
         let survivors = Self { marks: nodes.iter().map(|node| node.log_mark()).collect(), nodes };
         survivors.until_gauges(1).await;
@@ -60,10 +60,10 @@ impl<'a> Survivors<'a> {
 
     async fn until_gauges(&self, value: u8) {
         for node in &self.nodes {
-            until(node, &REGION, value).await;
+            wait_for_gauges(node, &REGION, value).await;
         }
         for core in self.cores() {
-            until(core, &STORE, value).await;
+            wait_for_gauges(core, &STORE, value).await;
         }
     }
 
@@ -76,16 +76,17 @@ impl<'a> Survivors<'a> {
         self.until_gauges(0).await;
         for node in &self.nodes {
             console_shows(node, "/v1/mesh", |mesh| is_mesh_with("silent", mesh)).await;
-            let of_a_peer = |it: &Value| it["kind"] == "region.lost" && it["node"] != *node.name;
-            console_shows(node, "/v1/mesh/events", |all| entries(all).any(of_a_peer)).await;
+            let is_peer_report =
+                |it: &Value| it["kind"] == "region.lost" && it["node"] != *node.name;
+            console_shows(node, "/v1/mesh/events", |all| entries(all).any(is_peer_report)).await;
         }
         for core in self.cores() {
             let status = core.status().await.unwrap();
             let reasons = status["reasons"].to_string();
-            for remark in
+            for reason in
                 ["region eu-west is lost", "datacenter dc1 is lost", "the next failure stops"]
             {
-                assert!(reasons.contains(remark), "{reasons}");
+                assert!(reasons.contains(reason), "{reasons}");
             }
         }
     }
@@ -103,17 +104,17 @@ impl<'a> Survivors<'a> {
                 .map(|line| line["message"].as_str().unwrap_or_default())
                 .collect();
             let count =
-                |begin: &str| warnings.iter().filter(|line| line.starts_with(begin)).count();
-            let about_store = usize::from(node.role == NodeRole::Core);
-            for (begin, wanted) in [
+                |prefix: &str| warnings.iter().filter(|line| line.starts_with(prefix)).count();
+            let store_warnings = usize::from(node.role == NodeRole::Core);
+            for (prefix, expected) in [
                 ("region lost", 1),
                 ("region is back", 1),
-                ("datacenter of the store lost", about_store),
-                ("datacenter of the store is back", about_store),
-                ("redundancy lost", about_store),
-                ("redundancy is back", about_store),
+                ("datacenter of the store lost", store_warnings),
+                ("datacenter of the store is back", store_warnings),
+                ("redundancy lost", store_warnings),
+                ("redundancy is back", store_warnings),
             ] {
-                assert_eq!(count(begin), wanted, "{begin}, {}: {warnings:?}", node.name);
+                assert_eq!(count(prefix), expected, "{prefix}, {}: {warnings:?}", node.name);
             }
         }
     }

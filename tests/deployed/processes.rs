@@ -26,22 +26,22 @@ fn ids<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
 /// Prints how long the writers of each group were stalled, and the takeover of the group's shard if
 /// there was one.
 fn print_pauses(
-    what: &str,
+    fault: &str,
     deployment: &Deployment,
     load: &Load,
     since: Instant,
     trace: &hearth_stories::deployment::Trace,
     dead: &[String],
 ) {
-    for room in &load.rooms {
-        let pause = load.pause(room.home, since);
+    for room in &load.groups {
+        let pause = load.longest_stall(room.home, since);
         let home = REGIONS[room.home - 1];
         match deployment.takeover(trace, &room.shard(), dead) {
             Some(takeover) => println!(
-                "{what}: the group of {home} paused for {pause:.2?}; its shard: {takeover}"
+                "{fault}: the group of {home} paused for {pause:.2?}; its shard: {takeover}"
             ),
             None => {
-                println!("{what}: the group of {home} paused for {pause:.2?}; no takeover")
+                println!("{fault}: the group of {home} paused for {pause:.2?}; no takeover")
             }
         }
     }
@@ -59,7 +59,7 @@ async fn with_managed_servers() -> Option<DeploymentGuard> {
 }
 
 async fn until_all_acked(load: &Load, since: Instant) {
-    for room in &load.rooms {
+    for room in &load.groups {
         load.until_acked(room.home, since).await;
     }
 }
@@ -68,7 +68,7 @@ async fn until_all_acked(load: &Load, since: Instant) {
 /// lasted longer than a lease.
 async fn until_acked_during_fault(load: &Load, since: Instant) {
     let messages = if Pace::is_saturating() { 150 } else { 70 };
-    for room in &load.rooms {
+    for room in &load.groups {
         eventually("messages acknowledged during the fault", || async {
             (load.acked_since(room.home, since) >= messages).then_some(())
         })
@@ -81,17 +81,17 @@ async fn until_acked_during_fault(load: &Load, since: Instant) {
 async fn killing_the_owner_of_a_shard_loses_no_messages() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
-    let owner = deployment.owner(&load.rooms[0].shard()).await;
+    let owner = deployment.owner(&load.groups[0].shard()).await;
     let trace = deployment.trace();
     owner.kill();
     let killed = Instant::now();
     until_all_acked(&load, killed).await;
     print_pauses("an owner was killed", &deployment, &load, killed, &trace, &[owner.id()]);
-    let next = deployment.owner(&load.rooms[0].shard()).await;
+    let next = deployment.owner(&load.groups[0].shard()).await;
     assert_eq!(next.region, owner.region, "the shard stays in its region while the region is up");
     owner.start();
     deployment.until_healthy().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,13 +114,13 @@ async fn killing_all_cores_of_a_region_loses_no_messages() {
         &ids(cores.iter().copied()),
     );
     assert_eq!(
-        deployment.owner(&load.rooms[0].shard()).await.region,
+        deployment.owner(&load.groups[0].shard()).await.region,
         2,
         "the first successor region takes over"
     );
     cores.iter().for_each(|core| core.start());
     deployment.until_healthy().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +128,7 @@ async fn killing_all_cores_of_a_region_loses_no_messages() {
 async fn every_surviving_node_reports_the_loss_of_a_region_and_its_datacenter() {
     let Some(deployment) = with_managed_servers().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
-    let survivors = Survivors::of(&deployment).await;
+    let survivors = Survivors::capture(&deployment).await;
     let dead = ids(deployment.nodes_of(1));
     let trace = deployment.trace();
     deployment.nodes_of(1).for_each(Node::kill);
@@ -139,7 +139,7 @@ async fn every_surviving_node_reports_the_loss_of_a_region_and_its_datacenter() 
     survivors.assert_loss_reported().await;
     deployment.repair().await;
     survivors.assert_recovery_reported().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 /// With single-region durability, only the messages that the lost region had not yet replicated go
@@ -150,48 +150,49 @@ async fn an_operator_fails_over_a_killed_region_and_its_unreplicated_messages_ar
     let Some(deployment) = with_managed_servers().await else { return };
     let load =
         Load::start(&deployment, Pace { durability: Durability::Region, ..Pace::default() }).await;
-    let shard = load.rooms[0].shard();
-    let apart = deployment.hosts.can_partition();
-    if apart {
+    let shard = load.groups[0].shard();
+    let is_partitioned = deployment.hosts.can_partition();
+    if is_partitioned {
         // From here on no data leaves the region, not even from kernel buffers after a process has
         // died.
         [2, 3].iter().for_each(|other| deployment.hosts.cut(1, *other, Network::Store));
         let cut = Instant::now();
-        let alone = || async { (load.acked_since(1, cut) >= 10).then_some(()) };
-        eventually("acks of unreplicated messages", alone).await;
+        let has_acks = || async { (load.acked_since(1, cut) >= 10).then_some(()) };
+        eventually("acks of unreplicated messages", has_acks).await;
     }
     let trace = deployment.trace();
     deployment.nodes_of(1).for_each(Node::kill);
     deployment.cluster.nodes[0].kill();
     let killed = Instant::now();
     let core = deployment.node("us-east/core/1");
-    let outlook = |told: &Value| {
-        let shards = told["shards"].as_array().cloned().unwrap_or_default();
+    let shard_report = |response: &Value| {
+        let shards = response["shards"].as_array().cloned().unwrap_or_default();
         shards
             .into_iter()
-            .find(|outlook| outlook["shard"] == shard)
-            .unwrap_or_else(|| panic!("{told}"))
+            .find(|shard_report| shard_report["shard"] == shard)
+            .unwrap_or_else(|| panic!("{response}"))
     };
     // The command is issued before the loss is detected, and is rejected once it has been detected.
-    let (told, done) = deployment.order(core, &["region", "failover", REGIONS[0]]).await;
-    assert!(!done && told["decided"] == false, "{told}");
-    let reported = outlook(&told);
+    let (response, done) =
+        deployment.admin_command(core, &["region", "failover", REGIONS[0]]).await;
+    assert!(!done && response["decided"] == false, "{response}");
+    let reported = shard_report(&response);
     assert_eq!(deployment.owners(&shard).await.len(), 0, "nothing is decided");
     println!(
         "a region with a single-region shard was killed; reported to the operator {:.2?} \
          later: {reported}",
         killed.elapsed()
     );
-    let decides = Instant::now();
-    let (told, done) =
-        deployment.order(core, &["region", "failover", REGIONS[0], "--accept-loss"]).await;
-    assert!(done && told["planned"] == false, "{told}");
-    println!("failed over in {:.2?}", decides.elapsed());
+    let decided_at = Instant::now();
+    let (response, done) =
+        deployment.admin_command(core, &["region", "failover", REGIONS[0], "--accept-loss"]).await;
+    assert!(done && response["planned"] == false, "{response}");
+    println!("failed over in {:.2?}", decided_at.elapsed());
     until_all_acked(&load, killed).await;
     println!(
         "its writers paused for {:.2?}, of which the operator took {:.2?}",
-        load.pause(1, killed),
-        decides - killed
+        load.longest_stall(1, killed),
+        decided_at - killed
     );
     print_pauses(
         "a region was failed over",
@@ -201,25 +202,26 @@ async fn an_operator_fails_over_a_killed_region_and_its_unreplicated_messages_ar
         &trace,
         &ids(deployment.nodes_of(1)),
     );
-    deployment.revive();
+    deployment.restart_all();
     let revived = Instant::now();
     deployment.until_salvaged().await;
     println!("salvaged {:.2?} after the region came back", revived.elapsed());
-    let back = Instant::now();
+    let failback_at = Instant::now();
     // A freshly started server may stall for seconds, which makes the command fail. Retry as an
     // operator would, because all later tests need this region.
     eventually_within(HANG_TIMEOUT * 2, "the failback", || async {
-        let (told, done) = deployment.order(core, &["region", "failback", REGIONS[0]]).await;
-        println!("failback: {told}");
+        let (response, done) =
+            deployment.admin_command(core, &["region", "failback", REGIONS[0]]).await;
+        println!("failback: {response}");
         done.then_some(())
     })
     .await;
-    println!("failed back in {:.2?}", back.elapsed());
-    until_all_acked(&load, back).await;
-    println!("its writers paused for {:.2?}", load.pause(1, back));
+    println!("failed back in {:.2?}", failback_at.elapsed());
+    until_all_acked(&load, failback_at).await;
+    println!("its writers paused for {:.2?}", load.longest_stall(1, failback_at));
     deployment.until_healthy().await;
-    let outcome = load.end().await;
-    outcome.must_be_clean();
+    let outcome = load.finish().await;
+    outcome.assert_clean();
     let number = |field: &str| reported[field].as_u64();
     let frames_min = usize::try_from(number("missing_frames_min").unwrap()).unwrap();
     assert!(
@@ -227,7 +229,7 @@ async fn an_operator_fails_over_a_killed_region_and_its_unreplicated_messages_ar
         "recovered {} messages, expected at least {frames_min}",
         outcome.recovered
     );
-    if apart {
+    if is_partitioned {
         let first = outcome.missing_since_ms.expect("some messages were missing");
         let since = number("since_ms").expect("some messages had been replicated");
         assert!(
@@ -246,48 +248,50 @@ async fn a_single_region_conversation_can_move_but_not_while_a_region_is_down() 
     let Some(deployment) = with_managed_servers().await else { return };
     let load =
         Load::start(&deployment, Pace { durability: Durability::Region, ..Pace::default() }).await;
-    let moving = load.rooms[0].conversation.to_string();
+    let conversation = load.groups[0].conversation.to_string();
     let core = deployment.node("us-east/core/1");
-    let order = async |to: &str| {
-        deployment.order(core, &["conversation", "move", &moving, "--to", to]).await
+    let request_move = async |to: &str| {
+        deployment.admin_command(core, &["conversation", "move", &conversation, "--to", to]).await
     };
-    let lags = |told: &Value| told.as_str().is_some_and(|why| why.contains("not every region"));
-    let moves = async |to: &str| {
+    let is_lagging = |response: &Value| {
+        response.as_str().is_some_and(|reason| reason.contains("not every region"))
+    };
+    let move_to = async |to: &str| {
         let since = Instant::now();
         // Followers may still lag because of earlier tests. The move is then rejected with a
         // request to wait.
-        let told = eventually_within(CATCH_UP_TIMEOUT, "every region to catch up", || async {
-            let (told, is_done) = order(to).await;
-            assert!(is_done || lags(&told), "{told}");
-            is_done.then_some(told)
+        let response = eventually_within(CATCH_UP_TIMEOUT, "every region to catch up", || async {
+            let (response, is_done) = request_move(to).await;
+            assert!(is_done || is_lagging(&response), "{response}");
+            is_done.then_some(response)
         })
         .await;
-        assert_eq!(told["region"], to, "{told}");
+        assert_eq!(response["region"], to, "{response}");
         let took = since.elapsed();
         until_all_acked(&load, Instant::now()).await;
         println!(
             "moved to {to} in {took:.2?}: its writers paused for {:.2?}",
-            load.pause(1, since)
+            load.longest_stall(1, since)
         );
     };
-    moves(REGIONS[1]).await;
-    moves(REGIONS[2]).await;
+    move_to(REGIONS[1]).await;
+    move_to(REGIONS[2]).await;
     deployment.nodes_of(1).for_each(Node::kill);
     deployment.cluster.nodes[0].kill();
     let killed = Instant::now();
-    let (told, is_done) = order(REGIONS[1]).await;
-    assert!(!is_done && lags(&told), "{told}");
-    println!("rejected after {:.2?}: {told}", killed.elapsed());
+    let (response, is_done) = request_move(REGIONS[1]).await;
+    assert!(!is_done && is_lagging(&response), "{response}");
+    println!("rejected after {:.2?}: {response}", killed.elapsed());
     // Writes continue at the current home, although the region where the conversation was created
     // is down.
     load.until_acked(1, Instant::now()).await;
     deployment.repair().await;
-    let mended = Instant::now();
-    let accepted = || async { order(REGIONS[0]).await.1.then_some(()) };
+    let repaired = Instant::now();
+    let accepted = || async { request_move(REGIONS[0]).await.1.then_some(()) };
     eventually_within(CATCH_UP_TIMEOUT, "the region to catch up again", accepted).await;
-    println!("moved back {:.2?} after recovery, mostly spent catching up", mended.elapsed());
+    println!("moved back {:.2?} after recovery, mostly spent catching up", repaired.elapsed());
     until_all_acked(&load, Instant::now()).await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 /// With `fence = "lease"`, owners of multi-region shards acknowledge without reading the fence.
@@ -302,7 +306,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
         let cores = || deployment.nodes_with(NodeRole::Core);
         for n in 1..=cores().map(|core| core.n).max().unwrap_or_default() {
             for core in cores().filter(|core| core.n == n) {
-                core.end();
+                core.stop();
                 core.start();
             }
             deployment.until_healthy().await;
@@ -311,7 +315,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
     deployment.set_world(&world().replacen("# fence = \"read\"", "fence = \"lease\"", 1));
     restart_cores().await;
     until_all_acked(&load, Instant::now()).await;
-    let shard = load.rooms[0].shard();
+    let shard = load.groups[0].shard();
     let killed = deployment.owner(&shard).await;
     let trace = deployment.trace();
     killed.kill();
@@ -340,14 +344,14 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
         &trace,
         &[paused.id()],
     );
-    paused.wake();
+    paused.resume();
     eventually("the former owner to log that it was fenced", || async {
         deployment.has_logged_fencing(&trace, paused, &shard).then_some(())
     })
     .await;
     deployment.set_world(&world());
     restart_cores().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -355,20 +359,20 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
 async fn a_paused_owner_is_fenced_when_it_resumes_and_acknowledges_nothing() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
-    let shard = load.rooms[0].shard();
+    let shard = load.groups[0].shard();
     let owner = deployment.owner(&shard).await;
     let trace = deployment.trace();
     owner.pause();
     let paused = Instant::now();
     until_all_acked(&load, paused).await;
     print_pauses("an owner was paused", &deployment, &load, paused, &trace, &[owner.id()]);
-    owner.wake();
+    owner.resume();
     eventually("the former owner to log that it was fenced", || async {
         deployment.has_logged_fencing(&trace, owner, &shard).then_some(())
     })
     .await;
     deployment.until_healthy().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -391,10 +395,10 @@ async fn pausing_a_store_server_loses_no_messages() {
             &trace,
             &[],
         );
-        server.wake();
+        server.resume();
         deployment.until_healthy().await;
     }
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 /// Partitions two of the three regions from each other. The third region still reaches both.
@@ -418,7 +422,7 @@ async fn cut_between_two_regions(network: Network) {
     );
     deployment.hosts.heal(1, 2, network);
     deployment.until_healthy().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -457,7 +461,7 @@ async fn isolating_and_reconnecting_a_region_loses_no_messages() {
         &ids(deployment.nodes_of(1)),
     );
     deployment.repair().await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -486,7 +490,7 @@ async fn killing_and_restarting_all_processes_at_once_loses_no_messages() {
         &ids(&deployment.nodes),
     );
     assert!(before > 0, "some messages were acknowledged before the kill");
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 /// The nodes start with all features withheld, to simulate an old version. Each restart upgrades
@@ -501,38 +505,43 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     }
     deployment.repair().await;
     let load = Load::start(&deployment, Pace::default()).await;
-    let core = deployment.owner(&load.rooms[0].shard()).await;
-    let moving = load.rooms[0].conversation.to_string();
+    let core = deployment.owner(&load.groups[0].shard()).await;
+    let conversation = load.groups[0].conversation.to_string();
     let to = REGIONS[core.region % REGIONS.len()];
     let mut longest = Duration::ZERO;
     for node in &deployment.nodes {
-        let (told, is_done) =
-            deployment.order(core, &["conversation", "move", &moving, "--to", to]).await;
-        let why = told.as_str().unwrap_or_default();
+        let (response, is_done) = deployment
+            .admin_command(core, &["conversation", "move", &conversation, "--to", to])
+            .await;
+        let reason = response.as_str().unwrap_or_default();
         assert!(
-            !is_done && why.contains("lacks the feature \"moves\""),
-            "the move must be rejected until every node supports moves: {told}"
+            !is_done && reason.contains("lacks the feature \"moves\""),
+            "the move must be rejected until every node supports moves: {response}"
         );
         let since = Instant::now();
-        node.end();
+        node.stop();
         node.withhold(&[]);
         node.start();
         deployment.until_healthy().await;
         until_all_acked(&load, Instant::now()).await;
-        let pause =
-            load.rooms.iter().map(|room| load.pause(room.home, since)).max().unwrap_or_default();
+        let pause = load
+            .groups
+            .iter()
+            .map(|room| load.longest_stall(room.home, since))
+            .max()
+            .unwrap_or_default();
         println!("{} was upgraded: the longest pause of a writer was {pause:.2?}", node.name);
         longest = longest.max(pause);
     }
     println!("all nodes were upgraded: the longest pause of a writer was {longest:.2?}");
-    let (told, is_done) =
-        deployment.order(core, &["conversation", "move", &moving, "--to", to]).await;
+    let (response, is_done) =
+        deployment.admin_command(core, &["conversation", "move", &conversation, "--to", to]).await;
     assert!(
-        is_done && told["region"] == to,
-        "the move must succeed once every node supports moves: {told}"
+        is_done && response["region"] == to,
+        "the move must succeed once every node supports moves: {response}"
     );
     until_all_acked(&load, Instant::now()).await;
-    load.end().await.must_be_clean();
+    load.finish().await.assert_clean();
 }
 
 /// A short version of `cargo run -p hearth-stories --bin soak`.
@@ -544,5 +553,5 @@ async fn random_faults_from_a_seed_lose_no_messages() {
     println!("seed {seed}: cargo run -p hearth-stories --bin soak -- --seed {seed}");
     let (done, outcome) = soak::run(&deployment, seed, Until::Faults(8)).await;
     println!("{done}");
-    outcome.must_be_clean();
+    outcome.assert_clean();
 }

@@ -21,7 +21,7 @@ struct Admin {
 }
 
 impl Admin {
-    fn of(deployment: &Deployment) -> Self {
+    fn new(deployment: &Deployment) -> Self {
         let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
         let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
         let (roles, now_ms) = (["tenant_admin".to_owned()], tasks::clock::unix_ms());
@@ -29,13 +29,13 @@ impl Admin {
         Self { edge: deployment.edges_from(1).remove(0), token }
     }
 
-    async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+    async fn request(&self, method: &str, path: &str, body: Value) -> Value {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let ask = || async {
-            let asked = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            asked.await.ok().filter(|answer| answer.status < 300)
+        let attempt = || async {
+            let request = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            request.await.ok().filter(|response| response.status < 300)
         };
-        eventually(path, ask).await.body
+        eventually(path, attempt).await.body
     }
 
     /// Creates a group in one of `shards`.
@@ -45,19 +45,19 @@ impl Admin {
             let durability = if rand::random() { "region" } else { "multi-region" };
             let group =
                 json!({"name": "g", "members": [], "home_region": home, "durability": durability});
-            let group = self.ask("POST", "/v1/groups", group).await;
+            let group = self.request("POST", "/v1/groups", group).await;
             let id: ConversationId = group["conversation_id"].as_str().unwrap().parse().unwrap();
             shards.contains(&id.shard.to_string()).then_some(id)
         })
         .await
     }
 
-    async fn sees_spam_deleted(&self, group: ConversationId, name: &str) {
+    async fn assert_spam_deleted(&self, group: ConversationId, name: &str) {
         let message = json!({"conversation_id": group, "client_msg_id": name, "body": "spam"});
-        let seq = self.ask("POST", "/v1/messages", message).await["seq"].as_u64().unwrap();
+        let seq = self.request("POST", "/v1/messages", message).await["seq"].as_u64().unwrap();
         let path = format!("/v1/conversations/{group}/messages?after={}", seq - 1);
         eventually_within(CATCH_UP_TIMEOUT, name, || async {
-            let page = self.ask("GET", &path, Value::Null).await;
+            let page = self.request("GET", &path, Value::Null).await;
             (page["messages"][0]["deleted"] == true).then_some(())
         })
         .await;
@@ -87,23 +87,23 @@ async fn two_workers_share_the_shards_and_one_takes_over_when_the_other_is_kille
         "no shard of zone eu may be leased: {all:?}"
     );
 
-    let ada = Admin::of(&deployment);
+    let ada = Admin::new(&deployment);
     let rule =
         json!({"name": "r", "action": "delete", "when": {"kind": "words", "words": ["spam"]}});
-    ada.ask("PUT", "/v1/moderation/rules", json!({"rules": [rule]})).await;
+    ada.request("PUT", "/v1/moderation/rules", json!({"rules": [rule]})).await;
     let mut groups = Vec::new();
     for share in &shares {
         let group = ada.group_in(share).await;
-        ada.sees_spam_deleted(group, "both-live").await;
+        ada.assert_spam_deleted(group, "both-live").await;
         groups.push(group);
     }
     first.kill();
-    ada.sees_spam_deleted(groups[0], "one-is-dead").await;
+    ada.assert_spam_deleted(groups[0], "one-is-dead").await;
     eventually("the surviving worker to lease all shards", || async {
         (leases(second).await == all).then_some(())
     })
     .await;
-    second.end();
+    second.stop();
 
     let export = |zone| {
         let mut command = tokio::process::Command::from(deployment.command(2));

@@ -22,12 +22,12 @@ fn sdk(mesh: &Mesh, token: &str) -> Http {
     Http::new(&Options::new(Arc::new(net::OsNet), edges, client::fixed_token(token.trim().into())))
 }
 
-/// Runs `hearth chat` in `folder` with `lines` as its input, and returns its output.
-fn chat(mesh: &Mesh, folder: &Path, (user, group): (&str, ConversationId), lines: &str) -> String {
+/// Runs `hearth chat` in `dir` with `lines` as its input, and returns its output.
+fn chat(mesh: &Mesh, dir: &Path, (user, group): (&str, ConversationId), lines: &str) -> String {
     let mut chat =
         mesh.command(&["chat", "--plain", "-r", "eu-west", "-u", user, &group.to_string()]);
     let mut chat =
-        chat.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        chat.current_dir(dir).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     chat.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
     String::from_utf8(chat.wait_with_output().unwrap().stdout).unwrap()
 }
@@ -35,19 +35,19 @@ fn chat(mesh: &Mesh, folder: &Path, (user, group): (&str, ConversationId), lines
 #[tokio::test(flavor = "multi_thread")]
 async fn the_terminal_and_the_sdk_reach_every_service() {
     let mesh = Mesh::with_services("");
-    let ann = sdk(&mesh, &mesh.must(&["token", "--user", "ann", "--role", "tenant_admin"]));
+    let ann = sdk(&mesh, &mesh.run_ok(&["token", "--user", "ann", "--role", "tenant_admin"]));
     let bob = sdk(&mesh, &mesh.token("bob"));
     let new =
         CreateGroup { name: "deck".into(), members: vec!["bob".into()], ..Default::default() };
     let group = ann.create_group(&new).await.unwrap().conversation_id;
-    let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (ann_dir, bob_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let content: Vec<u8> = (0..750_000_u32).flat_map(u32::to_le_bytes).collect();
-    std::fs::write(here.path().join("sea chart"), &content).unwrap();
+    std::fs::write(ann_dir.path().join("sea chart"), &content).unwrap();
 
     let lines = "🔥 the lantern is lit\n/upload 'sea chart'\n/hooks add Watch\n";
-    let told = chat(&mesh, here.path(), ("ann", group), lines);
-    assert!(told.contains("uploading sea chart: 100 %"), "{told}");
-    let hook = told[told.find("/v1/hooks/").expect(&told)..].lines().next().unwrap();
+    let output = chat(&mesh, ann_dir.path(), ("ann", group), lines);
+    assert!(output.contains("uploading sea chart: 100 %"), "{output}");
+    let hook = output[output.find("/v1/hooks/").expect(&output)..].lines().next().unwrap();
     let posted = http::post(&mesh.edge("eu-west"), hook, "", json!({"body": "eight bells"})).await;
     assert_eq!(posted.status, 200);
 
@@ -55,7 +55,7 @@ async fn the_terminal_and_the_sdk_reach_every_service() {
     eventually_within(DEADLINE, "a hit", || async { bob.search(&search).await.ok()?.hits.pop() })
         .await;
     let lines = "/search lantern\n/jump 1\n/save chart\n/save\n/report spam lantern\n";
-    let told = chat(&mesh, there.path(), ("bob", group), lines);
+    let output = chat(&mesh, bob_dir.path(), ("bob", group), lines);
     for line in [
         "ann: 🔥 the «lantern» is lit",
         "* ▶ ",
@@ -63,15 +63,15 @@ async fn the_terminal_and_the_sdk_reach_every_service() {
         "<[bot] Watch> eight bells",
         "sea chart was not saved: File exists",
     ] {
-        assert!(told.contains(line), "{line} in {told}");
+        assert!(output.contains(line), "{line} in {output}");
     }
-    assert!(std::fs::read(there.path().join("sea chart")).unwrap() == content);
+    assert!(std::fs::read(bob_dir.path().join("sea chart")).unwrap() == content);
 
     let report = ann.open_reports(None).await.unwrap().reports.remove(0);
     assert_eq!(report.message.unwrap().body, "🔥 the lantern is lit");
     ann.resolve_report(&report.report_id, &ReportAction::DeleteMessage).await.unwrap();
     registrations_are_created_and_deleted(&ann, group).await;
-    a_mention_rings(&mesh, group).await;
+    a_mention_rings_the_bell(&mesh, group).await;
 }
 
 async fn registrations_are_created_and_deleted(admin: &Http, group: ConversationId) {
@@ -93,12 +93,12 @@ async fn registrations_are_created_and_deleted(admin: &Http, group: Conversation
     admin.unregister_push("desk").await.unwrap();
 }
 
-async fn a_mention_rings(mesh: &Mesh, group: ConversationId) {
+async fn a_mention_rings_the_bell(mesh: &Mesh, group: ConversationId) {
     let mut environment = Command::new("script");
     environment.env("HEARTH_DATA", mesh.dir());
     let command = format!("exec {} chat -r eu-west -u bob {group}", hearth().display());
     let Some(terminal) = Terminal::run(environment, &command) else { return };
-    terminal.until("●").await;
+    terminal.wait_for("●").await;
     assert!(!terminal.output().contains('\x07'));
     let (edge, token) = (mesh.edge("eu-west"), mesh.token("ann"));
     // A message sent before the chat has loaded its inbox counts as history, and does not ring the

@@ -22,47 +22,54 @@ use self::brokers::{Brokers, Process};
 const BROKER_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The user Ann at one edge, with the ids of the messages sent so far.
-struct Ann {
+struct Sender {
     edge: String,
     token: String,
     sent: BTreeSet<String>,
 }
 
-impl Ann {
-    fn of(mesh: &Mesh, tenant: &str, region: &str) -> Self {
-        Self { edge: mesh.edge(region), token: mesh.token_of(tenant, "ann"), sent: BTreeSet::new() }
+impl Sender {
+    fn new(mesh: &Mesh, tenant: &str, region: &str) -> Self {
+        Self {
+            edge: mesh.edge(region),
+            token: mesh.tenant_token(tenant, "ann"),
+            sent: BTreeSet::new(),
+        }
     }
 
     /// Sends a request, and retries while the home region is unavailable.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+    async fn request(&self, method: &str, path: &str, body: Value) -> Value {
         // Pretty-print the JSON, because `meta` preserves its line breaks.
         let body = if body.is_null() { String::new() } else { format!("{body:#}") };
-        let answer = eventually(path, || async {
-            let asked = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            asked.await.ok().filter(|answer| answer.status < 500)
+        let response = eventually(path, || async {
+            let request = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            request.await.ok().filter(|response| response.status < 500)
         })
         .await;
-        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
-        answer.body
+        assert!(response.status < 300, "{method} {path}: {}", response.body);
+        response.body
     }
 
     async fn group(&self, home: &str) -> String {
         let group = json!({"name": "lamp", "members": ["bob"], "home_region": home});
-        self.ask("POST", "/v1/groups", group).await["conversation_id"].as_str().unwrap().to_owned()
+        self.request("POST", "/v1/groups", group).await["conversation_id"]
+            .as_str()
+            .unwrap()
+            .to_owned()
     }
 
     async fn send(&mut self, group: &str, count: usize) {
         for _ in 0..count {
             let name = format!("m-{}", self.sent.len());
             let message = json!({"conversation_id": group, "client_msg_id": name, "body": "Grüße", "meta": {"a": 1}});
-            self.ask("POST", "/v1/messages", message).await;
+            self.request("POST", "/v1/messages", message).await;
             self.sent.insert(name);
         }
     }
 
     /// Returns `records` if they include all of Ann's messages. Asserts that no record precedes one
     /// with a lower `ver`.
-    fn finds_all(&self, records: Vec<Value>) -> Option<Vec<Value>> {
+    fn if_complete(&self, records: Vec<Value>) -> Option<Vec<Value>> {
         let mut heads = BTreeMap::new();
         for record in &records {
             let head = heads.entry(record["conversation_id"].as_str()).or_insert(0);
@@ -79,15 +86,15 @@ impl Ann {
             let text = fs::read_to_string(file).ok().filter(|text| text.ends_with('\n'))?;
             // A read may race with the repair of a partially written line.
             let records = text.lines().map(|line| serde_json::from_str(line).ok());
-            self.finds_all(records.collect::<Option<_>>()?)
+            self.if_complete(records.collect::<Option<_>>()?)
         })
         .await
     }
 
     async fn until_in_brokers(&self, brokers: &Brokers) {
-        let nats = || async { self.finds_all(Box::pin(brokers.in_nats()).await?) };
+        let nats = || async { self.if_complete(Box::pin(brokers.nats_records()).await?) };
         eventually_within(BROKER_TIMEOUT, "all messages in NATS", nats).await;
-        let kafka = || async { self.finds_all(Box::pin(brokers.in_kafka()).await?) };
+        let kafka = || async { self.if_complete(Box::pin(brokers.kafka_records()).await?) };
         eventually_within(BROKER_TIMEOUT, "all messages in Kafka", kafka).await;
     }
 }
@@ -98,21 +105,22 @@ fn export(mesh: &Mesh, dir: &Path, arguments: &str) -> Command {
     command
 }
 
-fn is_refused(mut export: Command, why: &str) {
+fn assert_refused(mut export: Command, reason: &str) {
     let output = export.output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && told.contains(why), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains(reason), "{stderr}");
 }
 
 /// Makes a change of every exported type, and some private changes that must not be exported.
-async fn make_public_and_private_changes(ann: &Ann, group: &str) {
+async fn make_public_and_private_changes(ann: &Sender, group: &str) {
     let messages = format!("/v1/conversations/{group}/messages");
-    ann.ask("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "new"})).await;
-    ann.ask("PUT", &format!("{messages}/1/reactions/x?client_msg_id=r"), Value::Null).await;
-    ann.ask("DELETE", &format!("{messages}/2?client_msg_id=d"), Value::Null).await;
-    ann.ask("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["cem"]})).await;
-    ann.ask("PATCH", "/v1/users/me", json!({"display_name": "secret name"})).await;
-    ann.ask("PUT", "/v1/blocks/secret-foe", Value::Null).await;
+    ann.request("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "new"}))
+        .await;
+    ann.request("PUT", &format!("{messages}/1/reactions/x?client_msg_id=r"), Value::Null).await;
+    ann.request("DELETE", &format!("{messages}/2?client_msg_id=d"), Value::Null).await;
+    ann.request("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["cem"]})).await;
+    ann.request("PATCH", "/v1/users/me", json!({"display_name": "secret name"})).await;
+    ann.request("PUT", "/v1/blocks/secret-foe", Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,25 +128,28 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     let mut mesh = Mesh::with_services("[egress.zones]\neu = [\"*.example.eu\"]\n");
     let dir = tempfile::tempdir().unwrap();
     let (dir, file) = (dir.path(), dir.path().join("chats"));
-    let mut pinned = Ann::of(&mesh, "demo-eu", "eu-west");
+    let mut pinned = Sender::new(&mesh, "demo-eu", "eu-west");
     pinned.send(&pinned.group("eu-west").await, 1).await;
-    let mut ann = Ann::of(&mesh, "demo", "us-east");
+    let mut ann = Sender::new(&mesh, "demo", "us-east");
     let group = ann.group("eu-west").await;
     // Move the conversation and move it back, so that whichever shard log is read first contains
     // changes that are ahead of the other.
     for region in ["ap-south", "eu-west"] {
         ann.send(&group, 5).await;
-        mesh.must(&["conversation", "move", &group, "--to", region]);
+        mesh.run_ok(&["conversation", "move", &group, "--to", region]);
     }
     make_public_and_private_changes(&ann, &group).await;
     ann.send(&group, 1).await;
     let arguments = "file chats --zone global --cursor cursor";
     let mut exporter = Process::run(export(&mesh, dir, arguments), dir.join("log"));
     ann.until_in_file(&file).await;
-    is_refused(export(&mesh, dir, arguments), "another export");
-    is_refused(export(&mesh, dir, "file x --zone mars --cursor c"), "no zone");
-    is_refused(export(&mesh, dir, "nats 127.0.0.1:1 --zone eu --cursor c"), "[egress.zones]");
-    is_refused(export(&mesh, dir, "file x --zone eu --cursor chats"), "not a valid cursor file");
+    assert_refused(export(&mesh, dir, arguments), "another export");
+    assert_refused(export(&mesh, dir, "file x --zone mars --cursor c"), "no zone");
+    assert_refused(export(&mesh, dir, "nats 127.0.0.1:1 --zone eu --cursor c"), "[egress.zones]");
+    assert_refused(
+        export(&mesh, dir, "file x --zone eu --cursor chats"),
+        "not a valid cursor file",
+    );
 
     // Once this message is in the file, the cursors of all earlier messages have been saved.
     ann.send(&group, 1).await;
@@ -154,11 +165,11 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     ann.edge = mesh.edge("us-east");
     ann.send(&group, 1).await;
     ann.until_in_file(&file).await;
-    mesh.must(&["region", "kill", "eu-west"]);
+    mesh.run_ok(&["region", "kill", "eu-west"]);
     ann.send(&group, 3).await;
 
     let records = ann.until_in_file(&file).await;
-    schema::describes(&records);
+    schema::assert_valid(&records);
     let first = records.iter().filter(|it| it["payload"]["client_msg_id"] == "m-0");
     assert_eq!(first.count(), 1, "the export resumes from its cursor");
     for record in records {
@@ -173,28 +184,28 @@ async fn kafka_and_nats_lose_nothing_when_either_side_is_killed() {
     let dir = dir.path();
     let Some(mut brokers) = Brokers::start(dir) else { return };
     let mesh = Mesh::with_services(&format!("[egress.zones]\neu = [\"{}\"]\n", brokers.host));
-    let mut ann = Ann::of(&mesh, "demo-eu", "eu-west");
+    let mut ann = Sender::new(&mesh, "demo-eu", "eu-west");
     let groups =
         [ann.group("eu-west").await, ann.group("eu-west").await, ann.group("eu-west").await];
-    let talk = async |ann: &mut Ann| {
+    let send_all = async |ann: &mut Sender| {
         for group in &groups {
             ann.send(group, 4).await;
         }
     };
     ann.until_in_brokers(&brokers).await;
-    let mut exporters = [("kafka", " --sasl plain"), ("nats", "")].map(|(sink, more)| {
+    let mut exporters = [("kafka", " --sasl plain"), ("nats", "")].map(|(sink, extra_args)| {
         let login = "--tls-ca access/ca.pem --user hearth --password-file access/password";
         let to = brokers.address(sink);
-        let arguments = format!("{sink} {to} --zone eu --cursor {sink}.cursor {login}{more}");
+        let arguments = format!("{sink} {to} --zone eu --cursor {sink}.cursor {login}{extra_args}");
         Process::run(export(&mesh, dir, &arguments), dir.join(format!("to-{sink}.log")))
     });
-    talk(&mut ann).await;
+    send_all(&mut ann).await;
     ann.until_in_brokers(&brokers).await;
 
     brokers.kafka.kill_9();
     brokers.nats.kill_9();
     let marks = exporters.each_ref().map(|exporter| exporter.logged().len());
-    talk(&mut ann).await;
+    send_all(&mut ann).await;
     // Kill each exporter while it has records that the broker has not confirmed.
     for (exporter, mark) in exporters.iter_mut().zip(marks) {
         let has_failed = || async { exporter.logged()[mark..].find("did not confirm") };
@@ -204,6 +215,6 @@ async fn kafka_and_nats_lose_nothing_when_either_side_is_killed() {
     }
     brokers.kafka.start();
     brokers.nats.start();
-    talk(&mut ann).await;
+    send_all(&mut ann).await;
     ann.until_in_brokers(&brokers).await;
 }

@@ -29,39 +29,40 @@ impl User {
         Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
     }
 
-    fn at(&self, mesh: &Mesh, region: &str) -> Self {
+    fn in_region(&self, mesh: &Mesh, region: &str) -> Self {
         Self { edge: mesh.edge(region), token: self.token.clone() }
     }
 
     /// Sends a request, and retries while the mesh is overloaded or failing over.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
+    async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
-            let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            answer.await.ok().filter(|answer| ![429, 503].contains(&answer.status))
+            let response = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            response.await.ok().filter(|response| ![429, 503].contains(&response.status))
         })
         .await
     }
 
-    async fn must(&self, method: &str, path: &str, body: Value) -> Value {
-        let answer = self.ask(method, path, body).await;
-        assert!(answer.status < 300, "{method} {path}: {answer:?}");
-        answer.body
+    async fn request_ok(&self, method: &str, path: &str, body: Value) -> Value {
+        let response = self.request(method, path, body).await;
+        assert!(response.status < 300, "{method} {path}: {response:?}");
+        response.body
     }
 
     async fn get(&self, path: &str) -> Value {
-        self.must("GET", path, Value::Null).await
+        self.request_ok("GET", path, Value::Null).await
     }
 
     async fn group(&self, members: &[&str]) -> String {
-        let group = self.must("POST", "/v1/groups", json!({"name": "g", "members": members})).await;
+        let group =
+            self.request_ok("POST", "/v1/groups", json!({"name": "g", "members": members})).await;
         text(&group["conversation_id"])
     }
 
-    async fn say(&self, conversation: &str, body: &str) {
+    async fn send(&self, conversation: &str, body: &str) {
         let id = rand::random::<u64>().to_string();
         let message = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
-        self.must("POST", "/v1/messages", message).await;
+        self.request_ok("POST", "/v1/messages", message).await;
     }
 
     /// Returns the newest page of history, as of version `ver` or later.

@@ -40,7 +40,7 @@ fn contains(bytes: &[u8], needle: &[u8]) -> bool {
 
 /// Returns whether any file under `path` contains `needle`. Uses `grep`, which is fast even in a
 /// debug build.
-fn holds(path: &Path, needle: &[u8]) -> bool {
+fn dir_contains(path: &Path, needle: &[u8]) -> bool {
     assert!(fs::exists(path).unwrap());
     let mut grep = std::process::Command::new("grep");
     grep.args(["-rqsF", str::from_utf8(needle).unwrap()]).arg(path).env("LC_ALL", "C");
@@ -48,18 +48,19 @@ fn holds(path: &Path, needle: &[u8]) -> bool {
 }
 
 async fn until_erased(path: &Path, needle: &[u8]) {
-    let what = format!("{} to be erased", String::from_utf8_lossy(needle));
-    eventually(&what, || async { (!holds(path, needle)).then_some(()) }).await;
+    let description = format!("{} to be erased", String::from_utf8_lossy(needle));
+    eventually(&description, || async { (!dir_contains(path, needle)).then_some(()) }).await;
 }
 
 async fn until_status(user: &User, id: &str, status: u16) {
-    let what = format!("status {status} for the file");
-    eventually(&what, || async { (user.show(id).await.status == status).then_some(()) }).await;
+    let description = format!("status {status} for the file");
+    eventually(&description, || async { (user.metadata(id).await.status == status).then_some(()) })
+        .await;
 }
 
 async fn group(owner: &User, members: &[&str]) -> String {
     let group =
-        owner.must("POST", "/v1/groups", json!({"name": "album", "members": members})).await;
+        owner.request_ok("POST", "/v1/groups", json!({"name": "album", "members": members})).await;
     group["conversation_id"].as_str().unwrap().to_owned()
 }
 
@@ -68,22 +69,22 @@ fn message(conversation: &str, id: &str) -> Value {
 }
 
 async fn post(user: &User, conversation: &str, id: &str) -> HttpResponse {
-    user.ask("POST", "/v1/messages", message(conversation, id)).await
+    user.request("POST", "/v1/messages", message(conversation, id)).await
 }
 
 /// Sends a message with a file attached, and returns the message's path.
-async fn posted(user: &User, conversation: &str, id: &str) -> String {
-    let ack = user.must("POST", "/v1/messages", message(conversation, id)).await;
+async fn send_file(user: &User, conversation: &str, id: &str) -> String {
+    let ack = user.request_ok("POST", "/v1/messages", message(conversation, id)).await;
     format!("/v1/conversations/{conversation}/messages/{}", ack["seq"])
 }
 
 async fn delete(user: &User, message: &str) {
     let name = rand::random::<u64>();
-    user.must("DELETE", &format!("{message}?client_msg_id={name}"), Value::Null).await;
+    user.request_ok("DELETE", &format!("{message}?client_msg_id={name}"), Value::Null).await;
 }
 
 /// Uploads half of the parts, and drops the connection in the middle of the next part.
-async fn cut_in_half(upload: &Value, content: &[u8]) {
+async fn upload_half(upload: &Value, content: &[u8]) {
     let parts = upload["parts"].as_array().unwrap();
     let (sent, rest) = parts.split_at(parts.len() / 2);
     for part in sent {
@@ -98,9 +99,9 @@ async fn cut_in_half(upload: &Value, content: &[u8]) {
 
 /// Uploads only the remaining half of the parts.
 async fn resume(user: &User, id: &str, content: &[u8]) {
-    let early = user.ask("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
+    let early = user.request("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
     assert_eq!(early.code(), "conflict");
-    let resumed = user.must("GET", &format!("/v1/media/{id}/upload"), Value::Null).await;
+    let resumed = user.request_ok("GET", &format!("/v1/media/{id}/upload"), Value::Null).await;
     let parts = resumed["upload"]["parts"].as_array().unwrap();
     for (n, part) in parts.iter().enumerate() {
         assert_eq!(part["uploaded"], n < parts.len() / 2, "part {n}");
@@ -113,9 +114,9 @@ async fn resume(user: &User, id: &str, content: &[u8]) {
 }
 
 /// Asserts that a file is rejected for `reason`, has no URL and cannot be attached to a message.
-async fn is_rejected(user: &User, id: &str, reason: &str) {
+async fn assert_rejected(user: &User, id: &str, reason: &str) {
     let media = user.complete(id).await;
     assert_eq!([&media["state"], &media["reason"]], ["rejected", reason]);
-    assert_eq!(user.show(id).await.body.get("url"), None);
+    assert_eq!(user.metadata(id).await.body.get("url"), None);
     assert_eq!(post(user, &group(user, &[]).await, id).await.code(), "bad_request");
 }

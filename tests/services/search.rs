@@ -55,37 +55,41 @@ async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
     );
 
     let (pinned, other) =
-        (User::at(&mesh, EU, "demo-eu", "zoe"), User::at(&mesh, EU, "demo", "zoe"));
+        (User::in_region(&mesh, EU, "demo-eu", "zoe"), User::in_region(&mesh, EU, "demo", "zoe"));
     for (user, word) in [(&pinned, "inside"), (&other, "outside")] {
-        user.say(&user.group(&[]).await, word).await;
-        user.finds(word, &[word]).await;
+        user.send(&user.group(&[]).await, word).await;
+        user.expect_hits(word, &[word]).await;
     }
-    let ask = async |method, path: &str| http::request(method, url, path, None, "").await.unwrap();
-    assert_eq!(ask("GET", "/hearth-*/_count?q=words:outside").await.body["count"], 0);
-    assert!(ask("GET", "/hearth-*/_count?q=words:inside").await.body["count"].as_u64() > Some(0));
+    let request =
+        async |method, path: &str| http::request(method, url, path, None, "").await.unwrap();
+    assert_eq!(request("GET", "/hearth-*/_count?q=words:outside").await.body["count"], 0);
+    assert!(
+        request("GET", "/hearth-*/_count?q=words:inside").await.body["count"].as_u64() > Some(0)
+    );
 
     eventually("the indexes to be deleted", || async {
-        (ask("DELETE", "/hearth-*").await.status == 200).then_some(())
+        (request("DELETE", "/hearth-*").await.status == 200).then_some(())
     })
     .await;
-    pinned.finds("inside", &["inside"]).await;
+    pinned.expect_hits("inside", &["inside"]).await;
 
     // Search is unavailable in a zone whose cluster is down. Messaging and the other zone keep
     // working.
     drop(server);
     assert_eq!(pinned.search("inside").await.code(), "home_unavailable");
-    pinned.say(&pinned.group(&[]).await, "still here").await;
-    other.finds("outside", &["outside"]).await;
+    pinned.send(&pinned.group(&[]).await, "still here").await;
+    other.expect_hits("outside", &["outside"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption() {
     let mut mesh = Mesh::with_services("[search]\npurge_after_s = 1\nlanguages.demo-eu = 'german'");
     let regions = mesh.regions();
-    let everywhere = |mesh: &Mesh| [0, 1, 2].map(|n| User::at(mesh, &regions[n], "demo", "ann"));
-    let ann = everywhere(&mesh);
+    let in_each_region =
+        |mesh: &Mesh| [0, 1, 2].map(|n| User::in_region(mesh, &regions[n], "demo", "ann"));
+    let ann = in_each_region(&mesh);
     for (ann, region) in ann.iter().zip(&regions) {
-        ann.finds("lamp", &[]).await;
+        ann.expect_hits("lamp", &[]).await;
         assert!(
             index_files(&mesh, region).is_empty(),
             "no index is created before the first message"
@@ -94,64 +98,65 @@ async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption()
     a_pinned_tenant_is_indexed_in_its_zone_alone(&mesh).await;
 
     let group = ann[0].group(&[]).await;
-    let wish = json!({"name": "local", "members": [], "durability": "region"});
-    let local = ann[2].create("/v1/groups", wish).await;
-    ann[2].say(&local, "lamp local").await;
-    let first = ann[0].say(&group, "candle one").await;
-    mesh.must(&["conversation", "move", &group, "--to", &regions[1]]);
+    let request = json!({"name": "local", "members": [], "durability": "region"});
+    let local = ann[2].create("/v1/groups", request).await;
+    ann[2].send(&local, "lamp local").await;
+    let first = ann[0].send(&group, "candle one").await;
+    mesh.run_ok(&["conversation", "move", &group, "--to", &regions[1]]);
     ann[0].edit(&group, &first, "lamp one").await;
     for ann in &ann {
-        ann.finds("lamp", &["lamp one", "lamp local"]).await;
+        ann.expect_hits("lamp", &["lamp one", "lamp local"]).await;
     }
 
     // With its home region down, results from the single-region group cannot be verified.
-    mesh.must(&["region", "kill", &regions[2]]);
-    ann[0].say(&group, "lamp two").await;
+    mesh.run_ok(&["region", "kill", &regions[2]]);
+    ann[0].send(&group, "lamp two").await;
     eventually("the hits from the surviving regions", || async {
         let page = ann[0].search("lamp").await.body;
         assert_ne!(page["complete"], true, "{page}");
         (user::snippets(&page) == ["lamp two", "lamp one"]).then_some(())
     })
     .await;
-    mesh.must(&["region", "restore", &regions[2]]);
-    ann[2].finds("lamp", &["lamp two", "lamp one", "lamp local"]).await;
+    mesh.run_ok(&["region", "restore", &regions[2]]);
+    ann[2].expect_hits("lamp", &["lamp two", "lamp one", "lamp local"]).await;
 
     // One index resumes from its last commit, one is corrupt, and one is only partially created.
-    ann[0].say(&group, "lamp three").await;
+    ann[0].send(&group, "lamp three").await;
     mesh.kill_9();
-    for (region, ending, left) in [(&regions[1], ".idx", "garbage"), (&regions[2], "meta.json", "")]
+    for (region, suffix, content) in
+        [(&regions[1], ".idx", "garbage"), (&regions[2], "meta.json", "")]
     {
-        let mut hit = index_files(&mesh, region);
-        hit.retain(|file| file.to_string_lossy().ends_with(ending));
-        assert!(!hit.is_empty());
-        hit.iter().for_each(|file| fs::write(file, left).unwrap());
+        let mut targets = index_files(&mesh, region);
+        targets.retain(|file| file.to_string_lossy().ends_with(suffix));
+        assert!(!targets.is_empty());
+        targets.iter().for_each(|file| fs::write(file, content).unwrap());
     }
     mesh.start();
-    for ann in everywhere(&mesh) {
-        ann.finds("lamp", &["lamp three", "lamp two", "lamp one", "lamp local"]).await;
+    for ann in in_each_region(&mesh) {
+        ann.expect_hits("lamp", &["lamp three", "lamp two", "lamp one", "lamp local"]).await;
     }
 }
 
 async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
     let (secret, control) = ("драгоценность", "λογαριασμο");
     let (pinned, namesake) =
-        (User::at(mesh, EU, "demo-eu", "ann"), User::at(mesh, EU, "demo", "ann"));
+        (User::in_region(mesh, EU, "demo-eu", "ann"), User::in_region(mesh, EU, "demo", "ann"));
     let group = pinned.group(&[]).await;
-    let sent = pinned.say(&group, secret).await;
-    pinned.say(&group, "Häuser").await;
-    namesake.say(&namesake.group(&[]).await, control).await;
-    pinned.finds("Haus", &["Häuser"]).await;
-    pinned.finds(secret, &[secret]).await;
-    pinned.finds(control, &[]).await;
+    let sent = pinned.send(&group, secret).await;
+    pinned.send(&group, "Häuser").await;
+    namesake.send(&namesake.group(&[]).await, control).await;
+    pinned.expect_hits("Haus", &["Häuser"]).await;
+    pinned.expect_hits(secret, &[secret]).await;
+    pinned.expect_hits(control, &[]).await;
     assert_eq!(namesake.search(&format!("{secret}&conversation_id={group}")).await.status, 404);
     for region in &mesh.regions() {
-        let namesake = User::at(mesh, region, "demo", "ann");
-        namesake.finds(control, &[control]).await;
-        namesake.finds(secret, &[]).await;
+        let namesake = User::in_region(mesh, region, "demo", "ann");
+        namesake.expect_hits(control, &[control]).await;
+        namesake.expect_hits(secret, &[]).await;
         assert!(is_indexed_in(mesh, region, control), "in {region}");
         assert_eq!(is_indexed_in(mesh, region, secret), region == EU, "in {region}");
-        let answer = User::at(mesh, region, "demo-eu", "ann").search(secret).await;
-        assert_eq!(answer.status == 421, region != EU);
+        let response = User::in_region(mesh, region, "demo-eu", "ann").search(secret).await;
+        assert_eq!(response.status == 421, region != EU);
     }
     pinned.delete(&group, &sent).await;
     eventually("a purged index", || async { (!is_indexed_in(mesh, EU, secret)).then_some(()) })
@@ -164,15 +169,15 @@ async fn a_user_with_the_same_id_in_another_tenant_finds_nothing_in_a_shared_ind
     let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\ndurability = 'region'\n";
     fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();
     let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
-    let [ann, rival] = ["demo", "rival"].map(|tenant| User::at(&mesh, EU, tenant, "ann"));
+    let [ann, rival] = ["demo", "rival"].map(|tenant| User::in_region(&mesh, EU, tenant, "ann"));
     let group = ann.group(&[]).await;
-    rival.say(&rival.group(&[]).await, "plan b").await;
-    ann.say(&group, "plan a1").await;
-    ann.say(&group, "plan a2").await;
-    ann.finds("plan", &["plan a2", "plan a1"]).await;
+    rival.send(&rival.group(&[]).await, "plan b").await;
+    ann.send(&group, "plan a1").await;
+    ann.send(&group, "plan a2").await;
+    ann.expect_hits("plan", &["plan a2", "plan a1"]).await;
     let cursor = ann.page("plan&limit=1").await["next"].as_str().unwrap().to_owned();
     for q in ["plan", "pl*&sender=ann", &format!("plan&cursor={cursor}")] {
-        rival.finds(q, &["plan b"]).await;
+        rival.expect_hits(q, &["plan b"]).await;
     }
-    rival.finds(&format!("plan&conversation_id={group}"), &[]).await;
+    rival.expect_hits(&format!("plan&conversation_id={group}"), &[]).await;
 }

@@ -23,22 +23,22 @@ pub struct Outcome {
     /// Number of completed file system modifications.
     pub changes: u64,
     /// The exit status, or `None` if the process was killed before a modification.
-    pub ended: Option<ExitStatus>,
+    pub status: Option<ExitStatus>,
     /// The complete lines that the process wrote to stdout.
-    pub said: Vec<String>,
+    pub stdout: Vec<String>,
 }
 
 /// Returns whether tracing is supported on this platform.
 #[must_use]
-pub fn is_possible() -> bool {
+pub fn is_supported() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
 }
 
-/// Runs a program until its `at`-th modification in `folder` (starting at 1), or until it exits.
+/// Runs a program until its `kill_at`-th modification in `dir` (starting at 1), or until it exits.
 /// Sends SIGTERM when the program prints a line for which `is_last` returns true.
 #[must_use]
-pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool) -> Outcome {
-    let (mut child, lines) = held(program);
+pub fn run(program: &Command, dir: &Path, kill_at: u64, is_last: fn(&str) -> bool) -> Outcome {
+    let (mut child, lines) = spawn_waiting(program);
     let pid = pid_of(child.id());
     let options = Options::PTRACE_O_TRACESYSGOOD
         | Options::PTRACE_O_TRACECLONE
@@ -54,10 +54,10 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
         .expect("the stream is piped")
         .write_all(b"go\n")
         .expect("the shell reads its input");
-    let mut said = Vec::new();
+    let mut stdout = Vec::new();
     let mut changes = 0;
-    let ended = loop {
-        said.extend(lines.try_iter().inspect(|line| {
+    let status = loop {
+        stdout.extend(lines.try_iter().inspect(|line| {
             if is_last(line) {
                 _ = kill(pid, Signal::SIGTERM);
             }
@@ -66,8 +66,8 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
         let flags = WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD;
         match waitpid(None, Some(flags)).expect("failed to wait for the traced process") {
             WaitStatus::PtraceSyscall(thread) => {
-                if is_change(thread, pid, folder) {
-                    if changes + 1 == at {
+                if is_change(thread, pid, dir) {
+                    if changes + 1 == kill_at {
                         kill(pid, Signal::SIGKILL).expect("the process is running");
                         break None;
                     }
@@ -77,10 +77,10 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
             }
             WaitStatus::PtraceEvent(thread, ..) => resume(thread, None),
             WaitStatus::Stopped(thread, signal) => resume(thread, Some(signal)),
-            WaitStatus::Exited(ended, code) if ended == pid => {
+            WaitStatus::Exited(status, code) if status == pid => {
                 break Some(ExitStatus::from_raw(code << 8));
             }
-            WaitStatus::Signaled(ended, signal, _) if ended == pid => {
+            WaitStatus::Signaled(status, signal, _) if status == pid => {
                 break Some(ExitStatus::from_raw(signal as i32));
             }
             WaitStatus::Exited(..)
@@ -89,27 +89,27 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
             | WaitStatus::StillAlive => {}
         }
     };
-    if ended.is_none() {
+    if status.is_none() {
         // Every thread must have exited before another process opens the files.
         while !matches!(
             waitpid(None, Some(WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD)),
             Err(Errno::ECHILD)
         ) {}
     }
-    said.extend(lines.iter());
-    Outcome { changes, ended, said }
+    stdout.extend(lines.iter());
+    Outcome { changes, status, stdout }
 }
 
 /// Starts the program through a shell that first waits for a line on stdin.
-fn held(program: &Command) -> (Child, mpsc::Receiver<String>) {
-    let mut held = Command::new("/bin/sh");
-    held.args(["-c", "read go; exec \"$@\"", "sh"]);
-    held.arg(program.get_program()).args(program.get_args());
+fn spawn_waiting(program: &Command) -> (Child, mpsc::Receiver<String>) {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "read go; exec \"$@\"", "sh"]);
+    shell.arg(program.get_program()).args(program.get_args());
     for (name, value) in program.get_envs() {
-        held.env(name, value.unwrap_or_default());
+        shell.env(name, value.unwrap_or_default());
     }
     let mut child =
-        held.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell starts");
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell starts");
     let stdout = BufReader::new(child.stdout.take().expect("the stream is piped"));
     let (send, lines) = mpsc::sync_channel(65_536);
     std::thread::spawn(move || {
@@ -136,10 +136,10 @@ fn resume(thread: Pid, signal: Option<Signal>) {
 
 /// Returns whether a thread is entering a system call that modifies a file.
 #[cfg(target_arch = "x86_64")]
-fn is_change(thread: Pid, process: Pid, folder: &Path) -> bool {
-    let begins =
+fn is_change(thread: Pid, process: Pid, dir: &Path) -> bool {
+    let is_entry =
         ptrace::syscall_info(thread).is_ok_and(|info| info.op == libc::PTRACE_SYSCALL_INFO_ENTRY);
-    let Some(regs) = begins.then(|| ptrace::getregs(thread).ok()).flatten() else { return false };
+    let Some(regs) = is_entry.then(|| ptrace::getregs(thread).ok()).flatten() else { return false };
     let creates = |flags: u64| flags & u64::from(libc::O_CREAT.cast_unsigned()) != 0;
     match i64::from_ne_bytes(regs.orig_rax.to_ne_bytes()) {
         libc::SYS_mkdir
@@ -160,7 +160,7 @@ fn is_change(thread: Pid, process: Pid, folder: &Path) -> bool {
         | libc::SYS_ftruncate
         | libc::SYS_fallocate => {
             let file = fs::read_link(format!("/proc/{process}/fd/{}", regs.rdi));
-            file.is_ok_and(|file| file.starts_with(folder))
+            file.is_ok_and(|file| file.starts_with(dir))
         }
         _ => false,
     }

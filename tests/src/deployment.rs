@@ -77,7 +77,7 @@ struct Shared {
 #[derive(Debug)]
 pub struct DeploymentGuard {
     shared: MutexGuard<'static, Shared>,
-    _turn: ClusterGuard,
+    _guard: ClusterGuard,
 }
 
 impl Deref for DeploymentGuard {
@@ -105,9 +105,9 @@ impl Deployment {
     /// machine cannot run a deployment.
     pub async fn healthy() -> Option<DeploymentGuard> {
         static SHARED: Mutex<Shared> = Mutex::const_new(Shared { deployment: None, failed: 0 });
-        let turn = servers::turn().await;
+        let guard = servers::lock_cluster().await;
         let servers = Servers::shared().await?;
-        let mut healthy = DeploymentGuard { shared: SHARED.lock().await, _turn: turn };
+        let mut healthy = DeploymentGuard { shared: SHARED.lock().await, _guard: guard };
         assert!(healthy.shared.failed < FAILED_MAX, "not run: too many earlier tests have failed");
         if healthy.shared.deployment.is_none() {
             let start = move || {
@@ -137,12 +137,12 @@ impl Deployment {
         let dir = tempfile::Builder::new()
             .prefix("hearth-deployment-")
             .tempdir()
-            .expect("a folder")
+            .expect("a temporary directory")
             .keep();
         if std::env::var_os("HEARTH_KEEP").is_some() {
             println!("configs and logs of the nodes: {}", dir.display());
         } else {
-            reaper.folder(&dir);
+            reaper.add_dir(&dir);
         }
         let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
         deployment.prepare(&reaper);
@@ -269,7 +269,7 @@ impl Deployment {
     ///
     /// # Panics
     /// Panics if the program cannot be started.
-    pub async fn order(&self, core: &Node, args: &[&str]) -> (Value, bool) {
+    pub async fn admin_command(&self, core: &Node, args: &[&str]) -> (Value, bool) {
         let mut command = self.command(core.region);
         command.args(args).args(["--json", "--admin", &core.admin(), "--token-file", ADMIN_TOKEN]);
         let output = tokio::task::spawn_blocking(move || command.output())
@@ -380,7 +380,7 @@ impl Deployment {
     /// # Panics
     /// Panics on timeout.
     pub async fn repair(&self) {
-        self.revive();
+        self.restart_all();
         self.until_healthy().await;
     }
 
@@ -388,10 +388,10 @@ impl Deployment {
     ///
     /// # Panics
     /// Panics if a server or node fails to start.
-    pub fn revive(&self) {
+    pub fn restart_all(&self) {
         self.servers.heal();
         for node in &self.nodes {
-            node.wake();
+            node.resume();
             if !node.is_alive() {
                 node.start();
             }
@@ -427,7 +427,7 @@ impl Deployment {
             let status = match node.status().await {
                 Ok(status) => status,
                 Err(error) => {
-                    return Some(format!("{}: {error}\n{}", node.name, node.end_of_log()));
+                    return Some(format!("{}: {error}\n{}", node.name, node.log_tail()));
                 }
             };
             if status["ready"] != true

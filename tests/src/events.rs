@@ -13,7 +13,7 @@ pub struct Events {
     /// Received text that has not been parsed yet.
     text: String,
     /// The `id` of the last event.
-    pub last: String,
+    pub last_id: String,
     driver: JoinHandle<()>,
 }
 
@@ -24,7 +24,7 @@ impl Drop for Events {
 }
 
 impl Events {
-    /// Opens `GET /v1/events`, starting after the event `last` or at the current time.
+    /// Opens `GET /v1/events`, starting after the event `last_id` or at the current time.
     pub async fn open(base: &str, token: &str, last: Option<&str>) -> Self {
         let host = base.trim_start_matches("http://");
         let stream = net::Net::connect(&net::OsNet, host.parse().unwrap()).await.unwrap();
@@ -44,7 +44,7 @@ impl Events {
         let response = response.expect("the server responds");
         assert_eq!(response.status(), 200);
         let last = last.unwrap_or_default().to_owned();
-        Self { body: response.into_body(), text: String::new(), last, driver }
+        Self { body: response.into_body(), text: String::new(), last_id: last, driver }
     }
 
     /// Returns the next event, or `None` at the end of the stream.
@@ -54,12 +54,12 @@ impl Events {
                 let (event, rest) = (event.to_owned(), rest.to_owned());
                 self.text = rest;
                 let fields = |name: &str| {
-                    let marked = format!("{name}: ");
-                    event.lines().filter_map(|line| line.strip_prefix(&marked)).collect::<String>()
+                    let prefix = format!("{name}: ");
+                    event.lines().filter_map(|line| line.strip_prefix(&prefix)).collect::<String>()
                 };
                 let data = fields("data");
                 if !data.is_empty() {
-                    self.last = fields("id");
+                    self.last_id = fields("id");
                     return Some(serde_json::from_str(&data).expect("JSON"));
                 }
             }

@@ -44,29 +44,30 @@ pub use chat_logs::ChatLogs;
 /// a duration.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Polls `look` until it returns `Some`. Panics with `what` in the message after [`HANG_TIMEOUT`].
+/// Polls `poll` until it returns `Some`. Panics with `description` in the message after
+/// [`HANG_TIMEOUT`].
 pub async fn eventually<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    look: impl FnMut() -> F,
+    description: &str,
+    poll: impl FnMut() -> F,
 ) -> T {
-    eventually_within(HANG_TIMEOUT, what, look).await
+    eventually_within(HANG_TIMEOUT, description, poll).await
 }
 
 /// Like [`eventually`], with a custom timeout.
 pub async fn eventually_within<T, F>(
     timeout: Duration,
-    what: &str,
-    mut look: impl FnMut() -> F,
+    description: &str,
+    mut poll: impl FnMut() -> F,
 ) -> T
 where
     F: Future<Output = Option<T>>,
 {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(begun.elapsed() < timeout, "timed out waiting for: {what}");
+        assert!(started.elapsed() < timeout, "timed out waiting for: {description}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

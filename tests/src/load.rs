@@ -30,18 +30,18 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 const TENANT: &str = "demo";
 const WATCHER: &str = "watcher";
-const TOKEN_S: u64 = 3_600;
+const TOKEN_TTL_S: u64 = 3_600;
 
 /// A group and its home region.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct Group {
     /// Number of the home region, starting at 1.
     pub home: usize,
     /// The group's conversation id.
     pub conversation: ConversationId,
 }
 
-impl Room {
+impl Group {
     /// Returns the name of the group's shard, such as `z1-r1-multi-region-0`.
     #[must_use]
     pub fn shard(&self) -> String {
@@ -65,7 +65,7 @@ pub struct Acked {
 /// A running load of writers and watchers.
 pub struct Load {
     /// One group per home region.
-    pub rooms: Vec<Room>,
+    pub groups: Vec<Group>,
     ledger: Arc<Ledger>,
     stop: CancellationToken,
     writers: JoinSet<()>,
@@ -121,10 +121,10 @@ impl Load {
     /// # Panics
     /// Panics if the deployment rejects the setup.
     pub async fn start(deployment: &Deployment, pace: Pace) -> Self {
-        let people = ClientFactory::new(deployment);
+        let clients = ClientFactory::new(deployment);
         let ledger = Arc::new(Ledger::default());
         let mut load = Self {
-            rooms: Vec::new(),
+            groups: Vec::new(),
             ledger,
             stop: CancellationToken::new(),
             writers: JoinSet::new(),
@@ -132,24 +132,27 @@ impl Load {
             readers: Vec::new(),
             histories: Vec::new(),
         };
-        load.make_rooms(&people, pace).await;
-        load.watch(&people).await;
-        for room in &load.rooms {
+        load.create_groups(&clients, pace).await;
+        load.watch(&clients).await;
+        for group in &load.groups {
             for from in 1..=REGIONS.len() {
                 for n in 0..pace.writers {
-                    let user = writer(room.home, from, n);
-                    let options =
-                        client::Options { read: Read::Acks, ..people.options(user.as_str(), from) };
-                    let lane = u64::try_from((room.home * REGIONS.len() + from) * pace.writers + n)
-                        .expect("the lane number fits");
+                    let user = writer(group.home, from, n);
+                    let options = client::Options {
+                        read: Read::Acks,
+                        ..clients.options(user.as_str(), from)
+                    };
+                    let lane =
+                        u64::try_from((group.home * REGIONS.len() + from) * pace.writers + n)
+                            .expect("the lane number fits");
                     load.ledger
                         .lock()
                         .lanes
-                        .insert(lane, WriterState { home: room.home, sent_last_acked: None });
+                        .insert(lane, WriterState { home: group.home, sent_last_acked: None });
                     let writer = Writer {
                         user,
                         lane,
-                        room: room.clone(),
+                        group: group.clone(),
                         from,
                         pause: pace.pause,
                         ledger: Arc::clone(&load.ledger),
@@ -159,14 +162,14 @@ impl Load {
                 }
             }
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         for home in 1..=REGIONS.len() {
-            load.until_acked(home, begun).await;
+            load.until_acked(home, started).await;
         }
         load
     }
 
-    async fn make_rooms(&mut self, people: &ClientFactory, pace: Pace) {
+    async fn create_groups(&mut self, clients: &ClientFactory, pace: Pace) {
         for home in 1..=REGIONS.len() {
             let writers = (1..=REGIONS.len())
                 .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
@@ -177,28 +180,28 @@ impl Load {
                 home_region: Some(REGIONS[home - 1].to_owned()),
                 durability: Some(pace.durability),
             };
-            let http = Http::new(&people.options(WATCHER, home));
-            let made = http.create_group(&request).await.expect("a group");
+            let http = Http::new(&clients.options(WATCHER, home));
+            let created = http.create_group(&request).await.expect("a group");
             if pace.durability == Durability::Region {
-                self.ledger.lock().checker.may_fork(made.conversation_id);
+                self.ledger.lock().checker.may_fork(created.conversation_id);
             }
-            self.rooms.push(Room { home, conversation: made.conversation_id });
+            self.groups.push(Group { home, conversation: created.conversation_id });
         }
     }
 
-    async fn watch(&mut self, people: &ClientFactory) {
+    async fn watch(&mut self, clients: &ClientFactory) {
         for (n, region) in REGIONS.iter().enumerate() {
             let options = client::Options {
                 device: DeviceId::new(format!("watch-{n}")).ok(),
-                ..people.options(WATCHER, n + 1)
+                ..clients.options(WATCHER, n + 1)
             };
             self.histories.push((
                 (*region).to_owned(),
-                Http::new(&options).at(client::fixed(vec![people.edges(n + 1)[0].clone()])),
+                Http::new(&options).at(client::fixed(vec![clients.edges(n + 1)[0].clone()])),
             ));
             let (client, events) = Client::connect(options);
-            for room in &self.rooms {
-                client.follow(room.conversation, 0).expect("a new client accepts a follow");
+            for group in &self.groups {
+                client.follow(group.conversation, 0).expect("a new client accepts a follow");
             }
             client.ready().await.expect("an edge accepts the watcher");
             self.watchers.spawn(watch(n, (*region).to_owned(), events, Arc::clone(&self.ledger)));
@@ -209,12 +212,13 @@ impl Load {
     /// Waits until every writer in the group of `home` has an acknowledgement for a message sent
     /// after `since`.
     pub async fn until_acked(&self, home: usize, since: Instant) {
-        let what = format!("acknowledgements of all writers in the group of {}", REGIONS[home - 1]);
-        eventually(&what, || async {
+        let description =
+            format!("acknowledgements of all writers in the group of {}", REGIONS[home - 1]);
+        eventually(&description, || async {
             self.ledger
                 .lock()
-                .waits(home)
-                .all(|wait| wait.sent_last_acked >= Some(since))
+                .writers(home)
+                .all(|writer| writer.sent_last_acked >= Some(since))
                 .then_some(())
         })
         .await;
@@ -223,7 +227,7 @@ impl Load {
     /// Returns the longest wait for an acknowledgement in the group of `home` after `since`. For
     /// messages sent earlier, the wait is measured from `since`.
     #[must_use]
-    pub fn pause(&self, home: usize, since: Instant) -> Duration {
+    pub fn longest_stall(&self, home: usize, since: Instant) -> Duration {
         let ledger = self.ledger.lock();
         let waited = ledger.acks.iter().filter(|ack| ack.home == home && ack.acked > since);
         waited.map(|ack| ack.acked - ack.sent.max(since)).max().unwrap_or_default()
@@ -247,13 +251,13 @@ impl Load {
     ///
     /// # Panics
     /// Panics if an acknowledgement or delivery is still missing after a minute.
-    pub async fn end(mut self) -> Outcome {
+    pub async fn finish(mut self) -> Outcome {
         self.stop.cancel();
         let writers = async { while self.writers.join_next().await.is_some() {} };
         if tokio::time::timeout(ACK_TIMEOUT, writers).await.is_err() {
             panic!("messages were never acknowledged: {:?}", self.ledger.lock().errors);
         }
-        let conversations: Vec<_> = self.rooms.iter().map(|room| room.conversation).collect();
+        let conversations: Vec<_> = self.groups.iter().map(|group| group.conversation).collect();
         let mut observers: Vec<String> = REGIONS.iter().map(|region| watcher_in(region)).collect();
         for (region, http) in &self.histories {
             let observer = format!("the history at {region}");
@@ -305,7 +309,7 @@ impl Outcome {
     ///
     /// # Panics
     /// Panics if a message was lost, duplicated, reordered or not acknowledged.
-    pub fn must_be_clean(&self) {
+    pub fn assert_clean(&self) {
         println!("{self}");
         let is_clean = self.report.is_clean() && self.report.sent == self.report.acked;
         assert!(
@@ -359,7 +363,7 @@ impl ClientFactory {
         let tenant = TenantId::new(TENANT).expect("the tenant id is valid");
         let user = UserId::new(user).expect("a short name");
         Arc::new(move || {
-            let token = issuer.issue(&tenant, &user, None, TOKEN_S, now_ms());
+            let token = issuer.issue(&tenant, &user, None, TOKEN_TTL_S, now_ms());
             std::future::ready(Ok::<_, TokenError>(token))
         })
     }
@@ -374,7 +378,7 @@ fn now_ms() -> u64 {
 struct Writer {
     user: UserId,
     lane: u64,
-    room: Room,
+    group: Group,
     from: usize,
     pause: Duration,
     ledger: Arc<Ledger>,
@@ -404,14 +408,14 @@ impl Writer {
             let body = format!("{} says {n}", self.user);
             let id =
                 ClientMsgId::new(format!("{}-{n}", self.user)).expect("the message id is valid");
-            let sent = self.ledger.sending(self, &id, &body);
+            let sent = self.ledger.record_send(self, &id, &body);
             let payload = MessageContent::text(body);
-            let acked = match client.queue(self.room.conversation, id.clone(), payload).await {
+            let acked = match client.queue(self.group.conversation, id.clone(), payload).await {
                 Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
             match acked {
-                Ok(ack) => self.ledger.acked(self, &id, sent, &ack),
+                Ok(ack) => self.ledger.record_ack(self, &id, sent, &ack),
                 Err(error) => return self.ledger.record_error(format!("{}: {error}", self.user)),
             }
             _ = tokio::time::timeout(self.pause, self.stop.cancelled()).await;

@@ -21,35 +21,35 @@ pub struct User {
 impl User {
     #[must_use]
     pub fn new(mesh: &Mesh, region: &str, tenant: &str, name: &str) -> Self {
-        Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
+        Self { edge: mesh.edge(region), token: mesh.tenant_token(tenant, name) }
     }
 
     /// Sends a request, and retries on 503 as a client would.
-    pub async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
+    pub async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
-            let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            answer.await.ok().filter(|answer| answer.status != 503)
+            let response = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            response.await.ok().filter(|response| response.status != 503)
         })
         .await
     }
 
     /// Sends a request that must succeed, and returns the response body.
-    pub async fn must(&self, method: &str, path: &str, body: Value) -> Value {
-        let answer = self.ask(method, path, body).await;
-        assert!(answer.status < 300, "{method} {path}: {answer:?}");
-        answer.body
+    pub async fn request_ok(&self, method: &str, path: &str, body: Value) -> Value {
+        let response = self.request(method, path, body).await;
+        assert!(response.status < 300, "{method} {path}: {response:?}");
+        response.body
     }
 
     /// Announces an upload, and returns the media id and the `upload` object.
-    pub async fn announce(&self, query: &str, declared: Value) -> (String, Value) {
-        let created = self.must("POST", &format!("/v1/media{query}"), declared).await;
+    pub async fn announce(&self, query: &str, body: Value) -> (String, Value) {
+        let created = self.request_ok("POST", &format!("/v1/media{query}"), body).await;
         (created["media_id"].as_str().unwrap().to_owned(), created["upload"].clone())
     }
 
     /// Announces a file and uploads its content. Returns the media id.
     pub async fn put(&self, content: &[u8]) -> String {
-        let (id, upload) = self.announce("", declared(content.len())).await;
+        let (id, upload) = self.announce("", announcement(content.len())).await;
         put(&upload["url"], content).await;
         id
     }
@@ -57,7 +57,8 @@ impl User {
     /// Completes an upload and waits for the scan result.
     pub async fn complete(&self, id: &str) -> Value {
         eventually_within(3 * HANG_TIMEOUT, "the scan result", || async {
-            let media = self.must("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
+            let media =
+                self.request_ok("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
             (media["state"] != "scanning").then_some(media)
         })
         .await
@@ -71,12 +72,12 @@ impl User {
         id
     }
 
-    pub async fn show(&self, id: &str) -> HttpResponse {
-        self.ask("GET", &format!("/v1/media/{id}"), Value::Null).await
+    pub async fn metadata(&self, id: &str) -> HttpResponse {
+        self.request("GET", &format!("/v1/media/{id}"), Value::Null).await
     }
 
     pub async fn download(&self, id: &str) -> Response<Bytes> {
-        let media = self.must("GET", &format!("/v1/media/{id}"), Value::Null).await;
+        let media = self.request_ok("GET", &format!("/v1/media/{id}"), Value::Null).await;
         let response = fetch("GET", &media["url"], &[], b"").await;
         assert_eq!(response.status(), 200, "{response:?}");
         response
@@ -85,7 +86,7 @@ impl User {
 
 /// Returns an upload announcement whose name and type claim PNG, regardless of the content.
 #[must_use]
-pub fn declared(bytes: usize) -> Value {
+pub fn announcement(bytes: usize) -> Value {
     json!({"name": "lamp ä.png", "content_type": "image/png", "bytes": bytes})
 }
 

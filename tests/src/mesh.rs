@@ -18,13 +18,13 @@ use tempfile::TempDir;
 pub fn hearth() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
-        if let Some(given) = std::env::var_os("HEARTH_BIN") {
-            return given.into();
+        if let Some(path) = std::env::var_os("HEARTH_BIN") {
+            return path.into();
         }
         let this = std::env::current_exe().expect("the test binary has a path");
         // The path is target/PROFILE/deps/NAME for tests, and target/PROFILE/NAME for binaries.
         let profile_dir =
-            this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("a folder");
+            this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("a directory");
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--features", "hearth/full"]);
         if profile_dir.file_name().is_some_and(|name| name == "release") {
@@ -36,11 +36,11 @@ pub fn hearth() -> &'static Path {
         // Remove the variables that cargo sets for this test's crate. They are part of the build
         // fingerprint of `ring`, so passing them on would rebuild `ring` and everything that
         // depends on it.
-        let of_this_crate = |name: &OsString| {
+        let is_crate_var = |name: &OsString| {
             name.to_str()
                 .is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
         };
-        for name in std::env::vars_os().map(|(name, _)| name).filter(of_this_crate) {
+        for name in std::env::vars_os().map(|(name, _)| name).filter(is_crate_var) {
             cargo.env_remove(name);
         }
         let built = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo runs");
@@ -72,7 +72,7 @@ pub fn load_world(name: &str) -> String {
 
 /// A local mesh with its own data directory. It is killed when dropped.
 pub struct Mesh {
-    up: Option<Child>,
+    process: Option<Child>,
     dir: TempDir,
     args: Vec<String>,
     /// Temporary configuration files for this mesh.
@@ -121,7 +121,7 @@ impl Mesh {
     #[must_use]
     pub fn up_with(args: &[&str]) -> Self {
         let args = args.iter().map(ToString::to_string).collect();
-        Self::started(tempfile::tempdir().expect("a folder"), args)
+        Self::started(tempfile::tempdir().expect("a directory"), args)
     }
 
     /// Starts the default world in `dir`.
@@ -131,15 +131,15 @@ impl Mesh {
     }
 
     fn started(dir: TempDir, args: Vec<String>) -> Self {
-        let mut mesh = Self { up: None, dir, args, files: Vec::new(), ready: Value::Null };
+        let mut mesh = Self { process: None, dir, args, files: Vec::new(), ready: Value::Null };
         mesh.start();
         mesh
     }
 
     /// Starts the mesh on its existing data directory.
     pub fn start(&mut self) {
-        assert!(self.up.is_none(), "the mesh is already running");
-        let mut up = Command::new(hearth())
+        assert!(self.process.is_none(), "the mesh is already running");
+        let mut process = Command::new(hearth())
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
             .args(&self.args)
@@ -148,33 +148,33 @@ impl Mesh {
             .spawn()
             .expect("hearth up starts");
         let mut line = String::new();
-        BufReader::new(up.stdout.take().expect("the stream is piped"))
+        BufReader::new(process.stdout.take().expect("the stream is piped"))
             .read_line(&mut line)
             .expect("failed to read the ready line");
         self.ready = serde_json::from_str(&line).unwrap_or_else(|_| panic!("not ready: {line:?}"));
-        self.up = Some(up);
+        self.process = Some(process);
     }
 
     /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
-        let mut up = self.up.take().expect("the mesh is running");
-        up.kill().expect("failed to kill the process");
-        up.wait().expect("failed to wait for the process");
+        let mut process = self.process.take().expect("the mesh is running");
+        process.kill().expect("failed to kill the process");
+        process.wait().expect("failed to wait for the process");
     }
 
     /// Sends SIGTERM and waits for a graceful shutdown.
-    pub fn end(&mut self) {
-        let mut up = self.up.take().expect("the mesh is running");
-        let sent = Command::new("kill").arg(up.id().to_string()).status().expect("kill runs");
+    pub fn stop(&mut self) {
+        let mut process = self.process.take().expect("the mesh is running");
+        let sent = Command::new("kill").arg(process.id().to_string()).status().expect("kill runs");
         assert!(sent.success());
-        let status = up.wait().expect("failed to wait for the process");
+        let status = process.wait().expect("failed to wait for the process");
         assert!(status.success(), "hearth up exited with {status}");
     }
 
     /// Returns the process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.up.as_ref().expect("the mesh is running").id()
+        self.process.as_ref().expect("the mesh is running").id()
     }
 
     /// Returns the anonymous resident memory of the process, in bytes.
@@ -196,13 +196,13 @@ impl Mesh {
 
     /// Returns the regions whose directories have a file that contains `text`.
     #[must_use]
-    pub fn regions_holding(&self, text: &str) -> Vec<String> {
-        let holds = |region: &String| {
+    pub fn regions_containing(&self, text: &str) -> Vec<String> {
+        let contains = |region: &String| {
             let mut grep = Command::new("grep");
             grep.args(["-rqF", "--", text]).arg(self.dir().join(region));
             grep.status().expect("grep runs").success()
         };
-        self.regions().into_iter().filter(holds).collect()
+        self.regions().into_iter().filter(contains).collect()
     }
 
     /// Returns the URL of a region's edge.
@@ -217,13 +217,13 @@ impl Mesh {
         self.url(region, "admin")
     }
 
-    fn url(&self, region: &str, of: &str) -> String {
+    fn url(&self, region: &str, kind: &str) -> String {
         let regions = self.ready["regions"].as_array().expect("regions");
         let region = regions
             .iter()
             .find(|found| found["name"] == region)
             .expect("the region exists in this world");
-        region[of].as_str().expect("a URL").to_owned()
+        region[kind].as_str().expect("a URL").to_owned()
     }
 
     /// Returns the region names, in the order of the world file.
@@ -248,7 +248,7 @@ impl Mesh {
     }
 
     /// Runs a command that must succeed, and returns its stdout. Blocks until it exits.
-    pub fn must(&self, args: &[&str]) -> String {
+    pub fn run_ok(&self, args: &[&str]) -> String {
         let output = self.run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "hearth {args:?}: {}: {stderr}", output.status);
@@ -258,12 +258,12 @@ impl Mesh {
     /// Issues an identity token for a user of the first tenant.
     #[must_use]
     pub fn token(&self, user: &str) -> String {
-        self.must(&["token", "--user", user]).trim().to_owned()
+        self.run_ok(&["token", "--user", user]).trim().to_owned()
     }
 
     /// Issues an identity token for a user of `tenant`.
     #[must_use]
-    pub fn token_of(&self, tenant: &str, user: &str) -> String {
+    pub fn tenant_token(&self, tenant: &str, user: &str) -> String {
         self.token_with_roles(tenant, user, &[])
     }
 
@@ -272,15 +272,15 @@ impl Mesh {
     pub fn token_with_roles(&self, tenant: &str, user: &str, roles: &[&str]) -> String {
         let mut args = vec!["token", "--user", user, "--tenant", tenant];
         args.extend(roles.iter().flat_map(|role| ["--role", *role]));
-        self.must(&args).trim().to_owned()
+        self.run_ok(&args).trim().to_owned()
     }
 }
 
 impl Drop for Mesh {
     fn drop(&mut self) {
-        if let Some(mut up) = self.up.take() {
-            let _ = up.kill();
-            let _ = up.wait();
+        if let Some(mut process) = self.process.take() {
+            let _ = process.kill();
+            let _ = process.wait();
         }
     }
 }

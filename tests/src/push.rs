@@ -22,15 +22,15 @@ pub struct Receivers {
 }
 
 impl Receivers {
-    /// Starts the receivers. Returns `None` if node or one of the programs in `needs` is not
+    /// Starts the receivers. Returns `None` if node or one of the programs in `required` is not
     /// installed.
     #[must_use]
-    pub fn start(needs: &[&str]) -> Option<Self> {
+    pub fn start(required: &[&str]) -> Option<Self> {
         if !crate::has_node() {
             return None;
         }
         let path = std::env::var_os("PATH").unwrap_or_default();
-        for program in ["openssl"].iter().chain(needs) {
+        for program in ["openssl"].iter().chain(required) {
             if !std::env::split_paths(&path).any(|dir| dir.join(program).exists()) {
                 test_cluster::skip(&format!("the push tests require `{program}`"));
                 return None;
@@ -61,7 +61,7 @@ impl Receivers {
 
     /// Starts Firefox, subscribes with this VAPID key, and returns the subscription.
     pub async fn start_firefox(&self, vapid: &str) -> Value {
-        self.ask(&format!("/firefox/{vapid}"), Value::Null).await;
+        self.request(&format!("/firefox/{vapid}"), Value::Null).await;
         self.wait_for("subscription", |_| true).await["payload"].take()
     }
 
@@ -73,7 +73,7 @@ impl Receivers {
         let mut python = Command::new(fetch("requirements.txt", install).join("bin/python"));
         python.env("REQUESTS_CA_BUNDLE", self.file("server.pem")).env("no_proxy", "127.0.0.1");
         python.arg(source("firebase.py")).arg(self.file("account.json"));
-        must(python.args([self.url(), conversation, tag]));
+        run_ok(python.args([self.url(), conversation, tag]));
     }
 
     /// Returns the `[egress]` and `[push.fcm]` sections, with FCM at `fcm_path` on the server.
@@ -108,14 +108,14 @@ impl Receivers {
     }
 
     /// Sets the response to future pushes to `address`. With status 0, the server does not respond.
-    pub async fn answer(&self, address: &str, status: u16, retry_after_s: u64) {
-        let answer = json!({"status": status, "headers": {"retry-after": retry_after_s}});
-        self.ask(&format!("/answer/{address}"), answer).await;
+    pub async fn set_response(&self, address: &str, status: u16, retry_after_s: u64) {
+        let response = json!({"status": status, "headers": {"retry-after": retry_after_s}});
+        self.request(&format!("/answer/{address}"), response).await;
     }
 
     /// Returns the number of requests to paths under `/sink`.
-    pub async fn sunk(&self) -> u64 {
-        self.ask("/sink", Value::Null).await.as_u64().unwrap()
+    pub async fn sink_count(&self) -> u64 {
+        self.request("/sink", Value::Null).await.as_u64().unwrap()
     }
 
     /// Returns all push attempts to `address` so far. Panics if any request violated a provider's
@@ -127,17 +127,17 @@ impl Receivers {
         received.iter().filter(|push| push["to"] == address).cloned().collect()
     }
 
-    /// Waits for the first attempt that satisfies `fits`. The timeout allows for Firefox to start
-    /// on a busy machine.
-    pub async fn wait_for(&self, address: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        let look = || async { self.sent_to(address).into_iter().find(&fits) };
-        eventually_within(2 * HANG_TIMEOUT, &format!("a push to {address}"), look).await
+    /// Waits for the first attempt that satisfies `predicate`. The timeout allows for Firefox to
+    /// start on a busy machine.
+    pub async fn wait_for(&self, address: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        let poll = || async { self.sent_to(address).into_iter().find(&predicate) };
+        eventually_within(2 * HANG_TIMEOUT, &format!("a push to {address}"), poll).await
     }
 
-    async fn ask(&self, path: &str, body: Value) -> Value {
-        let answer = http::post(self.ready["plain"].as_str().unwrap(), path, "", body).await;
-        assert_eq!(answer.status, 200);
-        answer.body
+    async fn request(&self, path: &str, body: Value) -> Value {
+        let response = http::post(self.ready["plain"].as_str().unwrap(), path, "", body).await;
+        assert_eq!(response.status, 200);
+        response.body
     }
 
     /// Starts a program and returns its first line of output. Later lines are collected in the
@@ -174,19 +174,19 @@ fn fetch(manifest: &str, install: &str) -> PathBuf {
     let dir = root.join(manifest).with_extension("");
     let lock = File::create(dir.with_extension("lock")).unwrap();
     lock.lock().unwrap();
-    let wanted = fs::read(source(manifest)).unwrap();
-    if !fs::read(dir.join("installed")).is_ok_and(|installed| installed == wanted) {
+    let expected = fs::read(source(manifest)).unwrap();
+    if !fs::read(dir.join("installed")).is_ok_and(|installed| installed == expected) {
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir(&dir).unwrap();
-        fs::write(dir.join(manifest), &wanted).unwrap();
-        must(Command::new("sh").args(["-c", install]).current_dir(&dir));
-        fs::write(dir.join("installed"), wanted).unwrap();
+        fs::write(dir.join(manifest), &expected).unwrap();
+        run_ok(Command::new("sh").args(["-c", install]).current_dir(&dir));
+        fs::write(dir.join("installed"), expected).unwrap();
     }
     dir
 }
 
-fn must(command: &mut Command) {
+fn run_ok(command: &mut Command) {
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {said}");
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {text}");
 }

@@ -36,11 +36,11 @@ impl Replay {
         let mut process = piped.spawn().expect("hearth replay starts");
         let lines = BufReader::new(process.stderr.take().expect("the stream is piped"));
         let progress = Arc::new(Mutex::new(Progress::default()));
-        let told = Arc::clone(&progress);
+        let shared = Arc::clone(&progress);
         let reader = thread::spawn(move || {
             for line in lines.lines().map_while(Result::ok) {
-                match Progress::read(&line) {
-                    Some(now) => *told.lock() = now,
+                match Progress::parse(&line) {
+                    Some(latest) => *shared.lock() = latest,
                     None => eprintln!("{line}"),
                 }
             }
@@ -59,24 +59,24 @@ impl Replay {
     /// Panics on timeout, or if the replay has already finished, because the test would then be
     /// meaningless.
     pub async fn until_acked(&mut self, percent: u64) -> Progress {
-        let now = eventually(&format!("{percent} % acknowledged"), || async {
-            let now = self.progress();
-            (now.planned > 0 && now.acked * 100 >= now.planned * percent).then_some(now)
+        let latest = eventually(&format!("{percent} % acknowledged"), || async {
+            let latest = self.progress();
+            (latest.planned > 0 && latest.acked * 100 >= latest.planned * percent).then_some(latest)
         })
         .await;
         self.assert_running();
-        now
+        latest
     }
 
     /// # Panics
     /// Panics if the replay has finished.
     pub fn assert_running(&mut self) {
         let Progress { acked, planned } = self.progress();
-        let ended = self.process.try_wait().expect("failed to query the process status");
+        let exit_status = self.process.try_wait().expect("failed to query the process status");
         assert!(
-            ended.is_none() && acked < planned,
+            exit_status.is_none() && acked < planned,
             "the replay finished too early to test anything: {acked} of {planned} \
-             acknowledged, {ended:?}"
+             acknowledged, {exit_status:?}"
         );
     }
 
@@ -85,7 +85,7 @@ impl Replay {
     /// # Panics
     /// Panics if the output cannot be read.
     #[must_use]
-    pub fn end(self) -> Output {
+    pub fn wait(self) -> Output {
         let output = self.process.wait_with_output().expect("failed to wait for the process");
         self.reader.join().expect("the reader thread does not panic");
         output
@@ -94,7 +94,7 @@ impl Replay {
 
 impl Progress {
     /// Parses a line such as "replay: 12 of 300 messages acknowledged".
-    fn read(line: &str) -> Option<Self> {
+    fn parse(line: &str) -> Option<Self> {
         let (acked, rest) = line.strip_prefix("replay: ")?.split_once(" of ")?;
         let (planned, _) = rest.split_once(' ')?;
         Some(Self { acked: acked.parse().ok()?, planned: planned.parse().ok()? })

@@ -19,7 +19,7 @@ use crate::load::{Load, Outcome, Pace};
 /// detection time.
 const FAULT_MS: std::ops::Range<u64> = 500..9_000;
 /// Range of pauses between two faults.
-const CALM_MS: std::ops::Range<u64> = 500..4_000;
+const GAP_MS: std::ops::Range<u64> = 500..4_000;
 /// After this many faults, the deployment must recover fully before the next one.
 const REPAIR_EVERY: usize = 10;
 
@@ -40,7 +40,7 @@ enum Fault {
     /// Sends SIGSTOP to a node.
     Pause(usize),
     /// Sends SIGTERM to a node.
-    End(usize),
+    Terminate(usize),
     /// Sends SIGKILL to all nodes of a region.
     KillRegion(usize),
     /// Sends SIGSTOP to all nodes of a region.
@@ -78,40 +78,40 @@ impl fmt::Display for FaultCounts {
 pub async fn run(deployment: &Deployment, seed: u64, until: Until) -> (FaultCounts, Outcome) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let load = Load::start(deployment, Pace::default()).await;
-    let (begun, mut done, mut n) = (Instant::now(), FaultCounts::default(), 0);
-    let enough = |n| match until {
+    let (started, mut counts, mut n) = (Instant::now(), FaultCounts::default(), 0);
+    let should_stop = |n| match until {
         Until::Faults(faults) => n >= faults,
-        Until::Elapsed(time) => begun.elapsed() >= time,
+        Until::Elapsed(time) => started.elapsed() >= time,
     };
-    while !enough(n) {
+    while !should_stop(n) {
         n += 1;
-        let fault = draw(&mut rng, deployment);
-        let lasts = Duration::from_millis(rng.random_range(FAULT_MS));
-        let calm = Duration::from_millis(rng.random_range(CALM_MS));
+        let fault = random_fault(&mut rng, deployment);
+        let duration = Duration::from_millis(rng.random_range(FAULT_MS));
+        let gap = Duration::from_millis(rng.random_range(GAP_MS));
         println!(
-            "{:>7.1} s  {n:>4}  {} for {lasts:.1?}",
-            begun.elapsed().as_secs_f64(),
-            fault.named(deployment)
+            "{:>7.1} s  {n:>4}  {} for {duration:.1?}",
+            started.elapsed().as_secs_f64(),
+            fault.describe(deployment)
         );
-        fault.begin(deployment);
-        tokio::time::sleep(lasts).await;
-        fault.end(deployment);
-        *done.0.entry(fault.kind()).or_default() += 1;
-        tokio::time::sleep(calm).await;
+        fault.inject(deployment);
+        tokio::time::sleep(duration).await;
+        fault.revert(deployment);
+        *counts.0.entry(fault.kind()).or_default() += 1;
+        tokio::time::sleep(gap).await;
         if n.is_multiple_of(REPAIR_EVERY) {
             deployment.repair().await;
             println!(
                 "{:>7.1} s        recovered; {} messages acknowledged",
-                begun.elapsed().as_secs_f64(),
+                started.elapsed().as_secs_f64(),
                 load.acked()
             );
         }
     }
     deployment.repair().await;
-    (done, load.end().await)
+    (counts, load.finish().await)
 }
 
-fn draw(rng: &mut SmallRng, deployment: &Deployment) -> Fault {
+fn random_fault(rng: &mut SmallRng, deployment: &Deployment) -> Fault {
     let node = rng.random_range(0..deployment.nodes.len());
     let region = rng.random_range(1..=REGIONS.len());
     let other = (region + rng.random_range(0..REGIONS.len() - 1)) % REGIONS.len() + 1;
@@ -121,7 +121,7 @@ fn draw(rng: &mut SmallRng, deployment: &Deployment) -> Fault {
         let fault = match rng.random_range(0..100) {
             0..30 => Fault::Kill(node),
             30..55 => Fault::Pause(node),
-            55..65 => Fault::End(node),
+            55..65 => Fault::Terminate(node),
             65..73 => Fault::KillRegion(region),
             73..79 => Fault::PauseRegion(region),
             79..82 => Fault::KillServer(region),
@@ -150,7 +150,7 @@ impl Fault {
         match self {
             Self::Kill(_) => "kills of a node",
             Self::Pause(_) => "pauses of a node",
-            Self::End(_) => "graceful restarts",
+            Self::Terminate(_) => "graceful restarts",
             Self::KillRegion(_) => "kills of a region's nodes",
             Self::PauseRegion(_) => "pauses of a region's nodes",
             Self::KillServer(_) => "kills of a store server",
@@ -160,13 +160,13 @@ impl Fault {
         }
     }
 
-    fn named(&self, deployment: &Deployment) -> String {
+    fn describe(&self, deployment: &Deployment) -> String {
         let node = |n: &usize| &deployment.nodes[*n].name;
         let region = |n: &usize| REGIONS[n - 1];
         match self {
             Self::Kill(n) => format!("SIGKILL {}", node(n)),
             Self::Pause(n) => format!("SIGSTOP {}", node(n)),
-            Self::End(n) => format!("SIGTERM {}", node(n)),
+            Self::Terminate(n) => format!("SIGTERM {}", node(n)),
             Self::KillRegion(n) => format!("SIGKILL all nodes of {}", region(n)),
             Self::PauseRegion(n) => format!("SIGSTOP all nodes of {}", region(n)),
             Self::KillServer(n) => format!("SIGKILL the store's server of {}", region(n)),
@@ -178,13 +178,13 @@ impl Fault {
         }
     }
 
-    fn begin(&self, deployment: &Deployment) {
+    fn inject(&self, deployment: &Deployment) {
         match *self {
             // A node that was just restarted may have exited again.
             Self::Kill(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].kill(),
             Self::Pause(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].pause(),
-            Self::End(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].end(),
-            Self::Kill(_) | Self::Pause(_) | Self::End(_) => {}
+            Self::Terminate(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].stop(),
+            Self::Kill(_) | Self::Pause(_) | Self::Terminate(_) => {}
             Self::KillRegion(region) => {
                 deployment
                     .nodes_of(region)
@@ -201,7 +201,7 @@ impl Fault {
             Self::PauseServer(region) => deployment.cluster.nodes[region - 1].pause(),
             Self::Cut(a, b, network) => deployment.hosts.cut(a, b, network),
             Self::Isolate(region) => {
-                for other in others(region) {
+                for other in other_regions(region) {
                     deployment.hosts.cut(region, other, Network::Mesh);
                     deployment.hosts.cut(region, other, Network::Store);
                 }
@@ -209,28 +209,28 @@ impl Fault {
         }
     }
 
-    fn end(&self, deployment: &Deployment) {
+    fn revert(&self, deployment: &Deployment) {
         let revive = |region| {
             for node in deployment.nodes_of(region).filter(|node| !node.is_alive()) {
                 node.start();
             }
         };
         match *self {
-            Self::Kill(n) | Self::End(n) if !deployment.nodes[n].is_alive() => {
+            Self::Kill(n) | Self::Terminate(n) if !deployment.nodes[n].is_alive() => {
                 deployment.nodes[n].start()
             }
-            Self::Kill(_) | Self::End(_) => {}
-            Self::Pause(n) => deployment.nodes[n].wake(),
+            Self::Kill(_) | Self::Terminate(_) => {}
+            Self::Pause(n) => deployment.nodes[n].resume(),
             Self::KillRegion(region) => revive(region),
-            Self::PauseRegion(region) => deployment.nodes_of(region).for_each(|node| node.wake()),
+            Self::PauseRegion(region) => deployment.nodes_of(region).for_each(|node| node.resume()),
             Self::KillServer(region) => {
                 deployment.cluster.nodes[region - 1].start();
-                deployment.cluster.wait();
+                deployment.cluster.wait_ready();
             }
-            Self::PauseServer(region) => deployment.cluster.nodes[region - 1].wake(),
+            Self::PauseServer(region) => deployment.cluster.nodes[region - 1].resume(),
             Self::Cut(a, b, network) => deployment.hosts.heal(a, b, network),
             Self::Isolate(region) => {
-                for other in others(region) {
+                for other in other_regions(region) {
                     deployment.hosts.heal(region, other, Network::Mesh);
                     deployment.hosts.heal(region, other, Network::Store);
                 }
@@ -239,6 +239,6 @@ impl Fault {
     }
 }
 
-fn others(region: usize) -> impl Iterator<Item = usize> {
+fn other_regions(region: usize) -> impl Iterator<Item = usize> {
     (1..=REGIONS.len()).filter(move |&other| other != region)
 }

@@ -53,11 +53,11 @@ impl Socket {
     /// Returns an error if the server rejects the upgrade.
     pub async fn open_with(base: &str, headers: &[(&'static str, &str)]) -> Result<Self, Refused> {
         let host = base.trim_start_matches("http://");
-        let nobody =
+        let no_response =
             |error: String| Refused { status: 0, body: Value::String(error), retry_after: None };
         let tcp = net::Net::connect(&net::OsNet, host.parse().unwrap())
             .await
-            .map_err(|e| nobody(e.to_string()))?;
+            .map_err(|e| no_response(e.to_string()))?;
         let mut request = format!("ws://{host}/v1/stream").into_client_request().unwrap();
         for (name, value) in headers {
             request.headers_mut().append(*name, value.parse().unwrap());
@@ -80,7 +80,7 @@ impl Socket {
                     .and_then(|body| serde_json::from_slice(body).ok())
                     .unwrap_or_default(),
             }),
-            Err(error) => Err(nobody(error.to_string())),
+            Err(error) => Err(no_response(error.to_string())),
         }
     }
 
@@ -159,19 +159,23 @@ impl Socket {
         self.next_where(kind, |frame| frame["type"] == kind).await
     }
 
-    /// Returns the next frame that satisfies `fits`, and buffers other frames. Panics if the
+    /// Returns the next frame that satisfies `predicate`, and buffers other frames. Panics if the
     /// connection closes.
-    pub async fn next_where(&mut self, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        if let Some(at) = self.skipped.iter().position(&fits) {
-            return self.skipped.remove(at).expect("it is there");
+    pub async fn next_where(
+        &mut self,
+        description: &str,
+        predicate: impl Fn(&Value) -> bool,
+    ) -> Value {
+        if let Some(index) = self.skipped.iter().position(&predicate) {
+            return self.skipped.remove(index).expect("it is there");
         }
         loop {
             match self.read().await {
-                Received::Frame(frame) if fits(&frame) => return frame,
+                Received::Frame(frame) if predicate(&frame) => return frame,
                 Received::Frame(frame) => self.skipped.push_back(frame),
                 Received::Closed(code) => {
                     panic!(
-                        "closed ({code:?}) while waiting for {what}; buffered frames: {:?}",
+                        "closed ({code:?}) while waiting for {description}; buffered frames: {:?}",
                         self.skipped
                     )
                 }

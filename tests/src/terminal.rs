@@ -33,12 +33,12 @@ impl Terminal {
             return None;
         };
         let output = Arc::new(Mutex::new(Vec::new()));
-        let (mut printed, shown) =
+        let (mut stdout, captured) =
             (script.stdout.take().expect("the stream is piped"), output.clone());
         thread::spawn(move || {
             let mut chunk = [0; 4096];
-            while let Ok(n @ 1..) = printed.read(&mut chunk) {
-                shown.lock().extend_from_slice(&chunk[..n]);
+            while let Ok(n @ 1..) = stdout.read(&mut chunk) {
+                captured.lock().extend_from_slice(&chunk[..n]);
             }
         });
         let keyboard = script.stdin.take().expect("the stream is piped");
@@ -53,7 +53,7 @@ impl Terminal {
     }
 
     /// Waits until `text` has been printed, and returns the output after it.
-    pub async fn until(&self, text: &str) -> String {
+    pub async fn wait_for(&self, text: &str) -> String {
         eventually(&format!("{text:?} on the terminal"), || async {
             self.output().split_once(text).map(|(_, rest)| rest.to_owned())
         })

@@ -29,27 +29,27 @@ async fn amendments_reach_members_in_every_region_and_survive_a_region_loss() {
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
-    let mut at_near = Socket::session(&near, &ann).await;
-    let mut at_far = Socket::session(&far, &bob).await;
+    let mut near_socket = Socket::session(&near, &ann).await;
+    let mut far_socket = Socket::session(&far, &bob).await;
     for n in 1..=3 {
-        at_near.send_message(&conversation, &format!("m-{n}"), "Schöne Grüsse").await.unwrap();
-        at_near.next_of("message.ack").await;
+        near_socket.send_message(&conversation, &format!("m-{n}"), "Schöne Grüsse").await.unwrap();
+        near_socket.next_of("message.ack").await;
     }
 
     let edit = json!({"seq": 1, "body": "Schöne Grüße", "meta": {"b": 1, "a": 1.10}});
-    let ack = amend(&mut at_near, &conversation, ("message.edit", "e-1"), edit.clone()).await;
+    let ack = amend(&mut near_socket, &conversation, ("message.edit", "e-1"), edit.clone()).await;
     assert_eq!((&ack["type"], &ack["payload"]["seq"]), (&json!("message.ack"), &json!(1)));
     assert_eq!(ack["payload"]["ver"], 5, "the creation and three messages precede the edit");
-    let again = amend(&mut at_near, &conversation, ("message.edit", "e-1"), edit).await;
+    let retried = amend(&mut near_socket, &conversation, ("message.edit", "e-1"), edit).await;
     assert_eq!(
-        (&again["payload"]["ver"], &again["payload"]["duplicate"]),
+        (&retried["payload"]["ver"], &retried["payload"]["duplicate"]),
         (&json!(5), &json!(true))
     );
     let react = json!({"seq": 1, "emoji": "🫖", "active": true});
-    amend(&mut at_far, &conversation, ("reaction.set", "r-1"), react.clone()).await;
-    amend(&mut at_near, &conversation, ("reaction.set", "r-1"), react).await;
-    amend(&mut at_near, &conversation, ("message.delete", "d-1"), json!({"seq": 2})).await;
-    for socket in [&mut at_near, &mut at_far] {
+    amend(&mut far_socket, &conversation, ("reaction.set", "r-1"), react.clone()).await;
+    amend(&mut near_socket, &conversation, ("reaction.set", "r-1"), react).await;
+    amend(&mut near_socket, &conversation, ("message.delete", "d-1"), json!({"seq": 2})).await;
+    for socket in [&mut near_socket, &mut far_socket] {
         let edited = socket.next_of("message.edited").await;
         assert_eq!(edited["payload"]["body"], "Schöne Grüße");
         assert_eq!(edited["payload"]["seq"], 1);
@@ -63,14 +63,22 @@ async fn amendments_reach_members_in_every_region_and_survive_a_region_loss() {
         );
     }
 
-    let theirs =
-        amend(&mut at_far, &conversation, ("message.edit", "x"), json!({"seq": 1, "body": "!"}));
-    assert_eq!(theirs.await["payload"]["code"], "forbidden");
-    let gone =
-        amend(&mut at_near, &conversation, ("message.edit", "y"), json!({"seq": 2, "body": "!"}));
-    assert_eq!(gone.await["payload"]["code"], "not_found");
+    let by_other_user = amend(
+        &mut far_socket,
+        &conversation,
+        ("message.edit", "x"),
+        json!({"seq": 1, "body": "!"}),
+    );
+    assert_eq!(by_other_user.await["payload"]["code"], "forbidden");
+    let edit_deleted = amend(
+        &mut near_socket,
+        &conversation,
+        ("message.edit", "y"),
+        json!({"seq": 2, "body": "!"}),
+    );
+    assert_eq!(edit_deleted.await["payload"]["code"], "not_found");
 
-    let shown = |history: &[Value]| {
+    let check_history = |history: &[Value]| {
         let [first, second, third] = history else { panic!("{history:?}") };
         assert_eq!(
             (&first["body"], &first["meta"]),
@@ -81,11 +89,11 @@ async fn amendments_reach_members_in_every_region_and_survive_a_region_loss() {
         assert_eq!((&second["body"], &second["deleted_by"]), (&json!(""), &json!("ann")));
         assert_eq!((&third["body"], third.get("reactions")), (&json!("Schöne Grüsse"), None));
     };
-    shown(&http::history(&far, &conversation, &bob).await);
-    mesh.must(&["region", "kill", &regions[0]]);
-    shown(&http::history(&far, &conversation, &bob).await);
+    check_history(&http::history(&far, &conversation, &bob).await);
+    mesh.run_ok(&["region", "kill", &regions[0]]);
+    check_history(&http::history(&far, &conversation, &bob).await);
     let late = json!({"seq": 3, "body": "after the loss"});
-    let refused = amend(&mut at_far, &conversation, ("message.edit", "z"), late).await;
+    let refused = amend(&mut far_socket, &conversation, ("message.edit", "z"), late).await;
     assert_eq!(refused["payload"]["code"], "forbidden", "the successor knows the message's sender");
 }
 
@@ -190,24 +198,24 @@ async fn typing_indicators_reach_members_at_other_edges() {
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
-    let mut at_far = Socket::session(&far, &bob).await;
-    let mut at_near = Socket::session(&near, &ann).await;
+    let mut far_socket = Socket::session(&far, &bob).await;
+    let mut near_socket = Socket::session(&near, &ann).await;
     let typing = |state: &str| json!({"type": "typing.send", "conversation_id": conversation, "payload": {"state": state}});
     // The second `start` is redundant and is not forwarded.
     for state in ["start", "start", "stop"] {
-        at_near.send(typing(state)).await.unwrap();
+        near_socket.send(typing(state)).await.unwrap();
     }
     for (state, expires_ms) in [("start", 6_000), ("stop", 0)] {
-        let told = at_far.next_of("typing").await;
-        assert_eq!(told["conversation_id"], conversation);
+        let event = far_socket.next_of("typing").await;
+        assert_eq!(event["conversation_id"], conversation);
         assert_eq!(
-            told["payload"],
+            event["payload"],
             json!({"user_id": "ann", "state": state, "expires_ms": expires_ms})
         );
     }
     // The user's own sessions get no typing events, so the next frame is the pong.
-    at_near.send(json!({"id": "p", "type": "ping"})).await.unwrap();
-    let next = at_near
+    near_socket.send(json!({"id": "p", "type": "ping"})).await.unwrap();
+    let next = near_socket
         .next_where("any frame except conversation.joined", |frame| {
             frame["type"] != "conversation.joined"
         })
@@ -215,17 +223,17 @@ async fn typing_indicators_reach_members_at_other_edges() {
     assert_eq!(next["type"], "pong");
 }
 
-/// Edits and reacts until `is_over` is set, and then at least once more. Returns the `ver` of each
+/// Edits and reacts until `stop` is set, and then at least once more. Returns the `ver` of each
 /// ack.
 async fn keep_amending(
     socket: &mut Socket,
     conversation: &str,
     seq: u64,
-    is_over: &AtomicBool,
+    stop: &AtomicBool,
 ) -> Vec<u64> {
     let mut vers = Vec::new();
     for n in 0.. {
-        let is_last = is_over.load(Ordering::Relaxed);
+        let is_last = stop.load(Ordering::Relaxed);
         let edit = ("message.edit", json!({"seq": seq, "body": format!("version {n}")}));
         let react = ("reaction.set", json!({"seq": 1, "emoji": "🫖", "active": n % 2 == 0}));
         for (kind, payload) in [edit, react] {
@@ -244,22 +252,21 @@ async fn keep_amending(
 async fn edits_and_reactions_are_applied_exactly_once_when_the_home_region_dies() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
-    let people =
+    let users =
         [("ann", 1), ("bob", 2)].map(|(user, n)| (mesh.edge(&regions[n]), mesh.token(user)));
-    let conversation = group(&mesh.edge(&regions[0]), &people[0].1, "tea", &["bob"]).await;
+    let conversation = group(&mesh.edge(&regions[0]), &users[0].1, "tea", &["bob"]).await;
     let mut sockets = Vec::new();
-    for (edge, token) in &people {
+    for (edge, token) in &users {
         let mut socket = Socket::session(edge, token).await;
         socket.send_message(&conversation, "m", "first").await.unwrap();
         socket.next_of("message.ack").await;
         socket.next_of("message.new").await;
         sockets.push(socket);
     }
-    let mut witness = Socket::session(&people[0].0, &people[0].1).await;
-    let (is_over, mut kill) =
-        (AtomicBool::new(false), mesh.command(&["region", "kill", &regions[0]]));
+    let mut observer = Socket::session(&users[0].0, &users[0].1).await;
+    let (stop, mut kill) = (AtomicBool::new(false), mesh.command(&["region", "kill", &regions[0]]));
     let killing = async {
-        witness.next_of("reaction").await;
+        observer.next_of("reaction").await;
         assert!(
             tokio::task::spawn_blocking(move || kill.output())
                 .await
@@ -268,17 +275,18 @@ async fn edits_and_reactions_are_applied_exactly_once_when_the_home_region_dies(
                 .status
                 .success()
         );
-        is_over.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
     };
     let [ann, bob] = &mut sockets[..] else { unreachable!() };
-    let (anns, bobs, ()) = tokio::join!(
-        keep_amending(ann, &conversation, 1, &is_over),
-        keep_amending(bob, &conversation, 2, &is_over),
+    let (ann_vers, bob_vers, ()) = tokio::join!(
+        keep_amending(ann, &conversation, 1, &stop),
+        keep_amending(bob, &conversation, 2, &stop),
         killing
     );
 
-    let last_bodies = [&anns, &bobs].map(|vers| json!(format!("version {}", vers.len() / 2 - 1)));
-    let mut acked = [anns, bobs].concat();
+    let last_bodies =
+        [&ann_vers, &bob_vers].map(|vers| json!(format!("version {}", vers.len() / 2 - 1)));
+    let mut acked = [ann_vers, bob_vers].concat();
     acked.sort_unstable();
     assert!(
         acked.iter().copied().eq((4..).take(acked.len())),
@@ -286,7 +294,7 @@ async fn edits_and_reactions_are_applied_exactly_once_when_the_home_region_dies(
     );
     let is_change =
         |frame: &Value| frame["type"] == "message.edited" || frame["type"] == "reaction";
-    for (socket, (edge, token)) in sockets.iter_mut().zip(&people) {
+    for (socket, (edge, token)) in sockets.iter_mut().zip(&users) {
         for ver in &acked {
             assert_eq!(socket.next_where("a change", is_change).await["payload"]["ver"], *ver);
         }

@@ -26,17 +26,17 @@ use tokio::time::{Interval, MissedTickBehavior};
 use crowd::LegitimateUsers;
 
 /// Serializes the attack tests, which would otherwise distort each other's measurements.
-static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+static SERIAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const MB: u64 = 1_000_000;
 /// Maximum additional memory during an attack. The next constant is the maximum some time after the
 /// attack.
 const MEMORY_MAX: u64 = 300 * MB;
-const MEMORY_KEPT_MAX: u64 = 100 * MB;
+const RETAINED_MEMORY_MAX: u64 = 100 * MB;
 
 /// Starts a mesh whose edge applies per-address connection limits to loopback, as a production edge
 /// does to other addresses.
-fn target() -> (Mesh, String) {
+fn start_target() -> (Mesh, String) {
     let mut limits = tempfile::NamedTempFile::new().unwrap();
     limits.write_all(b"[edge]\ncount_loopback = true\n").unwrap();
     let limits = limits.path().to_str().unwrap();
@@ -47,32 +47,33 @@ fn target() -> (Mesh, String) {
 
 /// Runs an attack while legitimate users send messages, prints their slowdown, and waits for memory
 /// use to drop again.
-async fn beside(
+async fn run_attack(
     mesh: &Mesh,
-    crowd: &mut LegitimateUsers,
-    what: &str,
+    users: &mut LegitimateUsers,
+    label: &str,
     attack: impl AsyncFnOnce() -> JoinSet<()>,
 ) {
-    let most = beside_and_after(mesh, crowd, what, attack).await + MEMORY_KEPT_MAX;
-    eventually("memory use to drop", || async { (mesh.memory_bytes() < most).then_some(()) }).await;
+    let limit = measure_attack(mesh, users, label, attack).await + RETAINED_MEMORY_MAX;
+    eventually("memory use to drop", || async { (mesh.memory_bytes() < limit).then_some(()) })
+        .await;
 }
 
-/// Like [`beside`], but does not wait for memory use to drop. Returns the memory use before the
+/// Like [`run_attack`], but does not wait for memory use to drop. Returns the memory use before the
 /// attack.
-async fn beside_and_after(
+async fn measure_attack(
     mesh: &Mesh,
-    crowd: &mut LegitimateUsers,
-    what: &str,
+    users: &mut LegitimateUsers,
+    label: &str,
     attack: impl AsyncFnOnce() -> JoinSet<()>,
 ) -> u64 {
     let memory = mesh.memory_bytes();
-    let before = crowd.talk().await;
+    let before = users.send_messages().await;
     let mut attackers = attack().await;
-    let during = crowd.talk().await;
+    let during = users.send_messages().await;
     let cost = mesh.memory_bytes().saturating_sub(memory);
     attackers.shutdown().await;
     println!(
-        "{what}: {:.1} times slower: p99 {:.1?} before, {:.1?} during; p50 {:.1?}, {:.1?}; \
+        "{label}: {:.1} times slower: p99 {:.1?} before, {:.1?} during; p50 {:.1?}, {:.1?}; \
          max {:.1?}, {:.1?}; memory {} MB more",
         during.p99.as_secs_f64() / before.p99.as_secs_f64(),
         before.p99,
@@ -83,13 +84,13 @@ async fn beside_and_after(
         during.max,
         cost / MB,
     );
-    assert!(cost < MEMORY_MAX, "{what} costs {cost} bytes of memory");
+    assert!(cost < MEMORY_MAX, "{label} costs {cost} bytes of memory");
     memory
 }
 
 /// Returns an interval that paces an attacker.
-fn every(pause: Duration) -> Interval {
-    let mut turns = tokio::time::interval(pause);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    turns
+fn ticker_every(pause: Duration) -> Interval {
+    let mut ticker = tokio::time::interval(pause);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticker
 }

@@ -19,27 +19,27 @@ fn result(stdout: &[u8]) -> Value {
 
 fn bench(mesh: &Mesh, line: &str) -> Value {
     let args: Vec<_> = ["bench"].into_iter().chain(line.split(' ')).chain(["--json"]).collect();
-    result(mesh.must(&args).as_bytes())
+    result(mesh.run_ok(&args).as_bytes())
 }
 
 fn rows(result: &Value) -> &[Value] {
     result["rows"].as_array().unwrap()
 }
 
-fn figure(row: &Value, key: &str) -> f64 {
+fn number(row: &Value, key: &str) -> f64 {
     row[key].as_f64().unwrap_or_else(|| panic!("no {key} in {row}"))
 }
 
-fn has_warning(result: &Value, what: &str) -> bool {
-    result["trusted"] == false && result["why"].to_string().contains(what)
+fn has_warning(result: &Value, text: &str) -> bool {
+    result["trusted"] == false && result["why"].to_string().contains(text)
 }
 
 /// Starts a benchmark and waits until it reaches `step`.
-fn at_step(mut command: Command, step: &str) -> Child {
+fn run_until_step(mut command: Command, step: &str) -> Child {
     let mut run = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut told = BufReader::new(run.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let mut progress = BufReader::new(run.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
     assert!(
-        told.any(|line| line == format!("bench: {step}")),
+        progress.any(|line| line == format!("bench: {step}")),
         "the benchmark never reached {step}"
     );
     run
@@ -50,7 +50,7 @@ fn signal(pid: u32, signal: Signal) {
 }
 
 /// Builds a benchmark command that has no running mesh to use, with its temporary files in `dir`.
-fn alone(dir: &Path, line: &str) -> Command {
+fn standalone(dir: &Path, line: &str) -> Command {
     let mut command = Command::new(hearth());
     command.arg("bench").args(line.split(' ')).arg("--json").env_remove("HEARTH_DATA");
     command.env("TMPDIR", dir).env("XDG_DATA_HOME", dir);
@@ -78,20 +78,20 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
         format!("latency --seconds 1 --edge {edges} --token-file {}", tokens.display());
     for result in [local, bench(&mesh, &from_outside)] {
         assert_eq!(rows(&result).len(), 2 * 3 * 3 * 3, "{result}");
-        assert!(rows(&result).iter().all(|row| figure(row, "n") > 0.0), "{result}");
-        let way = json!(["ap-south", "eu-west", "us-east", "multi-region"]);
-        let is_it =
-            |row: &&Value| json!([row["from"], row["home"], row["to"], row["durability"]]) == way;
-        let row = rows(&result).iter().find(is_it).unwrap();
+        assert!(rows(&result).iter().all(|row| number(row, "n") > 0.0), "{result}");
+        let route = json!(["ap-south", "eu-west", "us-east", "multi-region"]);
+        let is_route =
+            |row: &&Value| json!([row["from"], row["home"], row["to"], row["durability"]]) == route;
+        let row = rows(&result).iter().find(is_route).unwrap();
         // Sum of the world's delays: to the home region, two round trips to its nearest neighbour,
         // and on to the receiver.
-        let least = 62.0 + 4.0 * 34.0 + 34.0;
+        let min_ms = 62.0 + 4.0 * 34.0 + 34.0;
         assert!(
-            figure(row, "p50_ms") >= least && figure(row, "control_p50_ms") > least * 0.8,
+            number(row, "p50_ms") >= min_ms && number(row, "control_p50_ms") > min_ms * 0.8,
             "{row}"
         );
-        let ratio = figure(row, "p50_ms") / figure(row, "control_p50_ms");
-        assert!((ratio - figure(row, "ratio_p50")).abs() < 0.01, "{row}");
+        let ratio = number(row, "p50_ms") / number(row, "control_p50_ms");
+        assert!((ratio - number(row, "ratio_p50")).abs() < 0.01, "{row}");
     }
 }
 
@@ -99,7 +99,7 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
 fn a_stall_counts_against_every_delayed_send_and_ctrl_c_keeps_the_results() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let args = ["bench", "latency", "--seconds", "600", "--rate", "100", "--json"];
-    let run = at_step(mesh.command(&args), "latency");
+    let run = run_until_step(mesh.command(&args), "latency");
     let wait = |ms| std::thread::park_timeout(Duration::from_millis(ms));
     // Wait for the warm-up to end, then pause the load generator itself.
     wait(3_200);
@@ -114,7 +114,7 @@ fn a_stall_counts_against_every_delayed_send_and_ctrl_c_keeps_the_results() {
     assert!(has_warning(&result, "SIGINT") && has_warning(&result, "ms late"), "{result}");
     // Measured from the actual send time instead of the scheduled one, no message would appear
     // slow.
-    assert!(figure(&rows(&result)[0], "p99_ms") > 500.0, "{result}");
+    assert!(number(&rows(&result)[0], "p99_ms") > 500.0, "{result}");
 }
 
 #[test]
@@ -124,14 +124,14 @@ fn the_failover_benchmark_breaks_down_the_pause_and_restores_the_region() {
     let writers: Vec<_> = rows(&result).iter().map(|row| row["from"].clone()).collect();
     assert_eq!(writers, ["eu-west", "ap-south"]);
     for row in rows(&result) {
-        assert_eq!((figure(row, "lost"), figure(row, "n")), (0.0, 20.0), "{row}");
-        assert!(figure(row, "pause_ms") > 0.0 && figure(row, "claim_ms") >= 0.0, "{row}");
+        assert_eq!((number(row, "lost"), number(row, "n")), (0.0, 20.0), "{row}");
+        assert!(number(row, "pause_ms") > 0.0 && number(row, "claim_ms") >= 0.0, "{row}");
     }
-    assert!(!mesh.must(&["region", "status", "--json"]).contains("killed"));
-    mesh.must(&["region", "kill", "us-east"]);
+    assert!(!mesh.run_ok(&["region", "status", "--json"]).contains("killed"));
+    mesh.run_ok(&["region", "kill", "us-east"]);
     assert!(!mesh.run(&["bench", "failover", "--region", "us-east"]).status.success());
     assert!(
-        mesh.must(&["region", "status", "--json"]).contains("killed"),
+        mesh.run_ok(&["region", "status", "--json"]).contains("killed"),
         "the benchmark must not restore a region that it did not kill"
     );
 }
@@ -139,7 +139,7 @@ fn the_failover_benchmark_breaks_down_the_pause_and_restores_the_region() {
 #[test]
 fn each_benchmark_starts_its_own_mesh_and_measures_a_control() {
     let dir = tempfile::tempdir().unwrap();
-    for (line, ours, control) in [
+    for (line, metric, control) in [
         ("throughput --seconds 0.2 --senders 2 --rate-max 200", "cpu_us", "control_cpu_us"),
         ("fanout --seconds 0.3 --receivers 20", "deliveries_per_s", "control_deliveries_per_s"),
         ("idle --receivers 10 --conversations 1 --tls", "sessions", "control_user_kib"),
@@ -147,16 +147,17 @@ fn each_benchmark_starts_its_own_mesh_and_measures_a_control() {
         ("presence --seconds 0.5 --rate 20", "p50_ms", "control_p50_ms"),
         ("history --seconds 0.1 --messages 500", "p50_ms", "control_p50_ms"),
     ] {
-        let output = alone(dir.path(), &format!("{line} --world one-region")).output().unwrap();
+        let output =
+            standalone(dir.path(), &format!("{line} --world one-region")).output().unwrap();
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         let result = result(&output.stdout);
         assert!(!rows(&result).is_empty() && !has_warning(&result, "sends,"), "{result}");
         for row in rows(&result) {
             // The memory of so few sessions may be below the allocator's granularity, in which case
             // it is null.
-            let is_there = |it: &Value| it.is_number() || line.starts_with("idle");
+            let is_present = |it: &Value| it.is_number() || line.starts_with("idle");
             assert!(
-                figure(row, ours) > 0.0 && row.get(control).is_some_and(is_there),
+                number(row, metric) > 0.0 && row.get(control).is_some_and(is_present),
                 "{line}: {row}"
             );
         }
@@ -167,7 +168,7 @@ fn each_benchmark_starts_its_own_mesh_and_measures_a_control() {
 #[test]
 fn the_history_benchmark_measures_the_requested_lengths() {
     let dir = tempfile::tempdir().unwrap();
-    let output = alone(dir.path(), "history --seconds 0.1 --messages 1000").output().unwrap();
+    let output = standalone(dir.path(), "history --seconds 0.1 --messages 1000").output().unwrap();
     let result = result(&output.stdout);
     let lengths: Vec<_> = rows(&result).iter().step_by(3).map(|row| &row["messages"]).collect();
     assert_eq!(lengths, [10, 100, 1_000], "{result}");
@@ -176,10 +177,10 @@ fn the_history_benchmark_measures_the_requested_lengths() {
 #[test]
 fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
-    let output = alone(dir.path(), "controls --seconds 0.1").output().unwrap();
+    let output = standalone(dir.path(), "controls --seconds 0.1").output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let result = result(&output.stdout);
-    let measured = rows(&result).iter().filter(|row| figure(row, "n") > 0.0);
+    let measured = rows(&result).iter().filter(|row| number(row, "n") > 0.0);
     assert_eq!(
         measured.map(|row| row["what"].clone()).collect::<Vec<_>>(),
         ["TCP echo", "TLS echo", "QUIC echo", "fdatasync", "two quorum statements"]
@@ -190,21 +191,22 @@ fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
 #[test]
 fn a_benchmark_fails_if_its_temporary_mesh_cannot_start() {
     let dir = tempfile::tempdir().unwrap();
-    let output = alone(dir.path(), "latency --server-cpus 4095").output().unwrap();
+    let output = standalone(dir.path(), "latency --server-cpus 4095").output().unwrap();
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     assert!(String::from_utf8_lossy(&output.stderr).contains("the mesh did not start"));
     // A supervised mesh that fails to start must exit even though its parent still holds the pipe.
     let mut up = Command::new(hearth());
     up.args(["up", "--supervised", "--world", "none", "--data"]).arg(dir.path());
     let mut up = up.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    let _held = up.stdin.take();
+    let _stdin = up.stdin.take();
     assert_eq!(up.wait().unwrap().code(), Some(1));
 }
 
 #[tokio::test]
 async fn a_temporary_mesh_does_not_outlive_a_killed_benchmark() {
     let dir = tempfile::tempdir().unwrap();
-    let mut run = at_step(alone(dir.path(), "storm --receivers 40"), "opening the sessions");
+    let mut run =
+        run_until_step(standalone(dir.path(), "storm --receivers 40"), "opening the sessions");
     let data = std::fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
     assert!(data.join("hearth.json").exists());
     run.kill().unwrap();

@@ -25,40 +25,40 @@ struct DirectChat {
 }
 
 impl DirectChat {
-    async fn on(mesh: Mesh) -> Self {
+    async fn open(mesh: Mesh) -> Self {
         let edge = mesh.edge(&mesh.regions()[0]);
         let token = mesh.token("bob");
-        let ask = json!({"kind": "direct", "user_id": "ann"});
-        let opened = http::post(&edge, "/v1/conversations", &token, ask).await;
+        let request = json!({"kind": "direct", "user_id": "ann"});
+        let opened = http::post(&edge, "/v1/conversations", &token, request).await;
         let conversation = text(&opened.body["conversation_id"]);
         Self { mesh, edge, token, conversation }
     }
 
-    async fn said(&self) -> Vec<String> {
+    async fn bodies(&self) -> Vec<String> {
         let history = http::history(&self.edge, &self.conversation, &self.token).await;
         history.iter().map(|message| text(&message["body"])).collect()
     }
 
-    async fn until_said(&self, wanted: &[&str]) {
-        eventually(&format!("{wanted:?}"), || async {
-            (self.said().await == wanted).then_some(())
+    async fn until_bodies(&self, expected: &[&str]) {
+        eventually(&format!("{expected:?}"), || async {
+            (self.bodies().await == expected).then_some(())
         })
         .await;
     }
 
-    /// Starts Ann's chat in a terminal, and returns the terminal and the process id. `how` is the
-    /// shell prefix that launches it.
-    async fn terminal(&self, how: &str) -> Option<(Terminal, Pid)> {
+    /// Starts Ann's chat in a terminal, and returns the terminal and the process id. `launcher` is
+    /// the shell prefix that launches it.
+    async fn terminal(&self, launcher: &str) -> Option<(Terminal, Pid)> {
         let mut environment = Command::new("script");
         environment.env("HEARTH_DATA", self.mesh.dir());
         let command = format!(
             r#"before=$(stty -g)
-            sh -c 'echo "pid $$."; {how} "$0" chat --user ann @bob' {}
+            sh -c 'echo "pid $$."; {launcher} "$0" chat --user ann @bob' {}
             code=$?; [ "$(stty -g)" = "$before" ] && echo "ended with $code, restored.""#,
             hearth().display()
         );
         let terminal = Terminal::run(environment, &command)?;
-        terminal.until(READY).await;
+        terminal.wait_for(READY).await;
         let output = terminal.output();
         let (id, _) = output.split_once("pid ")?.1.split_once('.')?;
         Some((terminal, Pid::from_raw(id.parse().unwrap())))
@@ -87,8 +87,8 @@ fn stderr(output: &Output) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pasted_text_is_one_message_and_never_a_command() {
-    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
-    let Some((mut chat, _)) = talk.terminal("exec").await else { return };
+    let direct = DirectChat::open(Mesh::for_load("one-region")).await;
+    let Some((mut chat, _)) = direct.terminal("exec").await else { return };
     chat.paste("/quit\n\tif (a) {\n\n/quit\n");
     chat.press("\r");
     chat.paste("/quit");
@@ -97,34 +97,34 @@ async fn pasted_text_is_one_message_and_never_a_command() {
     let long = ["long"; 3_000].join(" ");
     chat.press(&long);
     chat.press("\r");
-    talk.until_said(&["/quit\n\tif (a) {\n\n/quit", "/quit", &long]).await;
+    direct.until_bodies(&["/quit\n\tif (a) {\n\n/quit", "/quit", &long]).await;
     chat.press("/quit\r");
-    chat.until("ended with 0, restored.").await;
+    chat.wait_for("ended with 0, restored.").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_typed_while_a_room_opens_is_sent_to_that_room() {
-    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
-    let Some((mut chat, _)) = talk.terminal("exec").await else { return };
+    let direct = DirectChat::open(Mesh::for_load("one-region")).await;
+    let Some((mut chat, _)) = direct.terminal("exec").await else { return };
     chat.press("hello bob\r/new plans\rwe need a plan\r/direct bob\rit is made\r/quit\r");
-    chat.until("ended with 0, restored.").await;
-    assert_eq!(talk.said().await, ["hello bob", "it is made"]);
+    chat.wait_for("ended with 0, restored.").await;
+    assert_eq!(direct.bodies().await, ["hello bob", "it is made"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signal_restores_the_terminal_and_closing_the_terminal_ends_the_chat() {
-    let talk = DirectChat::on(Mesh::up_with(&["--world", "one-region"])).await;
+    let direct = DirectChat::open(Mesh::up_with(&["--world", "one-region"])).await;
     for (signal, code) in [(Signal::SIGTERM, 143), (Signal::SIGINT, 130), (Signal::SIGHUP, 129)] {
-        let Some((chat, id)) = talk.terminal("exec").await else { return };
+        let Some((chat, id)) = direct.terminal("exec").await else { return };
         kill(id, signal).unwrap();
-        chat.until(&format!("ended with {code}, restored.")).await;
+        chat.wait_for(&format!("ended with {code}, restored.")).await;
     }
     // After `setsid`, the chat receives no signal when its terminal closes.
-    for how in ["exec", "exec setsid"] {
-        let Some((chat, id)) = talk.terminal(how).await else { return };
+    for launcher in ["exec", "exec setsid"] {
+        let Some((chat, id)) = direct.terminal(launcher).await else { return };
         assert_eq!(kill(id, None), Ok(()), "it runs");
         chat.close();
-        eventually(&format!("a chat started with {how} to exit"), || async {
+        eventually(&format!("a chat started with {launcher} to exit"), || async {
             kill(id, None).err()
         })
         .await;
@@ -133,41 +133,44 @@ async fn a_signal_restores_the_terminal_and_closing_the_terminal_ends_the_chat()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn piped_input_of_any_length_arrives_once_and_in_order() {
-    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
+    let direct = DirectChat::open(Mesh::for_load("one-region")).await;
     let lines: Vec<String> = (0..2_500).map(|n| format!("/{n} of many")).collect();
-    let sent = talk.pipe(lines.join("\r\n").into_bytes()).await;
+    let sent = direct.pipe(lines.join("\r\n").into_bytes()).await;
     assert!(sent.status.success(), "{}", stderr(&sent));
-    assert_eq!(talk.said().await, lines);
+    assert_eq!(direct.bodies().await, lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn piped_input_that_is_too_fast_is_throttled_with_one_warning() {
-    let talk = DirectChat::on(Mesh::up_with(&["--world", "one-region"])).await;
+    let direct = DirectChat::open(Mesh::up_with(&["--world", "one-region"])).await;
     // The tenant allows a burst of 60 messages, then 20 per second.
     let lines: Vec<String> = (0..90).map(|n| n.to_string()).collect();
-    let sent = talk.pipe(lines.join("\n").into_bytes()).await;
+    let sent = direct.pipe(lines.join("\n").into_bytes()).await;
     assert!(sent.status.success(), "{}", stderr(&sent));
     assert_eq!(stderr(&sent).matches("more slowly").count(), 1, "{}", stderr(&sent));
-    assert_eq!(talk.said().await, lines);
+    assert_eq!(direct.bodies().await, lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_pipe_reports_which_lines_were_sent() {
-    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
-    let refused = talk.pipe(b"one\n\nthree\nbad \xff\nfive\n".to_vec()).await;
+    let direct = DirectChat::open(Mesh::for_load("one-region")).await;
+    let refused = direct.pipe(b"one\n\nthree\nbad \xff\nfive\n".to_vec()).await;
     assert_eq!(refused.status.code(), Some(1));
-    let why = stderr(&refused);
-    assert!(why.contains("lines 1 to 3 were sent") && why.contains("line 4 is not UTF-8"), "{why}");
-    assert_eq!(talk.said().await, ["one", "three"]);
+    let error_text = stderr(&refused);
+    assert!(
+        error_text.contains("lines 1 to 3 were sent") && error_text.contains("line 4 is not UTF-8"),
+        "{error_text}"
+    );
+    assert_eq!(direct.bodies().await, ["one", "three"]);
 
-    let mut chat = talk.mesh.command(&["chat", "--user", "ann", "@bob"]);
+    let mut chat = direct.mesh.command(&["chat", "--user", "ann", "@bob"]);
     chat.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut chat = chat.spawn().unwrap();
     chat.stdin.as_mut().unwrap().write_all(b"four\nfive\n").unwrap();
-    talk.until_said(&["one", "three", "four", "five"]).await;
+    direct.until_bodies(&["one", "three", "four", "five"]).await;
     kill(Pid::from_raw(i32::try_from(chat.id()).unwrap()), Signal::SIGINT).unwrap();
     assert_eq!(chat.wait().unwrap().signal(), Some(Signal::SIGINT as i32));
-    let mut why = String::new();
-    chat.stderr.take().unwrap().read_to_string(&mut why).unwrap();
-    assert!(why.contains("lines 1 to 2 were sent"), "{why}");
+    let mut error_text = String::new();
+    chat.stderr.take().unwrap().read_to_string(&mut error_text).unwrap();
+    assert!(error_text.contains("lines 1 to 2 were sent"), "{error_text}");
 }

@@ -16,9 +16,9 @@ fn messages(log: &PathBuf) -> Vec<(String, String)> {
     let text = std::fs::read_to_string(log).unwrap();
     let messages = text.lines().filter_map(|line| {
         let rest = line.strip_prefix('[')?.split_once("] <")?.1;
-        let (nick, said) = rest.split_once('>')?;
-        let said = said.strip_prefix(' ').unwrap_or(said);
-        (!said.is_empty()).then(|| (nick.to_owned(), said.to_owned()))
+        let (nick, body) = rest.split_once('>')?;
+        let body = body.strip_prefix(' ').unwrap_or(body);
+        (!body.is_empty()).then(|| (nick.to_owned(), body.to_owned()))
     });
     messages.collect()
 }
@@ -38,7 +38,7 @@ pub(crate) async fn check_replay(mesh: &Mesh, logs: &[PathBuf], output: &Output)
     let files = summary["files"].as_array().unwrap();
     assert_eq!(files.len(), logs.len());
     for (file, log) in files.iter().zip(logs) {
-        let said = messages(log);
+        let logged = messages(log);
         let token = mesh.token(file["observer"].as_str().unwrap());
         for region in mesh.regions() {
             let history =
@@ -50,11 +50,11 @@ pub(crate) async fn check_replay(mesh: &Mesh, logs: &[PathBuf], output: &Output)
                     .or_default()
                     .push(message["body"].as_str().unwrap());
             }
-            let mut wanted: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-            for (author, said) in &said {
-                wanted.entry(author).or_default().push(said);
+            let mut expected: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+            for (author, logged) in &logged {
+                expected.entry(author).or_default().push(logged);
             }
-            assert_eq!(by_author, wanted, "{} from {region}", log.display());
+            assert_eq!(by_author, expected, "{} from {region}", log.display());
         }
     }
 }
@@ -71,6 +71,6 @@ async fn kill_9_in_the_middle_of_a_replay_loses_nothing() {
         replay.assert_running();
         mesh.start();
     }
-    let output = replay.end();
+    let output = replay.wait();
     check_replay(&mesh, logs, &output).await;
 }

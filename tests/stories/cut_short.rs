@@ -29,22 +29,22 @@ const REGIONS: [(RegionId, &str); 3] =
     [(RegionId(1), "one"), (RegionId(2), "two"), (RegionId(3), "three")];
 
 /// Returns whether tracing is supported. Reports a skipped test if not.
-fn can_cut() -> bool {
-    if !cut::is_possible() {
+fn can_trace() -> bool {
+    if !cut::is_supported() {
         test_cluster::skip("process tracing requires Linux on x86-64");
     }
-    cut::is_possible()
+    cut::is_supported()
 }
 
 /// Selects the crash points for a process that makes `total` modifications.
-fn cuts(total: u64, ordinarily: usize) -> BTreeSet<u64> {
-    if let Ok(asked) = std::env::var("HEARTH_CUTS") {
-        let (from, to) = asked.split_once("..").unwrap_or(("1", ""));
+fn crash_points(total: u64, default_count: usize) -> BTreeSet<u64> {
+    if let Ok(range) = std::env::var("HEARTH_CUTS") {
+        let (from, to) = range.split_once("..").unwrap_or(("1", ""));
         let [from, to] = [from, to].map(|bound| bound.parse().ok());
         return (from.unwrap_or(1)..to.unwrap_or(total + 1).min(total + 1)).collect();
     }
     let mut random = StdRng::seed_from_u64(hearth_stories::seed());
-    (0..ordinarily).map(|_| random.random_range(1..=total)).collect()
+    (0..default_count).map(|_| random.random_range(1..=total)).collect()
 }
 
 fn never(_: &str) -> bool {
@@ -64,7 +64,7 @@ fn shard(n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(1), durability, n }
 }
 
-fn at(slot: u64) -> Position {
+fn position(slot: u64) -> Position {
     Position { epoch: Epoch(1), slot: Slot(slot) }
 }
 
@@ -72,7 +72,7 @@ async fn append(store: &Arc<dyn Store>, slots: std::ops::Range<u64>) {
     for slot in slots {
         for n in 0..2 {
             let frame = Bytes::from(vec![slot as u8; 4 * 1024]);
-            store.append(shard(n), at(slot), frame).await.unwrap();
+            store.append(shard(n), position(slot), frame).await.unwrap();
             if std::env::var_os(CHILD).is_some() {
                 // Use a single write, so that a line is printed completely or not at all.
                 std::io::stdout().write_all(format!("ack {n} {slot}\n").as_bytes()).unwrap();
@@ -105,12 +105,12 @@ fn the_child_starts_writes_and_restores_a_region() {
     });
 }
 
-fn child(dir: &Path, from: u64, cut_at: u64) -> Outcome {
+fn run_child(dir: &Path, from: u64, crash_at: u64) -> Outcome {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", "cut_short::the_child_starts_writes_and_restores_a_region"]);
     child.args(["--nocapture", "--test-threads=1"]);
     child.env(CHILD, dir).env("HEARTH_CUT_FROM", from.to_string());
-    cut::run(&child, dir, cut_at, never)
+    cut::run(&child, dir, crash_at, never)
 }
 
 fn acknowledged(outcome: &Outcome) -> BTreeSet<(u16, u64)> {
@@ -118,26 +118,27 @@ fn acknowledged(outcome: &Outcome) -> BTreeSet<(u16, u64)> {
         let (n, slot) = line.strip_prefix("ack ")?.split_once(' ')?;
         Some((n.parse().ok()?, slot.parse().ok()?))
     };
-    outcome.said.iter().filter_map(ack).collect()
+    outcome.stdout.iter().filter_map(ack).collect()
 }
 
-/// Opens the store that a killed process left behind, and asserts that it contains all `wanted`
+/// Opens the store that a killed process left behind, and asserts that it contains all `expected`
 /// rows.
-fn check(dir: &Path, wanted: &BTreeSet<(u16, u64)>, cut_at: u64) {
+fn check(dir: &Path, expected: &BTreeSet<(u16, u64)>, crash_at: u64) {
     let (embedded, report) = Embedded::open(options(dir))
-        .unwrap_or_else(|error| panic!("killed before change {cut_at}: failed to open: {error}"));
-    let odd = |finding: &Finding| !matches!(finding, Finding::Created | Finding::TornTail { .. });
+        .unwrap_or_else(|error| panic!("killed before change {crash_at}: failed to open: {error}"));
+    let is_unexpected =
+        |finding: &Finding| !matches!(finding, Finding::Created | Finding::TornTail { .. });
     assert!(
-        !report.regions.iter().any(|region| region.findings.iter().any(odd)),
-        "killed before change {cut_at}: {report}"
+        !report.regions.iter().any(|region| region.findings.iter().any(is_unexpected)),
+        "killed before change {crash_at}: {report}"
     );
     runtime().block_on(async {
         for n in 0..2 {
             let rows = embedded.store(RegionId(1)).read_log(shard(n), Slot(0), 1000).await.unwrap();
-            let there: BTreeSet<_> = rows.iter().map(|row| (n, row.at.slot.0)).collect();
-            let lost: Vec<_> = wanted.iter().filter(|(of, _)| *of == n).collect();
-            let lost: Vec<_> = lost.into_iter().filter(|row| !there.contains(row)).collect();
-            assert!(lost.is_empty(), "killed before change {cut_at}: lost {lost:?}");
+            let stored: BTreeSet<_> = rows.iter().map(|row| (n, row.at.slot.0)).collect();
+            let lost: Vec<_> = expected.iter().filter(|(of, _)| *of == n).collect();
+            let lost: Vec<_> = lost.into_iter().filter(|row| !stored.contains(row)).collect();
+            assert!(lost.is_empty(), "killed before change {crash_at}: lost {lost:?}");
         }
         append(&embedded.store(RegionId(1)), 900..901).await;
         embedded.close();
@@ -146,49 +147,49 @@ fn check(dir: &Path, wanted: &BTreeSet<(u16, u64)>, cut_at: u64) {
 
 #[test]
 fn a_store_killed_between_any_two_file_changes_reopens_with_all_acknowledged_data() {
-    if !can_cut() {
+    if !can_trace() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let whole = child(dir.path(), 0, u64::MAX);
-    assert!(whole.ended.is_some_and(|status| status.success()), "{:?}", whole.ended);
-    assert_eq!(acknowledged(&whole).len(), 60);
-    println!("a first start makes {} file changes", whole.changes);
-    for cut_at in cuts(whole.changes, 12) {
+    let full_run = run_child(dir.path(), 0, u64::MAX);
+    assert!(full_run.status.is_some_and(|status| status.success()), "{:?}", full_run.status);
+    assert_eq!(acknowledged(&full_run).len(), 60);
+    println!("a first start makes {} file changes", full_run.changes);
+    for crash_at in crash_points(full_run.changes, 12) {
         let dir = tempfile::tempdir().unwrap();
-        let first = child(dir.path(), 0, cut_at);
-        check(dir.path(), &acknowledged(&first), cut_at);
+        let first = run_child(dir.path(), 0, crash_at);
+        check(dir.path(), &acknowledged(&first), crash_at);
         // Also crash a second start on the same directory.
-        let later = child(dir.path(), 100, cut_at);
+        let later = run_child(dir.path(), 100, crash_at);
         let both = acknowledged(&first).union(&acknowledged(&later)).copied().collect();
-        check(dir.path(), &both, cut_at);
+        check(dir.path(), &both, crash_at);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hearth_up_starts_on_a_directory_left_by_an_interrupted_first_start() {
-    if !can_cut() {
+    if !can_trace() {
         return;
     }
-    let up = |dir: &Path, at: u64| {
+    let up = |dir: &Path, crash_point: u64| {
         let mut up = Command::new(mesh::hearth());
         up.args(["up", "--json", "--data"]).arg(dir);
         let dir = dir.to_owned();
         let (send, outcome) = std::sync::mpsc::sync_channel(1);
         // ptrace state belongs to the tracing thread.
         std::thread::spawn(move || {
-            send.send(cut::run(&up, &dir, at, |line| line.contains("ready")))
+            send.send(cut::run(&up, &dir, crash_point, |line| line.contains("ready")))
         });
         outcome.recv().unwrap()
     };
-    let whole = tempfile::tempdir().unwrap();
-    let total = up(whole.path(), u64::MAX).changes;
+    let full_run = tempfile::tempdir().unwrap();
+    let total = up(full_run.path(), u64::MAX).changes;
     println!("a first start makes {total} file changes");
-    for cut_at in cuts(total, 3) {
+    for crash_at in crash_points(total, 3) {
         let dir = tempfile::tempdir().unwrap();
-        let outcome = up(dir.path(), cut_at);
+        let outcome = up(dir.path(), crash_at);
         // The last modifications happen during shutdown, and their number varies.
-        println!("killed before change {cut_at}; {} completed", outcome.changes);
+        println!("killed before change {crash_at}; {} completed", outcome.changes);
         let mesh = Mesh::up_on(dir);
         let token = mesh.token("ann");
         let region = mesh.regions()[0].clone();
@@ -196,6 +197,6 @@ async fn hearth_up_starts_on_a_directory_left_by_an_interrupted_first_start() {
         let group = crate::group(&base, &token, "first", &[]).await;
         let send = json!({"conversation_id": group, "client_msg_id": "one", "body": "hello"});
         let sent = http::post(&base, "/v1/messages", &token, send).await;
-        assert_eq!(sent.status, 201, "killed before change {cut_at}: {}", sent.body);
+        assert_eq!(sent.status, 201, "killed before change {crash_at}: {}", sent.body);
     }
 }

@@ -54,7 +54,7 @@ impl Drop for SmallDisk {
 }
 
 fn statuses(mesh: &Mesh) -> Vec<Value> {
-    let output = mesh.must(&["region", "status", "--json"]);
+    let output = mesh.run_ok(&["region", "status", "--json"]);
     output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
@@ -87,8 +87,8 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
     let mut sends = 0;
     let refused = eventually("a refusal", || {
         sends += 1;
-        let answer = send(format!("full-{sends}"));
-        async { Some(answer.await).filter(|answer| answer.status != 201) }
+        let response = send(format!("full-{sends}"));
+        async { Some(response.await).filter(|response| response.status != 201) }
     })
     .await;
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"), "{}", refused.body);
@@ -102,7 +102,7 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
     for status in statuses(&mesh) {
         assert_eq!(status["store"]["state"], "full", "{status}");
     }
-    assert!(mesh.must(&["region", "status"]).contains("store: the disk of the replica"));
+    assert!(mesh.run_ok(&["region", "status"]).contains("store: the disk of the replica"));
     let full = format!("hearth_store_copy{{region=\"{region}\",state=\"full\"}} 1");
     eventually("a metric", || async {
         let metrics = http::request("GET", &admin, "/metrics", None, "").await.unwrap();
@@ -116,8 +116,8 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
 
     fs::remove_file(disk.filler_file()).unwrap();
     eventually("a write to succeed again", || {
-        let answer = send(format!("full-{sends}"));
-        async { Some(answer.await).filter(|answer| [200, 201].contains(&answer.status)) }
+        let response = send(format!("full-{sends}"));
+        async { Some(response.await).filter(|response| [200, 201].contains(&response.status)) }
     })
     .await;
     let bodies = http::history(&base, &group, &token).await;
@@ -247,8 +247,8 @@ async fn a_read_only_disk_stops_one_replica_which_recovers_when_the_disk_is_repa
 
     disk.repair().await;
     eventually("the repaired disk to accept the write", || async {
-        let answer = send(&single_region, "beside").await;
-        [200, 201].contains(&answer.status).then_some(())
+        let response = send(&single_region, "beside").await;
+        [200, 201].contains(&response.status).then_some(())
     })
     .await;
     for group in [&single_region, &multi_region] {

@@ -18,7 +18,7 @@ struct SequentialSender {
     token: String,
     conversation: String,
     socket: Socket,
-    said: u64,
+    sent: u64,
     epochs: Vec<u64>,
     errors: Vec<Value>,
 }
@@ -28,33 +28,33 @@ impl SequentialSender {
         let socket = Socket::session(edge, token).await;
         let (edge, token, conversation) =
             (edge.to_owned(), token.to_owned(), conversation.to_owned());
-        Self { edge, token, conversation, socket, said: 0, epochs: Vec::new(), errors: Vec::new() }
+        Self { edge, token, conversation, socket, sent: 0, epochs: Vec::new(), errors: Vec::new() }
     }
 
     /// Sends the next message and waits for its acknowledgement.
-    async fn say(&mut self) {
-        self.said += 1;
-        let id = format!("m{}", self.said);
+    async fn send_next(&mut self) {
+        self.sent += 1;
+        let id = format!("m{}", self.sent);
         self.socket
-            .send_message(&self.conversation, &id, &format!("line {}", self.said))
+            .send_message(&self.conversation, &id, &format!("line {}", self.sent))
             .await
             .unwrap();
         loop {
-            let answer = self
+            let response = self
                 .socket
                 .next_where("an answer", |frame| {
                     frame["re"] == *id
                         && (frame["type"] == "message.ack" || frame["type"] == "error")
                 })
                 .await;
-            if answer["type"] == "message.ack" {
-                assert_eq!(answer["payload"]["seq"], self.said);
-                self.epochs.push(answer["payload"]["epoch"].as_u64().unwrap());
+            if response["type"] == "message.ack" {
+                assert_eq!(response["payload"]["seq"], self.sent);
+                self.epochs.push(response["payload"]["epoch"].as_u64().unwrap());
                 return;
             }
-            self.errors.push(answer);
+            self.errors.push(response);
             self.socket
-                .send_message(&self.conversation, &id, &format!("line {}", self.said))
+                .send_message(&self.conversation, &id, &format!("line {}", self.sent))
                 .await
                 .unwrap();
         }
@@ -63,15 +63,15 @@ impl SequentialSender {
     /// Asserts that every acknowledged message was delivered live in order, and is in the history
     /// exactly once and in order. Returns the first and last epoch.
     async fn check(mut self) -> (u64, u64) {
-        for n in 1..=self.said {
+        for n in 1..=self.sent {
             let new = self.socket.next_of("message.new").await;
             assert_eq!(new["payload"]["seq"], n, "live events arrive in order");
         }
         let history = http::history(&self.edge, &self.conversation, &self.token).await;
         let bodies: Vec<_> =
             history.iter().map(|message| message["body"].as_str().unwrap().to_owned()).collect();
-        let said: Vec<_> = (1..=self.said).map(|n| format!("line {n}")).collect();
-        assert_eq!(bodies, said);
+        let expected: Vec<_> = (1..=self.sent).map(|n| format!("line {n}")).collect();
+        assert_eq!(bodies, expected);
         assert!(history.iter().enumerate().all(|(n, message)| message["seq"] == n as u64 + 1));
         assert!(self.epochs.is_sorted(), "the epoch must never decrease: {:?}", self.epochs);
         assert_eq!(self.errors, Vec::<Value>::new(), "clients may see a pause, but no error");
@@ -85,11 +85,11 @@ async fn start_sender(mesh: &Mesh) -> SequentialSender {
     let (home, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let ann = mesh.token("ann");
     let conversation = group(&home, &ann, "tea", &[]).await;
-    let mut talker = SequentialSender::new(&far, &ann, &conversation).await;
+    let mut sender = SequentialSender::new(&far, &ann, &conversation).await;
     for _ in 0..20 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    talker
+    sender
 }
 
 async fn view(mesh: &Mesh, edge: &str, conversation: &str) -> Value {
@@ -100,32 +100,32 @@ async fn view(mesh: &Mesh, edge: &str, conversation: &str) -> Value {
 async fn a_home_region_is_killed_under_load_and_restored_without_message_loss() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = start_sender(&mesh).await;
-    mesh.must(&["region", "kill", &home]);
+    let mut sender = start_sender(&mesh).await;
+    mesh.run_ok(&["region", "kill", &home]);
     let killed = Instant::now();
-    talker.say().await;
+    sender.send_next().await;
     println!("pause seen by the client, including detection and claim: {:.2?}", killed.elapsed());
     for _ in 0..50 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    let acting = view(&mesh, &talker.edge, &talker.conversation).await;
+    let acting = view(&mesh, &sender.edge, &sender.conversation).await;
     assert_eq!(acting["home_region"], json!(home));
     assert_ne!(acting["acting_region"], json!(home));
-    mesh.must(&["region", "restore", &home]);
+    mesh.run_ok(&["region", "restore", &home]);
     for _ in 0..50 {
-        talker.say().await;
+        sender.send_next().await;
     }
     // The home region's cores take the shard back without interrupting service.
-    let (edge, conversation) = (talker.edge.clone(), talker.conversation.clone());
+    let (edge, conversation) = (sender.edge.clone(), sender.conversation.clone());
     eventually("the home region to serve the shard again", || async {
         let view = view(&mesh, &edge, &conversation).await;
         (view["acting_region"] == json!(home)).then_some(())
     })
     .await;
     for _ in 0..20 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    let (first, last) = talker.check().await;
+    let (first, last) = sender.check().await;
     assert!(
         last >= first + 2,
         "two takeovers must advance the epoch by at least two: {first} -> {last}"
@@ -136,22 +136,22 @@ async fn a_home_region_is_killed_under_load_and_restored_without_message_loss() 
 async fn another_core_in_the_region_takes_over_when_the_owner_dies() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = start_sender(&mesh).await;
+    let mut sender = start_sender(&mesh).await;
     // Either core may own the shard, so kill and restore each in turn.
     for core in ["r1/core/1", "r1/core/2"] {
-        mesh.must(&["node", "kill", core]);
+        mesh.run_ok(&["node", "kill", core]);
         for _ in 0..20 {
-            talker.say().await;
+            sender.send_next().await;
         }
-        let acting = view(&mesh, &talker.edge, &talker.conversation).await;
+        let acting = view(&mesh, &sender.edge, &sender.conversation).await;
         assert_eq!(
             acting["acting_region"],
             json!(home),
             "the shard stays in its home region while the region is up"
         );
-        mesh.must(&["node", "restore", core]);
+        mesh.run_ok(&["node", "restore", core]);
         eventually("both cores to own shards again", || async {
-            let status = mesh.must(&["region", "status", "--json"]);
+            let status = mesh.run_ok(&["region", "status", "--json"]);
             let region: Value = serde_json::from_str(status.lines().next().unwrap()).unwrap();
             let owners: std::collections::BTreeSet<_> = region["shards"]
                 .as_array()
@@ -163,10 +163,10 @@ async fn another_core_in_the_region_takes_over_when_the_owner_dies() {
         })
         .await;
         for _ in 0..20 {
-            talker.say().await;
+            sender.send_next().await;
         }
     }
-    let (first, last) = talker.check().await;
+    let (first, last) = sender.check().await;
     assert!(last > first, "a takeover must advance the epoch: {first} -> {last}");
 }
 
@@ -174,59 +174,59 @@ async fn another_core_in_the_region_takes_over_when_the_owner_dies() {
 async fn a_drained_region_hands_over_without_a_single_error() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = start_sender(&mesh).await;
-    let at_home = Socket::session(&mesh.edge(&home), &mesh.token("ann")).await;
+    let mut sender = start_sender(&mesh).await;
+    let home_socket = Socket::session(&mesh.edge(&home), &mesh.token("ann")).await;
     let mut drain =
         mesh.command(&["region", "drain", &home]).stdout(Stdio::null()).spawn().unwrap();
     let drained = loop {
-        talker.say().await;
+        sender.send_next().await;
         if let Some(status) = drain.try_wait().unwrap() {
             break status;
         }
     };
     assert!(drained.success());
     for _ in 0..20 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    let acting = view(&mesh, &talker.edge, &talker.conversation).await;
+    let acting = view(&mesh, &sender.edge, &sender.conversation).await;
     assert_ne!(acting["acting_region"], json!(home));
     // Open sessions receive alternative edges, and new sessions are rejected.
-    let mut at_home = at_home;
-    let goaway = at_home.next_of("goaway").await;
+    let mut home_socket = home_socket;
+    let goaway = home_socket.next_of("goaway").await;
     assert!(!goaway["payload"]["alternatives"].as_array().unwrap().is_empty(), "{goaway}");
-    assert_eq!(at_home.until_closed().await, Some(1001));
+    assert_eq!(home_socket.until_closed().await, Some(1001));
     let refused = Socket::open(&mesh.edge(&home), &mesh.token("ann")).await.err().expect("refused");
     assert_eq!((refused.status, &refused.body["code"]), (503, &json!("draining")));
     assert!(refused.retry_after.is_some());
-    mesh.must(&["region", "restore", &home]);
+    mesh.run_ok(&["region", "restore", &home]);
     for _ in 0..20 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    talker.check().await;
+    sender.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn traffic_is_relayed_when_one_of_three_links_is_cut() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
-    let mut talker = start_sender(&mesh).await;
-    mesh.must(&["link", "cut", &regions[0], &regions[2]]);
+    let mut sender = start_sender(&mesh).await;
+    mesh.run_ok(&["link", "cut", &regions[0], &regions[2]]);
     // Keep sending for longer than it takes to detect a dead region.
     for _ in 0..300 {
-        talker.say().await;
+        sender.send_next().await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let acting = view(&mesh, &talker.edge, &talker.conversation).await;
+    let acting = view(&mesh, &sender.edge, &sender.conversation).await;
     assert_eq!(
         acting["acting_region"],
         json!(regions[0]),
         "a cut link must not be mistaken for a dead region"
     );
-    mesh.must(&["link", "heal", &regions[0], &regions[2]]);
+    mesh.run_ok(&["link", "heal", &regions[0], &regions[2]]);
     for _ in 0..20 {
-        talker.say().await;
+        sender.send_next().await;
     }
-    let (first, last) = talker.check().await;
+    let (first, last) = sender.check().await;
     assert_eq!(first, last, "no takeover");
 }
 
@@ -237,18 +237,18 @@ async fn nine_chat_logs_survive_the_loss_and_the_return_of_a_region() {
     let regions = mesh.regions();
     let mut replay = Replay::start(&mesh, &logs);
     replay.until_acked(10).await;
-    mesh.must(&["region", "kill", &regions[0]]);
+    mesh.run_ok(&["region", "kill", &regions[0]]);
     replay.assert_running();
     eventually("another region to serve the lost region's shards", || async {
-        let status = mesh.must(&["region", "status", "--json"]);
+        let status = mesh.run_ok(&["region", "status", "--json"]);
         let survivors = status.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let mut shards = survivors.flat_map(|region| region["shards"].as_array().unwrap().clone());
         shards.any(|shard| shard["shard"].as_str().unwrap().contains("-r1-")).then_some(())
     })
     .await;
     let lost = replay.progress();
-    mesh.must(&["region", "restore", &regions[0]]);
+    mesh.run_ok(&["region", "restore", &regions[0]]);
     println!("restored when {lost:?}");
-    let output = replay.end();
+    let output = replay.wait();
     crate::crash::check_replay(&mesh, &logs, &output).await;
 }

@@ -47,14 +47,14 @@ async fn an_invalid_frame_gets_an_error_and_the_session_stays_open() {
             "bad_frame",
         ),
     ];
-    for (n, (what, text, code)) in cases.into_iter().enumerate() {
+    for (n, (case, text, code)) in cases.into_iter().enumerate() {
         if n % 10 == 9 {
             // Too many invalid frames count as abuse, so continue in a new session.
             socket = Socket::session(&edge, &ann).await;
         }
         socket.send_raw(Message::text(text)).await.unwrap();
         let error = socket.next_of("error").await;
-        assert_eq!(error["payload"]["code"], code, "{what}: {error}");
+        assert_eq!(error["payload"]["code"], code, "{case}: {error}");
     }
     socket.send_message(&conversation, "1", "alive").await.unwrap();
     assert_eq!(socket.next_of("message.ack").await["payload"]["seq"], 1);
@@ -126,19 +126,19 @@ async fn an_invalid_request_gets_a_problem_response_with_an_error_code() {
         ("GET", "/v1/inbox?limit=x", "", 400, "bad_request"),
     ];
     for (method, path, body, status, code) in cases {
-        let answer = http::request(method, &edge, path, Some(&ann), body.to_owned()).await;
+        let response = http::request(method, &edge, path, Some(&ann), body.to_owned()).await;
         // The server may stop reading a body that is far too large.
-        let Ok(answer) = answer else { panic!("{method} {path}: no response") };
+        let Ok(response) = response else { panic!("{method} {path}: no response") };
         assert_eq!(
-            (answer.status, answer.code()),
+            (response.status, response.code()),
             (status, code),
             "{method} {path}: {}",
-            answer.body
+            response.body
         );
         assert!(
-            answer.content_type.starts_with("application/problem+json"),
+            response.content_type.starts_with("application/problem+json"),
             "{}",
-            answer.content_type
+            response.content_type
         );
     }
     let deleted = http::request("DELETE", &edge, "/v1/inbox", Some(&ann), "").await.unwrap();

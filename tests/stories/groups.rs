@@ -7,8 +7,13 @@ use serde_json::{Value, json};
 
 use crate::{group, text};
 
-async fn change(edge: &str, conversation: &str, token: &str, what: Value) -> HttpResponse {
-    http::post(edge, &format!("/v1/groups/{conversation}/members"), token, what).await
+async fn change_members(
+    edge: &str,
+    conversation: &str,
+    token: &str,
+    change: Value,
+) -> HttpResponse {
+    http::post(edge, &format!("/v1/groups/{conversation}/members"), token, change).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,23 +24,27 @@ async fn roles_determine_what_each_member_may_do() {
     let conversation = group(&edge, &ann, "tea", &["bob", "cid"]).await;
 
     // An ordinary member may not add, remove or promote other users.
-    for what in
+    for change in
         [json!({"add": ["dan"]}), json!({"remove": ["cid"]}), json!({"roles": {"bob": "admin"}})]
     {
-        let refused = change(&edge, &conversation, &bob, what).await;
+        let refused = change_members(&edge, &conversation, &bob, change).await;
         assert_eq!((refused.status, refused.code()), (403, "forbidden"));
     }
     assert_eq!(
-        change(&edge, &conversation, &ann, json!({"roles": {"bob": "admin"}})).await.status,
+        change_members(&edge, &conversation, &ann, json!({"roles": {"bob": "admin"}})).await.status,
         200
     );
-    assert_eq!(change(&edge, &conversation, &bob, json!({"add": ["dan"]})).await.status, 200);
-    let refused = change(&edge, &conversation, &bob, json!({"remove": ["ann"]})).await;
+    assert_eq!(
+        change_members(&edge, &conversation, &bob, json!({"add": ["dan"]})).await.status,
+        200
+    );
+    let refused = change_members(&edge, &conversation, &bob, json!({"remove": ["ann"]})).await;
     assert_eq!((refused.status, refused.code()), (403, "forbidden"));
 
     // The change is atomic, so the forbidden part also prevents the allowed part.
     let refused =
-        change(&edge, &conversation, &bob, json!({"add": ["fay"], "remove": ["ann"]})).await;
+        change_members(&edge, &conversation, &bob, json!({"add": ["fay"], "remove": ["ann"]}))
+            .await;
     assert_eq!(refused.status, 403);
     let view = http::get(&edge, &format!("/v1/groups/{conversation}"), &cid).await.body;
     let members: Vec<_> = view["members"]
@@ -48,20 +57,23 @@ async fn roles_determine_what_each_member_may_do() {
     assert_eq!(view["members"][1]["role"], "admin");
 
     // Any member may leave, and can then neither read nor write.
-    assert_eq!(change(&edge, &conversation, &cid, json!({"remove": ["cid"]})).await.status, 200);
-    let gone = http::get(&edge, &format!("/v1/groups/{conversation}"), &cid).await;
-    assert_eq!((gone.status, gone.code()), (403, "not_a_member"));
+    assert_eq!(
+        change_members(&edge, &conversation, &cid, json!({"remove": ["cid"]})).await.status,
+        200
+    );
+    let after_leave = http::get(&edge, &format!("/v1/groups/{conversation}"), &cid).await;
+    assert_eq!((after_leave.status, after_leave.code()), (403, "not_a_member"));
     let body =
         json!({"conversation_id": conversation, "client_msg_id": "1", "body": "still here?"});
-    let gone = http::post(&edge, "/v1/messages", &cid, body).await;
-    assert_eq!((gone.status, gone.code()), (403, "not_a_member"));
+    let after_leave = http::post(&edge, "/v1/messages", &cid, body).await;
+    assert_eq!((after_leave.status, after_leave.code()), (403, "not_a_member"));
     for bad in [
         json!({"add": [""]}),
         json!({"nonsense": []}),
         json!({"roles": {"bob": "king"}}),
         json!([]),
     ] {
-        let refused = change(&edge, &conversation, &ann, bad).await;
+        let refused = change_members(&edge, &conversation, &ann, bad).await;
         assert_eq!((refused.status, refused.code()), (400, "bad_request"));
     }
 }
@@ -72,32 +84,40 @@ async fn a_member_receives_events_from_being_added_until_being_removed() {
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
-    let mut bobs = Socket::session(&far, &bob).await;
+    let mut bob_socket = Socket::session(&far, &bob).await;
     let conversation = group(&near, &ann, "tea", &[]).await;
-    let mut anns = Socket::session(&near, &ann).await;
-    anns.send_message(&conversation, "1", "to myself").await.unwrap();
-    anns.next_of("message.ack").await;
+    let mut ann_socket = Socket::session(&near, &ann).await;
+    ann_socket.send_message(&conversation, "1", "to myself").await.unwrap();
+    ann_socket.next_of("message.ack").await;
 
-    assert_eq!(change(&near, &conversation, &ann, json!({"add": ["bob"]})).await.status, 200);
-    let joined = bobs.next_of("conversation.joined").await;
-    let (payload, place) = (&joined["payload"], json!({"role": "member", "joined_seq": 2}));
+    assert_eq!(
+        change_members(&near, &conversation, &ann, json!({"add": ["bob"]})).await.status,
+        200
+    );
+    let joined = bob_socket.next_of("conversation.joined").await;
+    let (payload, membership) = (&joined["payload"], json!({"role": "member", "joined_seq": 2}));
     assert_eq!((&payload["ver"], &payload["member_count"]), (&json!(3), &json!(2)));
-    assert_eq!(json!({"role": payload["role"], "joined_seq": payload["joined_seq"]}), place);
-    let updated = anns.next_of("conversation.updated").await;
+    assert_eq!(json!({"role": payload["role"], "joined_seq": payload["joined_seq"]}), membership);
+    let updated = ann_socket.next_of("conversation.updated").await;
     let added = json!([{"user_id": "bob", "role": "member"}]);
-    let told = json!({"ver": 3, "epoch": 1, "by": "ann", "added": added, "member_count": 2});
-    assert_eq!(updated["payload"], told, "the event contains only the fields that changed");
-    anns.send_message(&conversation, "2", "welcome").await.unwrap();
-    let heard = bobs.next_of("message.new").await;
-    assert_eq!((&heard["payload"]["seq"], &heard["payload"]["ver"]), (&json!(2), &json!(4)));
+    let expected = json!({"ver": 3, "epoch": 1, "by": "ann", "added": added, "member_count": 2});
+    assert_eq!(updated["payload"], expected, "the event contains only the fields that changed");
+    ann_socket.send_message(&conversation, "2", "welcome").await.unwrap();
+    let received = bob_socket.next_of("message.new").await;
+    assert_eq!((&received["payload"]["seq"], &received["payload"]["ver"]), (&json!(2), &json!(4)));
 
-    assert_eq!(change(&near, &conversation, &ann, json!({"remove": ["bob"]})).await.status, 200);
-    bobs.next_of("conversation.left").await;
-    anns.send_message(&conversation, "3", "without bob").await.unwrap();
-    anns.next_where("its ack", |frame| frame["type"] == "message.ack" && frame["re"] == "3").await;
+    assert_eq!(
+        change_members(&near, &conversation, &ann, json!({"remove": ["bob"]})).await.status,
+        200
+    );
+    bob_socket.next_of("conversation.left").await;
+    ann_socket.send_message(&conversation, "3", "without bob").await.unwrap();
+    ann_socket
+        .next_where("its ack", |frame| frame["type"] == "message.ack" && frame["re"] == "3")
+        .await;
     // Bob's next frame is the pong, which shows that the message was not delivered.
-    bobs.send(json!({"id": "p", "type": "ping"})).await.unwrap();
-    let next = bobs
+    bob_socket.send(json!({"id": "p", "type": "ping"})).await.unwrap();
+    let next = bob_socket
         .next_where("anything", |frame| frame["type"] == "pong" || frame["type"] == "message.new")
         .await;
     assert_eq!(next["type"], "pong");
@@ -122,22 +142,25 @@ async fn a_tenant_can_require_that_members_have_connected_before() {
         let with = json!({"kind": "direct", "user_id": with});
         http::post(&edge, "/v1/conversations", &ann, with).await
     };
-    let refused = |answer: &HttpResponse, who: &str| {
-        assert_eq!((answer.status, answer.code()), (404, "not_found"));
-        assert!(answer.body["detail"].as_str().unwrap().starts_with(who), "{}", answer.body);
+    let assert_unknown = |response: &HttpResponse, who: &str| {
+        assert_eq!((response.status, response.code()), (404, "not_found"));
+        assert!(response.body["detail"].as_str().unwrap().starts_with(who), "{}", response.body);
     };
-    refused(&create(&["bob"]).await, "bob");
-    refused(&open("bob").await, "bob");
+    assert_unknown(&create(&["bob"]).await, "bob");
+    assert_unknown(&open("bob").await, "bob");
 
     let _bob = Socket::session(&edge, &bob).await;
     let group = create(&["bob", "ann"]).await;
     assert_eq!((group.status, open("bob").await.status), (201, 201));
     let group = text(&group.body["conversation_id"]);
-    refused(&change(&edge, &group, &ann, json!({"add": ["bob", "cid"]})).await, "cid");
+    assert_unknown(
+        &change_members(&edge, &group, &ann, json!({"add": ["bob", "cid"]})).await,
+        "cid",
+    );
 
     // Reading the inbox also counts as connecting.
     assert_eq!(http::get(&edge, "/v1/inbox", &cid).await.status, 200);
-    assert_eq!(change(&edge, &group, &ann, json!({"add": ["cid"]})).await.status, 200);
+    assert_eq!(change_members(&edge, &group, &ann, json!({"add": ["cid"]})).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,10 +179,10 @@ async fn a_member_who_is_removed_between_two_polls_is_notified_once() {
     let mut last = http::get(&edge, "/v1/poll?wait_ms=0", &bob).await.body;
     http::post(&edge, &format!("/v1/groups/{tea}/members"), &ann, json!({"remove": ["bob"]})).await;
     has_conversations(0).await;
-    for wanted in [&["conversation.left"][..], &[], &[]] {
+    for expected in [&["conversation.left"][..], &[], &[]] {
         let path = format!("/v1/poll?wait_ms=0&cursor={}", last["cursor"].as_str().unwrap());
         last = http::get(&edge, &path, &bob).await.body;
         let kinds = last["events"].as_array().unwrap().iter().map(|event| &event["type"]);
-        assert!(kinds.eq(wanted), "{last}");
+        assert!(kinds.eq(expected), "{last}");
     }
 }

@@ -13,26 +13,26 @@ async fn a_message_is_delivered_across_regions_and_survives_a_restart() {
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
-    let mut at_near = Socket::session(&near, &ann).await;
-    let mut at_far = Socket::session(&far, &bob).await;
+    let mut near_socket = Socket::session(&near, &ann).await;
+    let mut far_socket = Socket::session(&far, &bob).await;
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
 
     // Both users are notified of the new group.
-    for socket in [&mut at_near, &mut at_far] {
+    for socket in [&mut near_socket, &mut far_socket] {
         let joined = socket.next_of("conversation.joined").await;
         assert_eq!(joined["conversation_id"], conversation);
         assert_eq!(joined["payload"]["ver"], 1);
         assert_eq!(joined["payload"]["member_count"], 2);
     }
 
-    at_near.send_message(&conversation, "m-1", "Schöne Grüße 🫖").await.unwrap();
-    let ack = at_near.next_of("message.ack").await;
+    near_socket.send_message(&conversation, "m-1", "Schöne Grüße 🫖").await.unwrap();
+    let ack = near_socket.next_of("message.ack").await;
     assert_eq!(ack["re"], "m-1");
     assert_eq!(ack["client_msg_id"], "m-1");
     assert_eq!(ack["payload"]["seq"], 1);
     assert_eq!(ack["payload"]["durability"], "multi-region");
     assert_eq!(ack["payload"]["duplicate"], false);
-    for socket in [&mut at_near, &mut at_far] {
+    for socket in [&mut near_socket, &mut far_socket] {
         let new = socket.next_of("message.new").await;
         assert_eq!(new["conversation_id"], conversation);
         assert_eq!(new["payload"]["body"], "Schöne Grüße 🫖");
@@ -41,8 +41,8 @@ async fn a_message_is_delivered_across_regions_and_survives_a_restart() {
         assert_eq!(new["payload"]["message_id"], ack["payload"]["message_id"]);
     }
 
-    at_far.send(json!({"id": "p", "type": "ping"})).await.unwrap();
-    assert_eq!(at_far.next_of("pong").await["re"], "p");
+    far_socket.send(json!({"id": "p", "type": "ping"})).await.unwrap();
+    assert_eq!(far_socket.next_of("pong").await["re"], "p");
 
     // Check the history at every region's edge, and the inbox.
     for region in &regions {
@@ -59,7 +59,7 @@ async fn a_message_is_delivered_across_regions_and_survives_a_restart() {
     );
 
     // Everything survives a shutdown and restart.
-    mesh.end();
+    mesh.stop();
     mesh.start();
     let history = http::history(&mesh.edge(&regions[1]), &conversation, &bob).await;
     assert_eq!(history.len(), 1);
@@ -76,21 +76,21 @@ async fn on_shutdown_sessions_get_their_acks_a_goaway_and_close_code_1001() {
     for n in 1..=40 {
         socket.send_message(&conversation, &format!("m-{n}"), "before the end").await.unwrap();
     }
-    let ending = tokio::task::spawn_blocking(move || mesh.end());
-    let (mut acked, mut told) = (0, None);
+    let shutdown = tokio::task::spawn_blocking(move || mesh.stop());
+    let (mut acked, mut alternatives) = (0, None);
     let code = loop {
         match socket.next().await {
             Received::Frame(frame) => match frame["type"].as_str() {
                 Some("message.ack") => acked += 1,
-                Some("goaway") => told = Some(frame["payload"]["alternatives"].clone()),
+                Some("goaway") => alternatives = Some(frame["payload"]["alternatives"].clone()),
                 _ => {}
             },
             Received::Closed(code) => break code,
         }
     };
-    ending.await.unwrap();
+    shutdown.await.unwrap();
     assert_eq!((acked, code), (40, Some(1001)));
-    assert_eq!(told, Some(json!([])), "no other edge is left");
+    assert_eq!(alternatives, Some(json!([])), "no other edge is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,8 +109,8 @@ async fn retries_are_deduplicated_and_a_different_body_is_rejected() {
         );
     }
     let post = |id: &str, body: &str| json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
-    let again = http::post(&edge, "/v1/messages", &ann, post("same", "once")).await;
-    assert_eq!((again.status, &again.body["duplicate"]), (200, &json!(true)));
+    let retried = http::post(&edge, "/v1/messages", &ann, post("same", "once")).await;
+    assert_eq!((retried.status, &retried.body["duplicate"]), (200, &json!(true)));
     let other = http::post(&edge, "/v1/messages", &ann, post("same", "twice")).await;
     assert_eq!((other.status, other.code()), (409, "client_msg_id_reused"));
     socket.send_message(&conversation, "same", "twice").await.unwrap();
@@ -119,8 +119,8 @@ async fn retries_are_deduplicated_and_a_different_body_is_rejected() {
     assert_eq!((&error["re"], &error["client_msg_id"]), (&json!("same"), &json!("same")));
 
     // Ids are scoped to the sender, so another sender may use the same id.
-    let bobs = http::post(&edge, "/v1/messages", &bob, post("same", "mine")).await;
-    assert_eq!((bobs.status, &bobs.body["seq"]), (201, &json!(2)));
+    let from_bob = http::post(&edge, "/v1/messages", &bob, post("same", "mine")).await;
+    assert_eq!((from_bob.status, &from_bob.body["seq"]), (201, &json!(2)));
     assert_eq!(http::history(&edge, &conversation, &bob).await.len(), 2);
 }
 

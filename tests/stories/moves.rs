@@ -14,27 +14,27 @@ use wire::{ClientMsgId, ConversationId, Epoch, UserId};
 
 use crate::{group, make_group};
 
-const PEOPLE: [&str; 3] = ["ann", "bob", "cem"];
+const USERS: [&str; 3] = ["ann", "bob", "cem"];
 /// Minimum number of messages that each user sends.
-const LINES: usize = 8;
+const MESSAGES_MIN: usize = 8;
 
 /// A user who sends messages through one edge. The body of each message is its id.
-struct Person {
+struct Writer {
     user: &'static str,
     socket: Socket,
     sent: Vec<String>,
     acks: Vec<(String, Ack)>,
     /// Live events, in order.
-    shown: Vec<MessagePayload>,
+    received: Vec<MessagePayload>,
 }
 
-impl Person {
-    async fn say(&mut self, conversation: &str) {
+impl Writer {
+    async fn send_next(&mut self, conversation: &str) {
         let id = format!("{}-{}", self.user, self.sent.len() + 1);
         self.sent.push(id.clone());
         self.socket.send_message(conversation, &id, &id).await.unwrap();
         loop {
-            let frame = self.hear().await;
+            let frame = self.receive().await;
             assert_ne!(frame["type"], "error", "clients may see a pause, but no error: {frame}");
             if frame["type"] == "message.ack" && frame["re"] == *id {
                 let payload = &frame["payload"];
@@ -52,17 +52,17 @@ impl Person {
         }
     }
 
-    async fn hear(&mut self) -> Value {
+    async fn receive(&mut self) -> Value {
         let frame = self.socket.next_where("anything", |_| true).await;
         if frame["type"] == "message.new" {
-            self.shown.push(serde_json::from_value(frame["payload"].clone()).unwrap());
+            self.received.push(serde_json::from_value(frame["payload"].clone()).unwrap());
         }
         frame
     }
 
-    async fn hear_all(&mut self, head: u64) {
-        while self.shown.last().is_none_or(|last| last.seq < head) {
-            self.hear().await;
+    async fn receive_until(&mut self, head: u64) {
+        while self.received.last().is_none_or(|last| last.seq < head) {
+            self.receive().await;
         }
     }
 }
@@ -80,83 +80,85 @@ async fn a_single_region_conversation_moves_while_users_write() {
 async fn moves_back_and_forth(durability: &str) {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
-    let tokens: Vec<_> = PEOPLE.iter().map(|user| mesh.token(user)).collect();
-    let tea = json!({"name": "tea", "members": PEOPLE[1..], "durability": durability});
-    let conversation = make_group(&mesh.edge(&regions[0]), &tokens[0], tea).await;
+    let tokens: Vec<_> = USERS.iter().map(|user| mesh.token(user)).collect();
+    let request = json!({"name": "tea", "members": USERS[1..], "durability": durability});
+    let conversation = make_group(&mesh.edge(&regions[0]), &tokens[0], request).await;
     let stop = Arc::new(AtomicBool::new(false));
-    let mut people = Vec::new();
-    for ((user, token), region) in PEOPLE.into_iter().zip(&tokens).zip(&regions) {
+    let mut writers = Vec::new();
+    for ((user, token), region) in USERS.into_iter().zip(&tokens).zip(&regions) {
         let socket = Socket::session(&mesh.edge(region), token).await;
-        people.push(Person { user, socket, sent: vec![], acks: vec![], shown: vec![] });
+        writers.push(Writer { user, socket, sent: vec![], acks: vec![], received: vec![] });
     }
     // All users connect before the first message is sent.
-    let talks = people.into_iter().map(|mut person| {
+    let tasks = writers.into_iter().map(|mut writer| {
         let (conversation, stop) = (conversation.clone(), Arc::clone(&stop));
         tokio::spawn(async move {
-            while !stop.load(Ordering::Relaxed) || person.sent.len() < LINES {
-                person.say(&conversation).await;
+            while !stop.load(Ordering::Relaxed) || writer.sent.len() < MESSAGES_MIN {
+                writer.send_next(&conversation).await;
             }
-            person
+            writer
         })
     });
-    let talks: Vec<_> = talks.collect();
+    let tasks: Vec<_> = tasks.collect();
     let view = async || {
         let path = format!("/v1/groups/{conversation}");
         http::get(&mesh.edge(&regions[1]), &path, &tokens[1]).await.body
     };
     let mut epoch = view().await["epoch"].as_u64().unwrap();
     for (moves, to) in [1, 2, 0, 2, 1, 0].into_iter().enumerate() {
-        let told =
-            mesh.must(&["conversation", "move", &conversation, "--to", &regions[to], "--json"]);
-        let told: Value = serde_json::from_str(&told).unwrap();
+        let output =
+            mesh.run_ok(&["conversation", "move", &conversation, "--to", &regions[to], "--json"]);
+        let output: Value = serde_json::from_str(&output).unwrap();
         assert_eq!(
-            (&told["region"], &told["moves"]),
+            (&output["region"], &output["moves"]),
             (&json!(regions[to]), &json!(moves + 1)),
-            "{told}"
+            "{output}"
         );
-        let seen = view().await;
+        let current = view().await;
         assert_eq!(
-            (&seen["home_region"], &seen["acting_region"]),
+            (&current["home_region"], &current["acting_region"]),
             (&json!(regions[to]), &json!(regions[to]))
         );
-        let now = seen["epoch"].as_u64().unwrap();
-        assert!(now > epoch, "clients see a higher epoch: {epoch} -> {now}");
-        epoch = now;
+        let new_epoch = current["epoch"].as_u64().unwrap();
+        assert!(new_epoch > epoch, "clients see a higher epoch: {epoch} -> {new_epoch}");
+        epoch = new_epoch;
     }
-    let again = mesh.must(&["conversation", "move", &conversation, "--to", &regions[0], "--json"]);
+    let again =
+        mesh.run_ok(&["conversation", "move", &conversation, "--to", &regions[0], "--json"]);
     assert_eq!(serde_json::from_str::<Value>(&again).unwrap()["moves"], 6, "it is there already");
     stop.store(true, Ordering::Relaxed);
-    let mut people = Vec::new();
-    for talk in talks {
-        people.push(talk.await.unwrap());
+    let mut writers = Vec::new();
+    for task in tasks {
+        writers.push(task.await.unwrap());
     }
-    let head = people.iter().flat_map(|person| &person.acks).map(|(_, ack)| ack.seq).max().unwrap();
-    for person in &mut people {
-        person.hear_all(head).await;
+    let head =
+        writers.iter().flat_map(|writer| &writer.acks).map(|(_, ack)| ack.seq).max().unwrap();
+    for writer in &mut writers {
+        writer.receive_until(head).await;
     }
     let mut checker = Checker::new();
     let id: ConversationId = conversation.parse().unwrap();
-    for (lane, person) in people.iter().enumerate() {
-        let user = UserId::new(person.user).unwrap();
-        for said in &person.sent {
-            checker.sent(lane as u64, id, &user, &ClientMsgId::new(said).unwrap(), said);
+    for (lane, writer) in writers.iter().enumerate() {
+        let user = UserId::new(writer.user).unwrap();
+        for msg_id in &writer.sent {
+            checker.sent(lane as u64, id, &user, &ClientMsgId::new(msg_id).unwrap(), msg_id);
         }
-        for (said, ack) in &person.acks {
-            checker.acked(id, &user, &ClientMsgId::new(said).unwrap(), ack);
+        for (msg_id, ack) in &writer.acks {
+            checker.acked(id, &user, &ClientMsgId::new(msg_id).unwrap(), ack);
         }
     }
     let mut observe = |observer: &str, message: &MessagePayload| {
-        checker.observed(observer, id, &Observed::of_payload(message).unwrap());
+        checker.observed(observer, id, &Observed::from_payload(message).unwrap());
     };
-    for person in &people {
-        person.shown.iter().for_each(|message| observe(person.user, message));
+    for writer in &writers {
+        writer.received.iter().for_each(|message| observe(writer.user, message));
     }
     for (region, token) in regions.iter().zip(&tokens) {
         for message in http::history(&mesh.edge(region), &conversation, token).await {
             observe(region, &serde_json::from_value(message).unwrap());
         }
     }
-    for observer in PEOPLE.into_iter().chain(regions.iter().map(String::as_str)) {
+    for observer in USERS.into_iter().chain(regions.iter().map(String::as_str)) {
         checker.complete(observer, id, 1);
     }
     let report = checker.report();
@@ -175,8 +177,8 @@ async fn an_impossible_move_is_rejected_with_the_reason() {
         assert_eq!(output.status.code(), Some(1), "{args:?}");
         String::from_utf8(output.stderr).unwrap()
     };
-    let nowhere = refused(&["conversation", "move", &conversation, "--to", "atlantis"]);
-    assert!(nowhere.contains("atlantis") && nowhere.contains(&regions[0]), "{nowhere}");
+    let bad_region = refused(&["conversation", "move", &conversation, "--to", "atlantis"]);
+    assert!(bad_region.contains("atlantis") && bad_region.contains(&regions[0]), "{bad_region}");
     let id: ConversationId = conversation.parse().unwrap();
     let unknown = ConversationId { unique: [9; 16], ..id }.to_string();
     let unknown = refused(&["conversation", "move", &unknown, "--to", &regions[1]]);

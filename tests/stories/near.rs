@@ -26,8 +26,8 @@ async fn scroll(edge: &str, token: &str, id: &str, messages: u64) -> u64 {
         let path = format!("/v1/conversations/{id}/messages?before={before}&limit=4");
         let page = http::get(edge, &path, token).await;
         assert_eq!(page.status, 200, "{page:?}");
-        let shown = page.body["messages"].as_array().unwrap();
-        let seqs: Vec<_> = shown.iter().map(|it| it["seq"].as_u64().unwrap()).collect();
+        let entries = page.body["messages"].as_array().unwrap();
+        let seqs: Vec<_> = entries.iter().map(|it| it["seq"].as_u64().unwrap()).collect();
         assert_eq!(seqs, (before.saturating_sub(4).max(1)..before).collect::<Vec<_>>());
         assert_eq!(page.body["head_seq"], messages);
         (before, pages) = (seqs[0], pages + 1);
@@ -37,14 +37,14 @@ async fn scroll(edge: &str, token: &str, id: &str, messages: u64) -> u64 {
 
 /// Reads `path` at these edges until one of them serves it from the local replica, which lags
 /// slightly.
-async fn until_near(mesh: &Mesh, edges: &[&str], path: &str, token: &str) -> Value {
+async fn until_local_read(mesh: &Mesh, edges: &[&str], path: &str, token: &str) -> Value {
     let reading = async {
         for edge in edges.iter().cycle() {
-            let [near, _] = reads(mesh).await;
-            let answer = http::get(edge, path, token).await;
-            assert_eq!(answer.status, 200, "{answer:?}");
-            if reads(mesh).await[0] > near {
-                return answer.body;
+            let [local, _] = reads(mesh).await;
+            let response = http::get(edge, path, token).await;
+            assert_eq!(response.status, 200, "{response:?}");
+            if reads(mesh).await[0] > local {
+                return response.body;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -62,48 +62,48 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
     let regions = mesh.regions();
     let (home, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));
     let [ann, bob, cid] = ["ann", "bob", "cid"].map(|user| mesh.token(user));
-    let mut bobs = Socket::session(&far, &bob).await;
+    let mut bob_socket = Socket::session(&far, &bob).await;
     let mut groups = Vec::new();
     for durability in ["multi-region", "region"] {
         let group = json!({"name": durability, "members": ["bob", "cid"],
                            "home_region": regions[0], "durability": durability});
-        let made = http::post(&home, "/v1/groups", &ann, group).await;
-        assert_eq!(made.status, 201, "{made:?}");
-        let id = made.body["conversation_id"].as_str().unwrap().to_owned();
-        let mut anns = Socket::session(&home, &ann).await;
+        let created = http::post(&home, "/v1/groups", &ann, group).await;
+        assert_eq!(created.status, 201, "{created:?}");
+        let id = created.body["conversation_id"].as_str().unwrap().to_owned();
+        let mut ann_socket = Socket::session(&home, &ann).await;
         for n in 1..=MESSAGES {
-            anns.send_message(&id, &format!("m-{n}"), &format!("line {n}")).await.unwrap();
+            ann_socket.send_message(&id, &format!("m-{n}"), &format!("line {n}")).await.unwrap();
         }
         let is_last =
             |frame: &Value| frame["conversation_id"] == *id && frame["payload"]["seq"] == MESSAGES;
-        bobs.next_where("the last message", is_last).await;
+        bob_socket.next_where("the last message", is_last).await;
         groups.push(id);
     }
 
     for id in &groups {
         let newest = format!("/v1/conversations/{id}/messages");
-        until_near(&mesh, &[&far], &newest, &bob).await;
-        let [near, at_home] = reads(&mesh).await;
+        until_local_read(&mesh, &[&far], &newest, &bob).await;
+        let [local, remote] = reads(&mesh).await;
         let pages = scroll(&far, &bob, id, MESSAGES).await;
         assert_eq!(
             reads(&mesh).await,
-            [near + pages, at_home],
+            [local + pages, remote],
             "no page may be read from another region"
         );
         // Without a live subscription at this edge, the read goes to the home region, because only
         // the home knows the current members.
         scroll(&far, &cid, id, MESSAGES).await;
-        assert_eq!(reads(&mesh).await, [near + pages, at_home + pages]);
+        assert_eq!(reads(&mesh).await, [local + pages, remote + pages]);
         // Bob requests a newer version than this session has seen. Only the home region can confirm
         // that it does not exist.
         let newer = http::get(&far, &format!("{newest}?at_least_ver=99"), &bob).await;
         assert_eq!(newer.code(), "conflict", "{newer:?}");
-        assert_eq!(reads(&mesh).await, [near + pages, at_home + pages + 1]);
+        assert_eq!(reads(&mesh).await, [local + pages, remote + pages + 1]);
     }
     // At least one of these two regions is not the home of Bob's user stream.
     let farther = mesh.edge(&regions[2]);
-    let _also = Socket::session(&farther, &bob).await;
-    let inbox = until_near(&mesh, &[&far, &farther], "/v1/inbox", &bob).await;
+    let _second_session = Socket::session(&farther, &bob).await;
+    let inbox = until_local_read(&mesh, &[&far, &farther], "/v1/inbox", &bob).await;
     let heads = inbox["conversations"].as_array().unwrap().iter().map(|it| &it["head_seq"]);
     assert!(heads.eq([&json!(MESSAGES); 2]), "{inbox}");
 
@@ -111,13 +111,14 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
     let members = format!("/v1/groups/{}/members", groups[0]);
     let removed = http::post(&home, &members, &ann, json!({"remove": ["bob"]})).await;
     assert_eq!(removed.status, 200, "{removed:?}");
-    bobs.next_of("conversation.left").await;
-    let gone = http::get(&far, &format!("/v1/conversations/{}/messages", groups[0]), &bob).await;
-    assert_eq!((gone.status, gone.code()), (403, "not_a_member"));
+    bob_socket.next_of("conversation.left").await;
+    let after_removal =
+        http::get(&far, &format!("/v1/conversations/{}/messages", groups[0]), &bob).await;
+    assert_eq!((after_removal.status, after_removal.code()), (403, "not_a_member"));
 
     // The other group has no owner while its home region is down.
-    mesh.must(&["region", "kill", &regions[0]]);
-    let [near, at_home] = reads(&mesh).await;
+    mesh.run_ok(&["region", "kill", &regions[0]]);
+    let [local, remote] = reads(&mesh).await;
     let pages = scroll(&far, &bob, &groups[1], MESSAGES).await;
-    assert_eq!(reads(&mesh).await, [near + pages, at_home]);
+    assert_eq!(reads(&mesh).await, [local + pages, remote]);
 }

@@ -20,9 +20,9 @@ async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user(
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let mut tablet = Socket::session(&far, &ann).await;
-    let nothing = http::get(&near, "/v1/users/me", &ann).await;
-    assert_eq!((nothing.status, &nothing.body["display_name"]), (200, &Value::Null));
-    assert_eq!(nothing.body["settings"]["read_receipts"], true);
+    let empty = http::get(&near, "/v1/users/me", &ann).await;
+    assert_eq!((empty.status, &empty.body["display_name"]), (200, &Value::Null));
+    assert_eq!(empty.body["settings"]["read_receipts"], true);
 
     let patch = json!({"display_name": "Ann Ström", "settings": {"read_receipts": false}});
     let changed = call("PATCH", &near, "/v1/users/me", &ann, patch).await;
@@ -39,8 +39,8 @@ async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user(
 
     let long = json!({"display_name": "x".repeat(129)});
     assert_eq!(call("PATCH", &near, "/v1/users/me", &ann, long).await.code(), "too_large");
-    let none = json!({"display_name": null});
-    let changed = call("PATCH", &near, "/v1/users/me", &ann, none).await;
+    let clear_name = json!({"display_name": null});
+    let changed = call("PATCH", &near, "/v1/users/me", &ann, clear_name).await;
     assert_eq!(changed.body["display_name"], Value::Null);
 }
 
@@ -75,11 +75,11 @@ async fn a_block_is_enforced_even_after_a_region_is_lost() {
     let list = http::get(&far, "/v1/blocks", &ann).await;
     assert_eq!(list.body, json!({"user_ids": ["bob", "cem"]}));
 
-    mesh.must(&["region", "kill", &regions[0]]);
+    mesh.run_ok(&["region", "kill", &regions[0]]);
     let refused = http::post(&far, "/v1/messages", &bob, send("2")).await;
     assert_eq!(refused.code(), "blocked", "{}", refused.body);
-    let free = call("DELETE", &far, "/v1/blocks/bob", &ann, Value::Null).await;
-    assert_eq!(free.status, 204, "{}", free.body);
+    let unblocked = call("DELETE", &far, "/v1/blocks/bob", &ann, Value::Null).await;
+    assert_eq!(unblocked.status, 204, "{}", unblocked.body);
     assert_eq!(http::post(&far, "/v1/messages", &bob, send("2")).await.status, 201);
     let refused = http::post(&far, "/v1/conversations", &cem, open("ann")).await;
     assert_eq!(refused.code(), "blocked");
@@ -102,8 +102,8 @@ async fn pinned_conversations_come_first_and_other_devices_are_notified() {
     let expected = json!({"muted_until_ms": 4_000_000_000_000_u64, "notify": "all",
                           "archived": false, "pinned": true});
     assert_eq!((set.status, &set.body), (200, &expected), "{}", set.body);
-    let told = tablet.next_of("conversation.settings").await;
-    assert_eq!((&told["conversation_id"], &told["payload"]), (&json!(groups[0]), &expected));
+    let event = tablet.next_of("conversation.settings").await;
+    assert_eq!((&event["conversation_id"], &event["payload"]), (&json!(groups[0]), &expected));
 
     let mut seen = Vec::new();
     let mut cursor = String::new();
@@ -116,8 +116,8 @@ async fn pinned_conversations_come_first_and_other_devices_are_notified() {
     }
     let expected = [(0, true), (2, false), (1, false)].map(|(n, pin)| (groups[n].clone(), pin));
     assert_eq!(seen, expected);
-    let theirs = call("PATCH", &near, &path, &bob, json!({"pinned": true})).await;
-    assert_eq!((theirs.status, theirs.code()), (403, "not_a_member"));
+    let non_member = call("PATCH", &near, &path, &bob, json!({"pinned": true})).await;
+    assert_eq!((non_member.status, non_member.code()), (403, "not_a_member"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,29 +126,29 @@ async fn users_are_found_by_name_prefix_if_the_tenant_allows_it() {
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
-    let call_me = async |name: &str| {
+    let set_name = async |name: &str| {
         let named = call("PATCH", &near, "/v1/users/me", &ann, json!({"display_name": name})).await;
         assert_eq!(named.status, 200, "{}", named.body);
     };
-    let find = async |begins: &str, found: bool| {
-        let path = format!("/v1/users?query={begins}");
-        eventually(&format!("{begins}: {found}"), || async {
-            let answer = http::get(&far, &path, &bob).await;
-            assert_eq!(answer.status, 200, "{}", answer.body);
-            let users = answer.body["users"].as_array().unwrap().clone();
+    let find = async |prefix: &str, found: bool| {
+        let path = format!("/v1/users?query={prefix}");
+        eventually(&format!("{prefix}: {found}"), || async {
+            let response = http::get(&far, &path, &bob).await;
+            assert_eq!(response.status, 200, "{}", response.body);
+            let users = response.body["users"].as_array().unwrap().clone();
             (users.iter().any(|user| user["user_id"] == "ann") == found).then_some(())
         })
         .await;
     };
-    call_me("Zora Ström").await;
+    set_name("Zora Ström").await;
     find("zora%20s", true).await;
     find("ANN", true).await;
-    call_me("Yrsa").await;
+    set_name("Yrsa").await;
     find("yr", true).await;
     find("zora", false).await;
-    let eve = mesh.token_of("demo-eu", "eve");
-    let closed = http::get(&mesh.edge("eu-west"), "/v1/users?query=a", &eve).await;
-    assert_eq!((closed.status, closed.code()), (403, "forbidden"));
-    mesh.must(&["region", "kill", &regions[0]]);
+    let eve = mesh.tenant_token("demo-eu", "eve");
+    let forbidden = http::get(&mesh.edge("eu-west"), "/v1/users?query=a", &eve).await;
+    assert_eq!((forbidden.status, forbidden.code()), (403, "forbidden"));
+    mesh.run_ok(&["region", "kill", &regions[0]]);
     find("yr", true).await;
 }

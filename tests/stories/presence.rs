@@ -7,12 +7,12 @@ use hearth_stories::socket::Socket;
 use serde_json::json;
 
 async fn expect_presence(watcher: &mut Socket, user: &str, state: &str) {
-    let is = |frame: &serde_json::Value| {
+    let is_match = |frame: &serde_json::Value| {
         frame["type"] == "presence"
             && frame["payload"]["user_id"] == user
             && frame["payload"]["state"] == state
     };
-    watcher.next_where(&format!("{user} is {state}"), is).await;
+    watcher.next_where(&format!("{user} is {state}"), is_match).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,13 +33,13 @@ async fn users_go_offline_in_every_region_when_their_connection_drops_or_their_e
     expect_presence(&mut watcher, "bob", "away").await;
 
     // Drop the socket without a close frame, as if the client had crashed.
-    let gone = Instant::now();
+    let dropped = Instant::now();
     drop(ann);
     expect_presence(&mut watcher, "ann", "offline").await;
-    println!("a device that vanished is offline in another region after {:.2?}", gone.elapsed());
+    println!("a device that vanished is offline in another region after {:.2?}", dropped.elapsed());
 
     let killed = Instant::now();
-    mesh.must(&["node", "kill", "r1/edge/1"]);
+    mesh.run_ok(&["node", "kill", "r1/edge/1"]);
     expect_presence(&mut watcher, "bob", "offline").await;
     println!("users of a dead edge are offline in another region after {:.2?}", killed.elapsed());
 

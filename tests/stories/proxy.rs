@@ -32,18 +32,20 @@ impl Drop for Nginx {
 impl Nginx {
     /// Starts nginx. Returns `None` if it is not installed.
     async fn start(edge: &str) -> Option<Self> {
-        let found = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sbin/nginx"];
-        let Some(nginx) = found.into_iter().find(|path| std::path::Path::new(path).exists()) else {
+        let candidates = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sbin/nginx"];
+        let Some(nginx) = candidates.into_iter().find(|path| std::path::Path::new(path).exists())
+        else {
             test_cluster::skip("events through a proxy: apt-get install nginx-light");
             return None;
         };
         let dir = tempfile::tempdir().unwrap();
-        let mut free = Vec::new();
+        let mut listeners = Vec::new();
         for _ in 0..3 {
-            free.push(net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap());
+            listeners.push(net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap());
         }
-        let ports: Vec<u16> = free.iter().map(|port| port.local_addr().unwrap().port()).collect();
-        drop(free);
+        let ports: Vec<u16> =
+            listeners.iter().map(|port| port.local_addr().unwrap().port()).collect();
+        drop(listeners);
         let servers = ["", "proxy_buffering off;", "proxy_ignore_headers X-Accel-Buffering;"];
         let servers = ports.iter().zip(servers).map(|(port, buffering)| {
             format!(
@@ -51,11 +53,11 @@ impl Nginx {
                  proxy_http_version 1.1; proxy_set_header Connection \"\"; {buffering} }} }}\n"
             )
         });
-        let folder = dir.path().display();
+        let dir_path = dir.path().display();
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-            .map(|name| format!("{name}_temp_path {folder}/{name};\n"));
+            .map(|name| format!("{name}_temp_path {dir_path}/{name};\n"));
         let config = format!(
-            "daemon off; master_process off; pid {folder}/pid; error_log stderr;\n\
+            "daemon off; master_process off; pid {dir_path}/pid; error_log stderr;\n\
              events {{}}\nhttp {{ access_log off; {}{} }}\n",
             temporary.concat(),
             servers.collect::<String>()
@@ -82,42 +84,43 @@ async fn events_pass_through_a_proxy_without_delay_and_resume_after_a_disconnect
     let Some(nginx) = Nginx::start(&edge).await else { return };
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let conversation = group(&edge, &ann, "tea", &["bob"]).await;
-    let say = async |n: u64| {
+    let send = async |n: u64| {
         let message = json!({"conversation_id": conversation, "client_msg_id": format!("m{n}"), "body": "hi"});
         assert_eq!(http::post(&edge, "/v1/messages", &ann, message).await.status, 201);
     };
-    let mut said = 0;
+    let mut sent = 0;
     let mut last: Option<String> = None;
     for proxy in [&nginx.honors_header, &nginx.never_buffers, &nginx.honors_header] {
         let mut events = Events::open(proxy, &bob, last.as_deref()).await;
         assert_eq!(events.next().await.expect("an event")["type"], "hello");
         // Each event arrives before the next message is sent, which shows that nothing is buffered.
         for _ in 0..5 {
-            said += 1;
-            say(said).await;
+            sent += 1;
+            send(sent).await;
             let event = events.next().await.expect("an event");
-            assert_eq!(event["payload"]["seq"], said, "{event}");
+            assert_eq!(event["payload"]["seq"], sent, "{event}");
         }
-        last = Some(events.last.clone());
+        last = Some(events.last_id.clone());
         drop(events);
-        said += 1;
-        say(said).await;
+        sent += 1;
+        send(sent).await;
         let mut events = Events::open(proxy, &bob, last.as_deref()).await;
         assert_eq!(events.next().await.expect("an event")["type"], "hello");
         let missed = events.next().await.expect("an event");
-        assert_eq!(missed["payload"]["seq"], said, "{missed}");
-        last = Some(events.last.clone());
+        assert_eq!(missed["payload"]["seq"], sent, "{missed}");
+        last = Some(events.last_id.clone());
     }
 
     // A proxy that always buffers forwards only complete responses, so use long polling.
     let mut cursor = last.unwrap();
     for _ in 0..3 {
-        said += 1;
-        say(said).await;
+        sent += 1;
+        send(sent).await;
         let path = format!("/v1/poll?cursor={cursor}");
-        let answer = http::get(&nginx.always_buffers, &path, &bob).await;
-        let events = answer.body["events"].as_array().unwrap_or_else(|| panic!("{}", answer.body));
-        assert_eq!((events.len(), &events[0]["payload"]["seq"]), (1, &json!(said)));
-        cursor = crate::text(&answer.body["cursor"]);
+        let response = http::get(&nginx.always_buffers, &path, &bob).await;
+        let events =
+            response.body["events"].as_array().unwrap_or_else(|| panic!("{}", response.body));
+        assert_eq!((events.len(), &events[0]["payload"]["seq"]), (1, &json!(sent)));
+        cursor = crate::text(&response.body["cursor"]);
     }
 }

@@ -72,9 +72,9 @@ async fn reading_in_one_region_updates_receipts_and_unread_counts_in_others() {
     let read = inbox_entry(&far, &bob, &conversation, |entry| entry["read_seq"] == 2).await;
     assert_eq!((&read["unread"], &read["mentions"]), (&json!(2), &json!(1)));
 
-    let mut stranger = Socket::session(&far, &mesh.token("eve")).await;
-    send_receipt(&mut stranger, &conversation, "read", 2).await;
-    assert_eq!(stranger.next_of("error").await["payload"]["code"], "not_a_member");
+    let mut non_member = Socket::session(&far, &mesh.token("eve")).await;
+    send_receipt(&mut non_member, &conversation, "read", 2).await;
+    assert_eq!(non_member.next_of("error").await["payload"]["code"], "not_a_member");
 
     let path = format!("/v1/conversations/{conversation}/receipts?seq=2");
     let receipts = http::get(&near, &path, &ann).await;

@@ -10,8 +10,8 @@ use crate::crash::check_replay;
 
 /// Returns the number of session keys in Redis, or `None` if there are none.
 fn sessions(redis: &Redis) -> Option<usize> {
-    let known = redis.cli(&["--scan", "--pattern", "hearth:*:sessions"]).lines().count();
-    (known > 0).then_some(known)
+    let count = redis.cli(&["--scan", "--pattern", "hearth:*:sessions"]).lines().count();
+    (count > 0).then_some(count)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,7 +21,7 @@ async fn killing_and_wiping_redis_loses_no_messages_and_no_sessions() {
     let logs = ChatLogs::load();
     let mesh = Mesh::up_with(&["--redis", &format!("global={}", redis.address())]);
     let (edge, ann) = (mesh.edge(&mesh.regions()[0]), mesh.token("ann"));
-    let mut stays = Socket::session(&edge, &ann).await;
+    let mut idle_socket = Socket::session(&edge, &ann).await;
     let mut replay = Replay::start(&mesh, &logs[..8]);
     for percent in [10, 40] {
         replay.until_acked(percent).await;
@@ -30,13 +30,13 @@ async fn killing_and_wiping_redis_loses_no_messages_and_no_sessions() {
         replay.until_acked(percent + 15).await;
         // Redis restarts empty. The edges register everything again, possibly before the test could
         // observe the empty state.
-        redis.start_again();
+        redis.restart();
     }
-    check_replay(&mesh, &logs[..8], &replay.end()).await;
+    check_replay(&mesh, &logs[..8], &replay.wait()).await;
     // The idle session is registered again too.
     eventually("an existing session to be registered again", || async { sessions(&redis) }).await;
     let devices = http::get(&edge, "/v1/devices", &ann).await;
     assert_eq!(devices.status, 200, "{}", devices.body);
-    stays.send(serde_json::json!({"type": "ping"})).await.unwrap();
-    stays.next_of("pong").await;
+    idle_socket.send(serde_json::json!({"type": "ping"})).await.unwrap();
+    idle_socket.next_of("pong").await;
 }

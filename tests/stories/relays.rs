@@ -21,10 +21,10 @@ struct RelayFixture {
     mesh: Mesh,
     world: World,
     conversation: String,
-    speaker: Socket,
+    sender: Socket,
     /// The sessions of the receiving members, by user name.
     listeners: BTreeMap<String, Socket>,
-    said: u64,
+    sent: u64,
 }
 
 impl RelayFixture {
@@ -46,19 +46,19 @@ impl RelayFixture {
         for (name, edge) in names.iter().zip(&edges) {
             listeners.insert(name.clone(), Socket::session(edge, &mesh.token(name)).await);
         }
-        let speaker = Socket::session(&home, &ann).await;
+        let sender = Socket::session(&home, &ann).await;
         let world = World::parse(&text).unwrap();
-        Self { mesh, world, conversation, speaker, listeners, said: 0 }
+        Self { mesh, world, conversation, sender, listeners, sent: 0 }
     }
 
     /// Sends `messages` messages, waiting for the ack of each.
-    async fn say(&mut self, messages: u64) {
+    async fn send(&mut self, messages: u64) {
         for _ in 0..messages {
-            self.said += 1;
-            let id = format!("m{}", self.said);
-            self.speaker.send_message(&self.conversation, &id, &id).await.unwrap();
-            let answer = self.speaker.next_where("an ack", |frame| frame["re"] == *id).await;
-            assert_eq!(answer["payload"]["seq"], self.said, "{answer}");
+            self.sent += 1;
+            let id = format!("m{}", self.sent);
+            self.sender.send_message(&self.conversation, &id, &id).await.unwrap();
+            let ack = self.sender.next_where("an ack", |frame| frame["re"] == *id).await;
+            assert_eq!(ack["payload"]["seq"], self.sent, "{ack}");
         }
     }
 
@@ -66,7 +66,7 @@ impl RelayFixture {
     /// order.
     async fn assert_received(&mut self, from: u64) {
         for (name, listener) in &mut self.listeners {
-            for seq in from..=self.said {
+            for seq in from..=self.sent {
                 let new = listener.next_of("message.new").await;
                 assert_eq!(new["payload"]["seq"], seq, "at {name}: {new}");
             }
@@ -74,7 +74,7 @@ impl RelayFixture {
     }
 
     /// Returns the number of conversation changes sent to another region so far.
-    async fn crossings(&self) -> u64 {
+    async fn remote_transfers(&self) -> u64 {
         let admin = self.mesh.admin(&self.mesh.regions()[0]);
         http::counter(&admin, "hearth_feed_crossings_total{kind=\"conversations\"}").await
     }
@@ -82,12 +82,12 @@ impl RelayFixture {
     /// Sends messages until one is transferred exactly once to each of the two remote regions.
     /// Every listener has then received all messages.
     async fn settle(&mut self) {
-        let begun = Instant::now();
-        while begun.elapsed() < HANG_TIMEOUT {
-            let before = self.crossings().await;
-            self.say(1).await;
-            self.assert_received(self.said).await;
-            if self.crossings().await - before == 2 {
+        let started = Instant::now();
+        while started.elapsed() < HANG_TIMEOUT {
+            let before = self.remote_transfers().await;
+            self.send(1).await;
+            self.assert_received(self.sent).await;
+            if self.remote_transfers().await - before == 2 {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -102,13 +102,13 @@ fn url(edge: &Value) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_sent_once_per_remote_region_regardless_of_the_number_of_edges() {
-    let mut meeting = RelayFixture::start().await;
-    meeting.settle().await;
-    let (before, first) = (meeting.crossings().await, meeting.said + 1);
-    meeting.say(50).await;
-    meeting.assert_received(first).await;
+    let mut fixture = RelayFixture::start().await;
+    fixture.settle().await;
+    let (before, first) = (fixture.remote_transfers().await, fixture.sent + 1);
+    fixture.send(50).await;
+    fixture.assert_received(first).await;
     assert_eq!(
-        meeting.crossings().await - before,
+        fixture.remote_transfers().await - before,
         2 * 50,
         "one transfer for each of the two remote regions"
     );
@@ -116,32 +116,32 @@ async fn a_message_is_sent_once_per_remote_region_regardless_of_the_number_of_ed
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killing_a_relay_under_load_neither_loses_nor_duplicates_messages() {
-    let mut meeting = RelayFixture::start().await;
-    meeting.settle().await;
-    let first = meeting.said + 1;
-    let away = meeting.world.regions[1].id;
-    let shard = meeting.conversation.parse::<ConversationId>().unwrap().shard;
-    let live = LiveNodes::new(meeting.world.nodes());
-    let relay: NodeId = placement::follower(&shard, away, &live).unwrap();
-    meeting.say(20).await;
+    let mut fixture = RelayFixture::start().await;
+    fixture.settle().await;
+    let first = fixture.sent + 1;
+    let remote_region = fixture.world.regions[1].id;
+    let shard = fixture.conversation.parse::<ConversationId>().unwrap().shard;
+    let live = LiveNodes::new(fixture.world.nodes());
+    let relay: NodeId = placement::follower(&shard, remote_region, &live).unwrap();
+    fixture.send(20).await;
     let kill = ["node", "kill", &relay.to_string()];
-    let mut killing = meeting.mesh.command(&kill).spawn().unwrap();
+    let mut killing = fixture.mesh.command(&kill).spawn().unwrap();
     while killing.try_wait().unwrap().is_none() {
-        meeting.say(1).await;
+        fixture.send(1).await;
     }
     assert!(killing.wait().unwrap().success());
-    meeting.say(20).await;
-    meeting.assert_received(first).await;
+    fixture.send(20).await;
+    fixture.assert_received(first).await;
     // The region's other core is now the relay.
-    meeting.settle().await;
-    meeting.mesh.must(&["node", "restore", &relay.to_string()]);
-    let first = meeting.said + 1;
+    fixture.settle().await;
+    fixture.mesh.run_ok(&["node", "restore", &relay.to_string()]);
+    let first = fixture.sent + 1;
     eventually("the relay to come back", || async {
-        let status = meeting.mesh.must(&["region", "status", "--json"]);
+        let status = fixture.mesh.run_ok(&["region", "status", "--json"]);
         status.contains(&relay.to_string()).then_some(())
     })
     .await;
-    meeting.say(20).await;
-    meeting.assert_received(first).await;
-    meeting.settle().await;
+    fixture.send(20).await;
+    fixture.assert_received(first).await;
+    fixture.settle().await;
 }

@@ -11,12 +11,12 @@ use serde_json::json;
 use crate::group;
 
 /// Returns the files under `dir` that contain `needle`.
-fn holding(dir: &Path, needle: &[u8]) -> Vec<String> {
+fn files_containing(dir: &Path, needle: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            found.extend(holding(&path, needle));
+            found.extend(files_containing(&path, needle));
         } else if fs::read(&path)
             .unwrap_or_default()
             .windows(needle.len())
@@ -37,7 +37,7 @@ async fn a_pinned_tenant_is_served_and_stored_only_inside_its_zone() {
     let (inside, outside): (Vec<_>, Vec<_>) =
         regions.iter().partition(|region| region["zones"].as_array().unwrap().contains(&zone));
     let inside = inside[0]["name"].as_str().unwrap().to_owned();
-    let (ann, bob) = (mesh.token_of(&tenant, "ann"), mesh.token_of(&tenant, "bob"));
+    let (ann, bob) = (mesh.tenant_token(&tenant, "ann"), mesh.tenant_token(&tenant, "bob"));
 
     for region in &outside {
         let edge = region["edge"].as_str().unwrap();
@@ -65,16 +65,20 @@ async fn a_pinned_tenant_is_served_and_stored_only_inside_its_zone() {
     let body = json!({"conversation_id": open, "client_msg_id": "1", "body": control});
     assert_eq!(http::post(&edge, "/v1/messages", &demo, body).await.status, 201);
 
-    mesh.end();
+    mesh.stop();
     for region in &regions {
         let name = region["name"].as_str().unwrap();
         let dir = mesh.dir().join(name);
-        assert_eq!(!holding(&dir, secret.as_bytes()).is_empty(), name == inside, "in {name}");
-        assert!(!holding(&dir, control.as_bytes()).is_empty(), "in {name}");
+        assert_eq!(
+            !files_containing(&dir, secret.as_bytes()).is_empty(),
+            name == inside,
+            "in {name}"
+        );
+        assert!(!files_containing(&dir, control.as_bytes()).is_empty(), "in {name}");
     }
-    let beside = holding(mesh.dir(), secret.as_bytes());
+    let copies = files_containing(mesh.dir(), secret.as_bytes());
     assert!(
-        beside.iter().all(|path| path.starts_with(&*mesh.dir().join(&inside).to_string_lossy())),
-        "{beside:?}"
+        copies.iter().all(|path| path.starts_with(&*mesh.dir().join(&inside).to_string_lossy())),
+        "{copies:?}"
     );
 }

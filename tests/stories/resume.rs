@@ -67,10 +67,10 @@ impl Writer {
     }
 
     async fn amend(&self, method: &str, path: &str, body: Value) {
-        let answer =
+        let response =
             http::request(method, &self.edge, path, Some(&self.token), body.to_string()).await;
-        let answer = answer.expect("the server responds");
-        assert!(answer.status < 300, "{}", answer.body);
+        let response = response.expect("the server responds");
+        assert!(response.status < 300, "{}", response.body);
     }
 }
 
@@ -88,7 +88,7 @@ struct Phone {
 impl Phone {
     /// Resumes at `edge`, reads until version `until`, and then drops the connection without
     /// closing it.
-    async fn visit(&mut self, edge: &str, until: u64) {
+    async fn resume_at(&mut self, edge: &str, until: u64) {
         let mut socket = Socket::open(edge, &self.token).await.expect("the upgrade succeeds");
         let Received::Frame(hello) = socket.next().await else { panic!("no hello") };
         let after_ver = json!({self.conversation.as_str(): self.ver});
@@ -148,16 +148,16 @@ async fn a_client_that_resumes_in_another_region_a_hundred_times_gets_every_chan
     let mut phone = Phone { token, conversation, ticket: None, ver: 1, messages: Vec::new() };
     for n in 0..MOVES {
         let until = phone.ver + 1 + n as u64 % 7;
-        phone.visit(&edges[n % edges.len()], until).await;
+        phone.resume_at(&edges[n % edges.len()], until).await;
     }
     stop.cancel();
     let changes: u64 = writers.join_all().await.into_iter().sum();
-    phone.visit(&edges[0], 1 + changes).await;
+    phone.resume_at(&edges[0], 1 + changes).await;
 
     let mut checker = checker.lock().unwrap();
     for frame in &phone.messages {
         let message = serde_json::from_value(frame["payload"].clone()).unwrap();
-        let observed = Observed::of_payload(&message).unwrap();
+        let observed = Observed::from_payload(&message).unwrap();
         checker.observed("the phone", id, &observed);
     }
     checker.complete("the phone", id, 1);

@@ -43,18 +43,18 @@ async fn only_a_valid_token_is_accepted_and_it_is_checked_before_the_upgrade() {
         ("another user", forge(&good, None, Some(&claims.replace("ann", "eve")))),
         ("another key", other),
     ];
-    for (what, token) in bad {
+    for (case, token) in bad {
         let refused = Socket::open(&edge, &token)
             .await
             .err()
-            .unwrap_or_else(|| panic!("{what} was accepted"));
+            .unwrap_or_else(|| panic!("{case} was accepted"));
         assert_eq!(
             (refused.status, &refused.body["code"]),
             (401, &json!("unauthenticated")),
-            "{what}"
+            "{case}"
         );
         let refused = http::get(&edge, "/v1/inbox", &token).await;
-        assert_eq!((refused.status, refused.code()), (401, "unauthenticated"), "{what}");
+        assert_eq!((refused.status, refused.code()), (401, "unauthenticated"), "{case}");
         assert!(
             refused.content_type.starts_with("application/problem+json"),
             "{}",
@@ -73,7 +73,7 @@ async fn only_a_valid_token_is_accepted_and_it_is_checked_before_the_upgrade() {
 async fn an_expired_token_is_reported_as_expired_and_closes_an_open_session() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
-    let short = mesh.must(&["token", "--user", "ann", "--ttl", "3"]).trim().to_owned();
+    let short = mesh.run_ok(&["token", "--user", "ann", "--ttl", "3"]).trim().to_owned();
     let mut socket = Socket::session(&edge, &short).await;
     assert_eq!(socket.until_closed().await, Some(4001));
     let refused =
@@ -90,10 +90,11 @@ async fn a_browser_offers_its_token_as_a_subprotocol() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let identity = mesh.token("ann");
-    let asked = http::post(&edge, "/v1/ws/token", &identity, json!({"device_id": "phone-1"})).await;
-    assert_eq!(asked.status, 200, "{}", asked.body);
-    let stream_token = asked.body["token"].as_str().unwrap().to_owned();
-    assert!(asked.body["url"].as_str().unwrap().starts_with("ws"), "{}", asked.body);
+    let response =
+        http::post(&edge, "/v1/ws/token", &identity, json!({"device_id": "phone-1"})).await;
+    assert_eq!(response.status, 200, "{}", response.body);
+    let stream_token = response.body["token"].as_str().unwrap().to_owned();
+    assert!(response.body["url"].as_str().unwrap().starts_with("ws"), "{}", response.body);
     let offer = format!("hearth.v1, hearth.token.{stream_token}");
     let mut socket = Socket::open_with(&edge, &[("sec-websocket-protocol", &offer)]).await.unwrap();
     assert_eq!(socket.protocol.as_deref(), Some("hearth.v1"));
@@ -118,24 +119,25 @@ async fn tenants_never_see_each_other() {
     let regions = mesh.regions();
     let edge = mesh.edge(&regions[0]);
     let tenant = mesh.ready["tenants"][1]["name"].as_str().unwrap().to_owned();
-    let (ann, stranger) = (mesh.token("ann"), mesh.token_of(&tenant, "ann"));
+    let (ann, other_tenant) = (mesh.token("ann"), mesh.tenant_token(&tenant, "ann"));
     let conversation = group(&edge, &ann, "tea", &["bob"]).await;
     // The same user id in another tenant is a different user, and gets no access even with the
     // conversation id.
     for path in
         [format!("/v1/groups/{conversation}"), format!("/v1/conversations/{conversation}/messages")]
     {
-        let refused = http::get(&edge, &path, &stranger).await;
+        let refused = http::get(&edge, &path, &other_tenant).await;
         assert_eq!((refused.status, refused.code()), (404, "not_found"), "{path}");
     }
     let body = json!({"conversation_id": conversation, "client_msg_id": "1", "body": "hello?"});
-    let refused = http::post(&edge, "/v1/messages", &stranger, body).await;
+    let refused = http::post(&edge, "/v1/messages", &other_tenant, body).await;
     assert_eq!((refused.status, refused.code()), (404, "not_found"));
-    let push = json!({"add": ["eve"]});
+    let add_eve = json!({"add": ["eve"]});
     let refused =
-        http::post(&edge, &format!("/v1/groups/{conversation}/members"), &stranger, push).await;
+        http::post(&edge, &format!("/v1/groups/{conversation}/members"), &other_tenant, add_eve)
+            .await;
     assert_eq!((refused.status, refused.code()), (404, "not_found"));
-    let mut socket = Socket::session(&edge, &stranger).await;
+    let mut socket = Socket::session(&edge, &other_tenant).await;
     socket.send_message(&conversation, "1", "hello?").await.unwrap();
     assert_eq!(socket.next_of("error").await["payload"]["code"], "not_found");
     socket
@@ -146,7 +148,7 @@ async fn tenants_never_see_each_other() {
     let direct = http::post(
         &edge,
         "/v1/conversations",
-        &stranger,
+        &other_tenant,
         json!({"kind": "direct", "user_id": "bob"}),
     )
     .await;

@@ -1,6 +1,6 @@
 use cargo_metadata::DependencyKind::Normal;
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::members;
 
 /// The workspace crates that each crate may depend on, from the lowest layer to the highest.
@@ -213,7 +213,7 @@ fn crates_depend_only_on_their_allowed_crates() {
             ));
             continue;
         };
-        for dep in member.deps.iter().filter(|dep| dep.ours && dep.kind == Normal) {
+        for dep in member.deps.iter().filter(|dep| dep.is_internal && dep.kind == Normal) {
             if !allowed.contains(&dep.name.as_str()) {
                 findings.push(Finding::new(
                     member.manifest(),
@@ -222,7 +222,7 @@ fn crates_depend_only_on_their_allowed_crates() {
             }
         }
     }
-    none(
+    assert_no_findings(
         "workspace crates depend only on lower layers",
         "move the code to a crate that may depend on both, or pass the value in; add new \
          crates to ALLOWED_DEPS in tests/tidy/arrows.rs",
@@ -245,7 +245,7 @@ fn the_edge_never_depends_on_the_store_even_in_tests() {
             ));
         }
     }
-    none(
+    assert_no_findings(
         "edges hold no durable state, and communicate with cores only over the mesh",
         "test an edge against mesh frames, and test edges and cores together in tests/",
         findings,
@@ -265,7 +265,7 @@ fn no_other_crate_links_the_simulator() {
             ));
         }
     }
-    none(
+    assert_no_findings(
         "the simulator overrides libc functions, so no other crate may link it, even in tests",
         "run the `hearth-sim` binary instead",
         findings,
@@ -283,12 +283,12 @@ fn each_external_library_is_used_only_by_its_owners() {
                 continue;
             };
             if !owners.contains(&name) {
-                let what = format!("`{}` may only be used by {}", dep.name, owners.join(", "));
-                findings.push(Finding::new(member.manifest(), what));
+                let message = format!("`{}` may only be used by {}", dep.name, owners.join(", "));
+                findings.push(Finding::new(member.manifest(), message));
             }
         }
     }
-    none(
+    assert_no_findings(
         "each external library is used only by the crates that own it",
         "use the owning crate's API, and extend it without exposing the library's types if \
          necessary",
@@ -311,7 +311,7 @@ fn pure_crates_do_not_depend_on_clocks_randomness_or_tasks() {
             findings.push(Finding::new(member.manifest(), format!("depends on `{}`", dep.name)));
         }
     }
-    none(
+    assert_no_findings(
         "the logic crates are pure",
         "have the caller pass in the current time, random bytes and any data that it has read",
         findings,

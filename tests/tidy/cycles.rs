@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use syn::visit::Visit as _;
 
-use super::finding::{Finding, none};
-use super::shape::{Paths, product};
+use super::finding::{Finding, assert_no_findings};
+use super::shape::{Paths, product_sources};
 use super::tree::{Member, files, members};
 
 /// Crates whose top-level modules still form a cycle. Do not add to this list.
@@ -44,7 +44,7 @@ fn top_level_modules_form_no_cycle() {
             findings.push(Finding::new(&member.dir, "has no cycle; remove it from CYCLIC_CRATES"));
         }
     }
-    none("the top-level modules of a crate form no cycle", HINT, findings);
+    assert_no_findings("the top-level modules of a crate form no cycle", HINT, findings);
 }
 
 #[test]
@@ -56,7 +56,11 @@ fn no_cycle_spans_more_than_three_files() {
         let large = cycles(&graph).into_iter().filter(|cycle| cycle.len() > CYCLE_FILES_MAX);
         findings.extend(large.map(|cycle| finding(&member, &graph, &cycle)));
     }
-    none("no cycle spans more than three files, not counting parent and child", HINT, findings);
+    assert_no_findings(
+        "no cycle spans more than three files, not counting parent and child",
+        HINT,
+        findings,
+    );
 }
 
 const HINT: &str =
@@ -75,15 +79,15 @@ fn finding(member: &Member, graph: &Graph, cycle: &BTreeSet<&Module>) -> Finding
 
 /// Parses the product code of a crate, without its additional binaries.
 fn parse(member: &Member, files: &[String]) -> Crate {
-    let folder = format!("{}/src/", member.dir);
-    let has_library = files.contains(&format!("{folder}lib.rs"));
-    let module_of = |file: &str| match file.strip_prefix(&folder)?.strip_suffix(".rs")? {
+    let src_dir = format!("{}/src/", member.dir);
+    let has_library = files.contains(&format!("{src_dir}lib.rs"));
+    let module_of = |file: &str| match file.strip_prefix(&src_dir)?.strip_suffix(".rs")? {
         "main" if has_library => None,
         "lib" | "main" => Some(Vec::new()),
         path if path.starts_with("bin/") => None,
         path => Some(path.split('/').map(str::to_owned).collect()),
     };
-    let sources = product(member, files).into_iter();
+    let sources = product_sources(member, files).into_iter();
     sources.filter_map(|source| Some((module_of(&source.file)?, source.syntax))).collect()
 }
 
@@ -148,7 +152,8 @@ fn file_graph(sources: &Crate) -> Graph {
     sources.iter().map(edges).collect()
 }
 
-/// Returns the crate-internal paths in a file's imports, code and macro calls, relative to the root.
+/// Returns the crate-internal paths in a file's imports, code and macro calls, relative to the
+/// root.
 fn referenced(module: &[String], syntax: &syn::File) -> Vec<Module> {
     let mut paths = Paths::default();
     paths.visit_file(syntax);
@@ -157,11 +162,11 @@ fn referenced(module: &[String], syntax: &syn::File) -> Vec<Module> {
 
 /// Resolves a path that starts with `crate`, `self` or `super`.
 fn absolute(module: &[String], path: &[String]) -> Option<Module> {
-    let ups = path.iter().take_while(|word| *word == "super").count();
+    let levels_up = path.iter().take_while(|word| *word == "super").count();
     let (start, rest) = match path.first()?.as_str() {
         "crate" => (&module[..0], &path[1..]),
         "self" => (module, &path[1..]),
-        "super" => (&module[..module.len().checked_sub(ups)?], &path[ups..]),
+        "super" => (&module[..module.len().checked_sub(levels_up)?], &path[levels_up..]),
         _ => return None,
     };
     Some([start, rest].concat())
@@ -173,8 +178,9 @@ fn cycles(graph: &Graph) -> BTreeSet<BTreeSet<&Module>> {
         graph.keys().map(|module| (module, reachable(graph, module))).collect();
     let mut cycles = BTreeSet::new();
     for (module, others) in &reached {
-        let back = |other: &&&Module| reached.get(**other).is_some_and(|far| far.contains(module));
-        let cycle: BTreeSet<&Module> = others.iter().filter(back).copied().collect();
+        let reaches_back =
+            |other: &&&Module| reached.get(**other).is_some_and(|targets| targets.contains(module));
+        let cycle: BTreeSet<&Module> = others.iter().filter(reaches_back).copied().collect();
         if cycle.len() > 1 {
             cycles.insert(cycle);
         }

@@ -2,16 +2,16 @@ use std::collections::BTreeSet;
 
 use cargo_metadata::DependencyKind::Normal;
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{Member, files, members, read, workspace_dependencies};
 
-const EXPLAINED: &str = "docs/internals/dependencies.md";
+const PAGE: &str = "docs/internals/dependencies.md";
 
 /// Parses the table rows that start with a name in backticks. Returns the line number, the name and
 /// the remaining cells of each row.
-fn explained() -> Vec<(usize, String, Vec<String>)> {
-    let text = read(EXPLAINED).unwrap_or_default();
-    let row = |(at, line): (usize, &str)| {
+fn documented() -> Vec<(usize, String, Vec<String>)> {
+    let text = read(PAGE).unwrap_or_default();
+    let row = |(index, line): (usize, &str)| {
         let mut cells = line
             .trim()
             .strip_prefix('|')?
@@ -19,13 +19,13 @@ fn explained() -> Vec<(usize, String, Vec<String>)> {
             .split('|')
             .map(|cell| cell.trim().to_owned());
         let name = cells.next()?.strip_prefix('`')?.strip_suffix('`')?.to_owned();
-        Some((at + 1, name, cells.collect()))
+        Some((index + 1, name, cells.collect()))
     };
     text.lines().enumerate().filter_map(row).collect()
 }
 
-fn outside() -> BTreeSet<String> {
-    let crates = workspace_dependencies().into_iter().filter(|(_, ours)| !ours);
+fn external_deps() -> BTreeSet<String> {
+    let crates = workspace_dependencies().into_iter().filter(|(_, is_internal)| !is_internal);
     crates.map(|(name, _)| name).chain(npm_packages()).collect()
 }
 
@@ -44,17 +44,17 @@ fn npm_packages() -> Vec<String> {
 
 #[test]
 fn every_external_dependency_is_documented_in_one_row() {
-    let explained = explained();
-    let outside = outside();
+    let explained = documented();
+    let external = external_deps();
     let mut findings = Vec::new();
-    for name in &outside {
+    for name in &external {
         if !explained.iter().any(|(_, explained, _)| explained == name) {
-            findings.push(Finding::new(EXPLAINED, format!("`{name}` has no row")));
+            findings.push(Finding::new(PAGE, format!("`{name}` has no row")));
         }
     }
     let mut seen = BTreeSet::new();
     for (line, name, cells) in &explained {
-        let wrong = if !outside.contains(name) {
+        let problem = if !external.contains(name) {
             Some("is not a dependency of this workspace")
         } else if !seen.insert(name) {
             Some("is listed twice")
@@ -64,10 +64,10 @@ fn every_external_dependency_is_documented_in_one_row() {
             None
         };
         findings.extend(
-            wrong.map(|wrong| Finding::on_line(EXPLAINED, *line, format!("`{name}` {wrong}"))),
+            problem.map(|problem| Finding::on_line(PAGE, *line, format!("`{name}` {problem}"))),
         );
     }
-    none(
+    assert_no_findings(
         "docs/internals/dependencies.md lists exactly the external crates and npm packages \
          in use",
         "add a row `| name | purpose | why it was chosen |` for each dependency, with the \
@@ -79,14 +79,14 @@ fn every_external_dependency_is_documented_in_one_row() {
 #[test]
 fn every_workspace_dependency_is_used_by_some_crate() {
     let members = members();
-    let wanted: BTreeSet<&str> =
+    let used: BTreeSet<&str> =
         members.iter().flat_map(|member| &member.deps).map(|dep| dep.name.as_str()).collect();
-    let unwanted =
-        workspace_dependencies().into_iter().filter(|(name, _)| !wanted.contains(name.as_str()));
-    none(
+    let unused =
+        workspace_dependencies().into_iter().filter(|(name, _)| !used.contains(name.as_str()));
+    assert_no_findings(
         "the root manifest lists only dependencies that some crate uses",
         "remove it from [workspace.dependencies] and from docs/internals/dependencies.md",
-        unwanted
+        unused
             .map(|(name, _)| Finding::new("Cargo.toml", format!("no crate depends on `{name}`")))
             .collect(),
     );
@@ -97,11 +97,11 @@ fn every_dependency_of_a_crate_is_used_in_its_source() {
     let files = files();
     let mut findings = Vec::new();
     for member in members() {
-        let texts = |only: &str| -> Vec<String> {
+        let texts = |prefix: &str| -> Vec<String> {
             member
                 .sources(&files)
                 .iter()
-                .filter(|file| file.starts_with(only))
+                .filter(|file| file.starts_with(prefix))
                 .filter_map(|file| read(file))
                 .collect()
         };
@@ -111,13 +111,13 @@ fn every_dependency_of_a_crate_is_used_in_its_source() {
         product.extend(texts(&format!("{}/conformance/drivers/", member.dir)));
         for dep in &member.deps {
             let sources = if dep.kind == Normal { &product } else { &all };
-            if !sources.iter().any(|text| names(text, &dep.name.replace('-', "_"))) {
+            if !sources.iter().any(|text| mentions_crate(text, &dep.name.replace('-', "_"))) {
                 findings
                     .push(Finding::new(member.manifest(), format!("`{}` is never used", dep.name)));
             }
         }
     }
-    none(
+    assert_no_findings(
         "a crate depends only on what it uses",
         "remove the dependency from the manifest, or make it a dev-dependency if only tests \
          use it",
@@ -126,13 +126,13 @@ fn every_dependency_of_a_crate_is_used_in_its_source() {
 }
 
 /// Returns whether source text refers to a crate, as in `name::…`, `use name;` or `use name as …`.
-fn names(text: &str, name: &str) -> bool {
-    text.match_indices(name).any(|(at, _)| {
-        let before = text[..at].chars().next_back();
-        let after = &text[at + name.len()..];
+fn mentions_crate(text: &str, name: &str) -> bool {
+    text.match_indices(name).any(|(offset, _)| {
+        let before = text[..offset].chars().next_back();
+        let after = &text[offset + name.len()..];
         let inside_a_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
-        let imported =
-            text[..at].ends_with("use ") && (after.starts_with(';') || after.starts_with(" as "));
+        let imported = text[..offset].ends_with("use ")
+            && (after.starts_with(';') || after.starts_with(" as "));
         !inside_a_word && (after.starts_with("::") || imported)
     })
 }
@@ -152,7 +152,7 @@ fn crates_take_their_versions_from_the_workspace() {
             findings.push(Finding::new(member.manifest(), "does not inherit the workspace lints"));
         }
     }
-    none(
+    assert_no_findings(
         "versions, features and lints are set once, in the root manifest",
         "write `name = { workspace = true }`, and `[lints] workspace = true`",
         findings,
@@ -173,9 +173,12 @@ fn own_versions(member: &Member, section: Option<&toml::Value>) -> Vec<Finding> 
 #[test]
 fn only_paths_and_imports_count_as_uses_of_a_crate() {
     assert!(
-        names("use rand::Rng;", "rand")
-            && names("use mesh;", "mesh")
-            && names("x(serde_json::json!(1))", "serde_json")
+        mentions_crate("use rand::Rng;", "rand")
+            && mentions_crate("use mesh;", "mesh")
+            && mentions_crate("x(serde_json::json!(1))", "serde_json")
     );
-    assert!(!names("let brand::x = 1; // rand", "rand") && !names("use mesh_of::x;", "mesh"));
+    assert!(
+        !mentions_crate("let brand::x = 1; // rand", "rand")
+            && !mentions_crate("use mesh_of::x;", "mesh")
+    );
 }

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{exists, files, members, read};
 
 /// The architecture page, which follows one message through the system.
@@ -25,7 +25,7 @@ fn links_point_to_existing_files_and_headings() {
             }
         }
     }
-    none("links are valid", "correct the link; it is relative to the page", findings);
+    assert_no_findings("links are valid", "correct the link; it is relative to the page", findings);
 }
 
 fn link_problem(page: &str, target: &str) -> Option<&'static str> {
@@ -45,7 +45,7 @@ fn every_page_is_in_the_table_of_contents() {
     let missing = pages()
         .into_iter()
         .filter(|page| page.starts_with("docs/") && page != SUMMARY && !listed.contains(page));
-    none(
+    assert_no_findings(
         "the documentation site contains every page",
         "add the page to docs/SUMMARY.md",
         missing.map(|page| Finding::new(page, "is not listed")).collect(),
@@ -54,20 +54,21 @@ fn every_page_is_in_the_table_of_contents() {
 
 #[test]
 fn paths_in_code_spans_refer_to_existing_files() {
-    let tops: Vec<String> =
+    let top_dirs: Vec<String> =
         files().iter().filter_map(|file| Some(file.split_once('/')?.0.to_owned())).collect();
     let mut findings = Vec::new();
     for page in pages() {
         for (line, word) in words_in_code(&read(&page).unwrap_or_default()) {
             let path = word.trim_start_matches("./").trim_end_matches('/');
-            let ours =
-                path.split_once('/').is_some_and(|(top, _)| tops.iter().any(|known| known == top));
-            if ours && is_plain(path) && !exists(path) {
+            let is_repo_path = path
+                .split_once('/')
+                .is_some_and(|(top, _)| top_dirs.iter().any(|known| known == top));
+            if is_repo_path && is_plain(path) && !exists(path) {
                 findings.push(Finding::on_line(&page, line, format!("{word}: no such file")));
             }
         }
     }
-    none(
+    assert_no_findings(
         "paths in the documentation exist",
         "correct the path; it is relative to the repository root",
         findings,
@@ -81,7 +82,7 @@ fn the_architecture_page_links_to_every_crate() {
         member.name != "stories"
             && !targets.iter().any(|target| Path::new(target).starts_with(&member.dir))
     });
-    none(
+    assert_no_findings(
         "the architecture page covers every crate",
         "describe the crate's role and link to its source",
         missing
@@ -103,7 +104,11 @@ fn quoted_log_messages_exist_in_the_source() {
             findings.push(Finding::on_line(TROUBLESHOOTING, line, format!("{span} is not logged")));
         }
     }
-    none("quoted log messages exist", "quote the start of the current message", findings);
+    assert_no_findings(
+        "quoted log messages exist",
+        "quote the start of the current message",
+        findings,
+    );
 }
 
 /// Returns the files that a page links to, relative to the repository root.
@@ -119,8 +124,8 @@ fn links(text: &str) -> Vec<(usize, String)> {
     let mut links = Vec::new();
     for (line, text, _) in lines(text).into_iter().filter(|(_, _, fenced)| !fenced) {
         let prose = text.split('`').step_by(2).collect::<Vec<_>>().join("`");
-        for (at, _) in prose.match_indices("](") {
-            if let Some((target, _)) = prose[at + 2..].split_once(')') {
+        for (offset, _) in prose.match_indices("](") {
+            if let Some((target, _)) = prose[offset + 2..].split_once(')') {
                 links.push((line, target.split_whitespace().next().unwrap_or_default().to_owned()));
             }
         }
@@ -169,11 +174,11 @@ fn words_in_code(text: &str) -> Vec<(usize, String)> {
 fn lines(text: &str) -> Vec<(usize, &str, bool)> {
     let mut fenced = false;
     let mut lines = Vec::new();
-    for (at, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         if line.trim_start().starts_with("```") {
             fenced = !fenced;
         } else {
-            lines.push((at + 1, line, fenced));
+            lines.push((index + 1, line, fenced));
         }
     }
     lines

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use syn::visit::Visit;
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{files, members, read, root};
 
 /// The help text of every metric.
@@ -94,7 +94,7 @@ fn every_metric_is_listed_with_its_type() {
     if !metrics.is_sorted_by_key(|metric| &metric.name) {
         findings.push(Finding::new(LIST, "is not sorted by name"));
     }
-    none("every metric has a type and a help text", "update the list", findings);
+    assert_no_findings("every metric has a type and a help text", "update the list", findings);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{files, members, read};
 
 const OPENERS: &str = "What Whatever Who Whoever Whom Whose Of Where How Which";
@@ -74,7 +74,7 @@ fn comments_and_pages_use_standard_english() {
         .iter()
         .filter(|(_, counts)| counts.words >= WORDS_MIN && is_high(counts))
         .map(|(area, counts)| Finding::new(*area, format!("{counts:?}")));
-    none(
+    assert_no_findings(
         "prose is standard engineering English",
         "rewrite the sentences as the tokio documentation would; see CONTRIBUTING.md",
         findings.collect(),

@@ -2,7 +2,7 @@ use proc_macro2::{TokenStream, TokenTree};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{Member, files, members, read};
 
 /// Maximum length of a file in lines, excluding unit tests. Most files have 100 to 350 lines.
@@ -14,8 +14,11 @@ const FUNCTION_LINES_MAX: usize = 80;
 const LENGTH_EXCEPTIONS: &[(&str, usize)] = &[];
 
 /// Returns the maximum length of a file or function, taking exceptions into account.
-fn lines_max(name: &str, usual: usize) -> usize {
-    LENGTH_EXCEPTIONS.iter().find(|(longer, _)| *longer == name).map_or(usual, |(_, lines)| *lines)
+fn lines_max(name: &str, default: usize) -> usize {
+    LENGTH_EXCEPTIONS
+        .iter()
+        .find(|(exception, _)| *exception == name)
+        .map_or(default, |(_, lines)| *lines)
 }
 
 /// A banned pair of adjacent path segments, with its exceptions and a hint on what to use instead.
@@ -103,9 +106,9 @@ const fn ban(
 }
 
 impl Ban {
-    fn holds_in(&self, member: &Member, file: &str) -> bool {
-        let concerned = self.only_in.is_empty() || self.only_in.contains(&member.name.as_str());
-        concerned && !self.allowed.iter().any(|(place, _)| file.starts_with(place))
+    fn applies_to(&self, member: &Member, file: &str) -> bool {
+        let in_scope = self.only_in.is_empty() || self.only_in.contains(&member.name.as_str());
+        in_scope && !self.allowed.iter().any(|(prefix, _)| file.starts_with(prefix))
     }
 }
 
@@ -117,9 +120,9 @@ pub(super) struct Source {
 }
 
 /// Returns the parsed source files of a crate, excluding files that contain only unit tests.
-pub(super) fn product(member: &Member, files: &[String]) -> Vec<Source> {
-    let folder = format!("{}/src/", member.dir);
-    let sources = member.sources(files).into_iter().filter(|file| file.starts_with(&folder));
+pub(super) fn product_sources(member: &Member, files: &[String]) -> Vec<Source> {
+    let dir = format!("{}/src/", member.dir);
+    let sources = member.sources(files).into_iter().filter(|file| file.starts_with(&dir));
     let parsed = sources.filter_map(|file| {
         let text = read(file)?;
         Some(Source { file: file.to_owned(), syntax: syn::parse_file(&text).ok()?, text })
@@ -137,8 +140,8 @@ pub(super) fn product(member: &Member, files: &[String]) -> Vec<Source> {
 /// Returns the paths, without `.rs`, of the modules that a file declares as
 /// `#[cfg(test)] mod name;`.
 fn test_files(source: &Source) -> Vec<String> {
-    let folder = match source.file.strip_suffix(".rs").and_then(|path| path.rsplit_once('/')) {
-        Some((folder, "lib" | "main" | "mod")) => folder.to_owned(),
+    let dir = match source.file.strip_suffix(".rs").and_then(|path| path.rsplit_once('/')) {
+        Some((dir, "lib" | "main" | "mod")) => dir.to_owned(),
         _ => source.file.trim_end_matches(".rs").to_owned(),
     };
     let tests = source.syntax.items.iter().filter_map(|item| match item {
@@ -147,7 +150,7 @@ fn test_files(source: &Source) -> Vec<String> {
         }
         _ => None,
     });
-    tests.map(|name| format!("{folder}/{name}")).collect()
+    tests.map(|name| format!("{dir}/{name}")).collect()
 }
 
 /// Returns whether an item is compiled only for tests.
@@ -177,7 +180,7 @@ fn every_crate_starts_with_a_doc_comment() {
             }
         }
     }
-    none(
+    assert_no_findings(
         "a crate starts with a `//!` header",
         "describe what the crate does, where its input comes from and its output goes, and \
          what it must never do",
@@ -189,7 +192,7 @@ fn every_crate_starts_with_a_doc_comment() {
 fn files_and_functions_stay_within_the_length_limits() {
     let files = files();
     let mut findings = Vec::new();
-    for source in members().iter().flat_map(|member| product(member, &files)) {
+    for source in members().iter().flat_map(|member| product_sources(member, &files)) {
         let tests: usize =
             source.syntax.items.iter().filter(|item| is_test(attrs(item))).map(lines_of).sum();
         let lines = source.text.lines().count() - tests;
@@ -202,7 +205,7 @@ fn files_and_functions_stay_within_the_length_limits() {
         functions.visit_file(&source.syntax);
         findings.append(&mut functions.findings);
     }
-    none(
+    assert_no_findings(
         "files and functions stay within the length limits",
         "extract one of its responsibilities into a separate function or module",
         findings,
@@ -230,8 +233,8 @@ impl Functions<'_> {
         let name = format!("{}::fn {}", self.file, signature.ident);
         let max = lines_max(&name, FUNCTION_LINES_MAX);
         if lines > max {
-            let what = format!("fn {}: {lines} lines, but the limit is {max}", signature.ident);
-            self.findings.push(Finding::on_line(self.file, signature.span().start().line, what));
+            let message = format!("fn {}: {lines} lines, but the limit is {max}", signature.ident);
+            self.findings.push(Finding::on_line(self.file, signature.span().start().line, message));
         }
     }
 }
@@ -269,23 +272,23 @@ fn node_code_uses_no_raw_sockets_or_threads_and_pure_crates_read_no_clock() {
         .iter()
         .filter(|member| !["stories", "test-cluster"].contains(&member.name.as_str()))
     {
-        for source in product(member, &files) {
+        for source in product_sources(member, &files) {
             let mut paths = Paths::default();
             paths.visit_file(&source.syntax);
             for (line, path) in paths.found {
-                let named = |ban: &&Ban| {
-                    path.windows(2).any(|two| two[0] == ban.path.0 && two[1] == ban.path.1)
+                let is_used = |ban: &&Ban| {
+                    path.windows(2).any(|pair| pair[0] == ban.path.0 && pair[1] == ban.path.1)
                 };
                 for ban in
-                    BANS.iter().filter(named).filter(|ban| ban.holds_in(member, &source.file))
+                    BANS.iter().filter(is_used).filter(|ban| ban.applies_to(member, &source.file))
                 {
-                    let what = format!("uses {}; instead: {}", path.join("::"), ban.hint);
-                    findings.push(Finding::on_line(&source.file, line, what));
+                    let message = format!("uses {}; instead: {}", path.join("::"), ban.hint);
+                    findings.push(Finding::on_line(&source.file, line, message));
                 }
             }
         }
     }
-    none(
+    assert_no_findings(
         "the product runs unchanged on virtual time",
         "follow the suggestion in the finding, or add an exception with a reason to BANS in \
          tests/tidy/shape.rs",
@@ -301,8 +304,8 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    fn flatten(&mut self, tree: &syn::UseTree, before: &[String]) {
-        let with = |name: &syn::Ident| [before, &[name.to_string()]].concat();
+    fn flatten(&mut self, tree: &syn::UseTree, prefix: &[String]) {
+        let with = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
         match tree {
             syn::UseTree::Path(path) => self.flatten(&path.tree, &with(&path.ident)),
             syn::UseTree::Name(name) => {
@@ -312,10 +315,10 @@ impl Paths {
                 self.found.push((name.span().start().line, with(&name.ident)))
             }
             syn::UseTree::Glob(star) => {
-                self.found.push((star.span().start().line, before.to_vec()))
+                self.found.push((star.span().start().line, prefix.to_vec()))
             }
             syn::UseTree::Group(group) => {
-                group.items.iter().for_each(|tree| self.flatten(tree, before))
+                group.items.iter().for_each(|tree| self.flatten(tree, prefix))
             }
         }
     }
@@ -368,26 +371,26 @@ impl<'ast> Visit<'ast> for Paths {
 fn every_exception_to_a_ban_is_still_needed() {
     let files = files();
     let sources: Vec<Source> =
-        members().iter().flat_map(|member| product(member, &files)).collect();
+        members().iter().flat_map(|member| product_sources(member, &files)).collect();
     let mut findings = Vec::new();
     for ban in BANS {
-        for (place, reason) in ban.allowed {
+        for (prefix, reason) in ban.allowed {
             let needed =
-                sources.iter().filter(|source| source.file.starts_with(place)).any(|source| {
+                sources.iter().filter(|source| source.file.starts_with(prefix)).any(|source| {
                     let mut paths = Paths::default();
                     paths.visit_file(&source.syntax);
-                    paths
-                        .found
-                        .iter()
-                        .any(|(_, path)| path.windows(2).any(|two| two == [ban.path.0, ban.path.1]))
+                    paths.found.iter().any(|(_, path)| {
+                        path.windows(2).any(|pair| pair == [ban.path.0, ban.path.1])
+                    })
                 });
-            if !needed && *place != SOCKETS.0 {
-                let what = format!("{}::{} is not used there ({reason})", ban.path.0, ban.path.1);
-                findings.push(Finding::new(*place, what));
+            if !needed && *prefix != SOCKETS.0 {
+                let message =
+                    format!("{}::{} is not used there ({reason})", ban.path.0, ban.path.1);
+                findings.push(Finding::new(*prefix, message));
             }
         }
     }
-    none(
+    assert_no_findings(
         "exceptions are removed when they are no longer needed",
         "remove the exception from BANS in tests/tidy/shape.rs",
         findings,
@@ -409,7 +412,7 @@ fn tests_are_named_as_sentences() {
             }
         }
     }
-    none(
+    assert_no_findings(
         "tests are named as sentences",
         "state the behavior that the test checks, as in `a_retry_across_takeover_keeps_its_seq`",
         findings,
@@ -447,7 +450,7 @@ fn the_path_visitor_covers_imports_code_and_macros_but_skips_tests() {
         paths
             .found
             .iter()
-            .any(|(_, path)| path.windows(2).any(|two| two == [ban.path.0, ban.path.1]))
+            .any(|(_, path)| path.windows(2).any(|pair| pair == [ban.path.0, ban.path.1]))
     };
     let found: Vec<_> = BANS.iter().filter(banned).map(|ban| ban.path).collect();
     assert_eq!(

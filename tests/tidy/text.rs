@@ -1,4 +1,4 @@
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{files, read};
 
 /// Prefixes of machine-specific paths. They are concatenated so that this file does not violate its
@@ -14,23 +14,23 @@ fn no_file_contains_a_machine_specific_path() {
     let mut findings = Vec::new();
     for_each_line(|file, line, text| {
         for path in MACHINE_PATHS {
-            if text.match_indices(path).any(|(at, _)| is_absolute(text, at, path.len())) {
+            if text.match_indices(path).any(|(offset, _)| is_absolute(text, offset, path.len())) {
                 findings.push(Finding::on_line(file, line, format!("contains {path}/…")));
             }
         }
     });
-    none(
+    assert_no_findings(
         "the repository contains no machine-specific paths",
         "use a path relative to the repository root, an argument or an environment variable",
         findings,
     );
 }
 
-/// Returns whether the match at offset `at` starts an absolute path, rather than being part of a
-/// URL or a longer path.
-fn is_absolute(text: &str, at: usize, len: usize) -> bool {
-    let before = text[..at].chars().next_back();
-    let after = text[at + len..].chars().next();
+/// Returns whether the match at offset `offset` starts an absolute path, rather than being part of
+/// a URL or a longer path.
+fn is_absolute(text: &str, offset: usize, len: usize) -> bool {
+    let before = text[..offset].chars().next_back();
+    let after = text[offset + len..].chars().next();
     let starts = before.is_none_or(|c| !(c.is_alphanumeric() || "_-./}~*".contains(c)));
     starts && after == Some('/')
 }
@@ -47,13 +47,13 @@ fn all_crates_come_from_crates_io() {
         let configured = ["[source]", "[source.", "[registr", "replace-with", "registry ="]
             .iter()
             .any(|start| text.starts_with(start));
-        let named = text.contains(concat!("sparse", "+"));
+        let sparse_index = text.contains(concat!("sparse", "+"));
         let resolved = text.starts_with(r#""resolved": "http"#);
-        if foreign_source || named || resolved || (is_cargo && configured) {
+        if foreign_source || sparse_index || resolved || (is_cargo && configured) {
             findings.push(Finding::on_line(file, line, "specifies a custom registry"));
         }
     });
-    none(
+    assert_no_findings(
         "a fresh clone builds with nothing but crates.io",
         "configure mirrors and registries on the machine, outside the repository",
         findings,
@@ -68,7 +68,7 @@ fn no_file_contains_invisible_characters() {
             findings.push(Finding::on_line(file, line, format!("has U+{:04X}", u32::from(hidden))));
         }
     });
-    none(
+    assert_no_findings(
         "files contain no invisible characters",
         "write the character as an escape (`\\u{200b}`) or remove it, and use LF line endings",
         findings,
@@ -84,8 +84,8 @@ fn is_hidden(c: char) -> bool {
 fn for_each_line(mut visit: impl FnMut(&str, usize, &str)) {
     for file in files() {
         let Some(text) = read(&file) else { continue };
-        for (at, line) in text.split('\n').enumerate() {
-            visit(&file, at + 1, line);
+        for (index, line) in text.split('\n').enumerate() {
+            visit(&file, index + 1, line);
         }
     }
 }
@@ -93,12 +93,16 @@ fn for_each_line(mut visit: impl FnMut(&str, usize, &str)) {
 #[test]
 fn absolute_paths_are_distinguished_from_urls_and_longer_paths() {
     let home = MACHINE_PATHS[1];
-    let named =
-        |text: &str| text.match_indices(home).any(|(at, _)| is_absolute(text, at, home.len()));
+    let has_absolute = |text: &str| {
+        text.match_indices(home).any(|(offset, _)| is_absolute(text, offset, home.len()))
+    };
     assert!(
-        named(&format!("cd {home}/me"))
-            && named(&format!("\"{home}/me\""))
-            && named(&format!("{home}/"))
+        has_absolute(&format!("cd {home}/me"))
+            && has_absolute(&format!("\"{home}/me\""))
+            && has_absolute(&format!("{home}/"))
     );
-    assert!(!named(&format!("https://example.org{home}/me")) && !named(&format!("GET {home}")));
+    assert!(
+        !has_absolute(&format!("https://example.org{home}/me"))
+            && !has_absolute(&format!("GET {home}"))
+    );
 }

@@ -1,4 +1,4 @@
-use super::finding::{Finding, none};
+use super::finding::{Finding, assert_no_findings};
 use super::tree::{files, read};
 
 /// Returns whether `tests/common.sh` can find a test with this attribute, followed by the line
@@ -27,7 +27,7 @@ fn every_ignored_test_belongs_to_a_suite() {
             }
         }
     }
-    none(
+    assert_no_findings(
         "every test runs in tests/all, .ci/run or tests/soak",
         r#"write #[ignore = "ci: SUITE"] or #[ignore = "soak: SUITE"] directly above the `fn`"#,
         findings,

@@ -18,7 +18,7 @@ pub(super) struct Dep {
     /// The name under which the dependent crate imports it.
     pub(super) name: String,
     /// Whether the dependency is a workspace crate.
-    pub(super) ours: bool,
+    pub(super) is_internal: bool,
     pub(super) kind: DependencyKind,
 }
 
@@ -42,11 +42,11 @@ pub(super) fn files() -> Vec<String> {
     let ignored: Vec<String> =
         read(".gitignore").unwrap_or_default().lines().map(str::to_owned).collect();
     let mut files = Vec::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        let entries = fs::read_dir(root().join(&folder)).expect("the directory is readable");
+    let mut pending = vec![PathBuf::new()];
+    while let Some(dir) = pending.pop() {
+        let entries = fs::read_dir(root().join(&dir)).expect("the directory is readable");
         for entry in entries.map(|entry| entry.expect("the directory entry is readable")) {
-            let path = folder.join(entry.file_name());
+            let path = dir.join(entry.file_name());
             let text = path.to_str().expect("file names are UTF-8").replace('\\', "/");
             let ignores = |line: &String| match line.strip_prefix('/') {
                 Some(from_root) => from_root == text,
@@ -56,7 +56,7 @@ pub(super) fn files() -> Vec<String> {
                 continue;
             }
             match entry.file_type() {
-                Ok(kind) if kind.is_dir() => folders.push(path),
+                Ok(kind) if kind.is_dir() => pending.push(path),
                 _ => files.push(text),
             }
         }
@@ -83,7 +83,7 @@ fn member(package: &cargo_metadata::Package) -> Member {
         Path::new(dir.as_str()).strip_prefix(root()).expect("a workspace member is under the root");
     let deps = package.dependencies.iter().map(|dep| Dep {
         name: dep.rename.clone().unwrap_or_else(|| dep.name.to_string()),
-        ours: dep.path.is_some(),
+        is_internal: dep.path.is_some(),
         kind: dep.kind,
     });
     Member {
@@ -101,9 +101,9 @@ impl Member {
 
     /// Filters `files` down to the crate's Rust sources, including tests and examples.
     pub(super) fn sources<'a>(&self, files: &'a [String]) -> Vec<&'a str> {
-        let folder = format!("{}/", self.dir);
+        let dir = format!("{}/", self.dir);
         let files = files.iter().map(String::as_str);
-        files.filter(|file| file.starts_with(&folder) && file.ends_with(".rs")).collect()
+        files.filter(|file| file.starts_with(&dir) && file.ends_with(".rs")).collect()
     }
 }
 

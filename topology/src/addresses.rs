@@ -123,7 +123,7 @@ impl Addresses {
         let (mut addresses, errors) = (BTreeMap::new(), root.errors());
         for Located { value: NodeEntry { id, mesh, url }, line } in root.read::<NodesFile>()?.nodes
         {
-            let node = match world.node_named(&id) {
+            let node = match world.parse_node_name(&id) {
                 Ok(node) => node,
                 Err(error) => {
                     errors.add(line, error.to_string(), "example: id = \"eu-west/core/1\"");
@@ -147,7 +147,7 @@ impl Addresses {
 
     /// Returns the addresses of `node`.
     #[must_use]
-    pub fn of(&self, node: &NodeId) -> Option<&Address> {
+    pub fn get(&self, node: &NodeId) -> Option<&Address> {
         self.0.get(node)
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let text = "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"[::1]:7400\"\n\
                     [[node]]\nid = \"eu-west/edge/spare\"\nmesh = \"edge.eu:7400\"\nurl = \"http://e:80\"\n";
         let addresses = read(text).unwrap();
-        let core = addresses.of(&"r1/core/1".parse().unwrap()).unwrap();
+        let core = addresses.get(&"r1/core/1".parse().unwrap()).unwrap();
         assert_eq!(
             (core.mesh.host.as_str(), core.mesh.to_string().as_str()),
             ("::1", "[::1]:7400")
@@ -224,7 +224,7 @@ mod tests {
     fn every_invalid_entry_is_reported_with_its_line() {
         let entry = |id: &str, rest: &str| format!("[[node]]\nid = \"{id}\"\n{rest}\n");
         let error_of = |text: String| read(&text).unwrap_err();
-        for (text, wanted) in [
+        for (text, expected) in [
             (
                 entry("atlantis/core/1", "mesh = \"a:1\""),
                 "line 1: the world has no region \"atlantis\"",
@@ -257,7 +257,7 @@ mod tests {
             ),
         ] {
             let error = error_of(text);
-            assert!(error.contains(wanted) && error.lines().count() == 1, "{wanted}: {error}");
+            assert!(error.contains(expected) && error.lines().count() == 1, "{expected}: {error}");
         }
         let core = entry("eu-west/core/1", "mesh = \"a:1\"");
         assert!(

@@ -66,7 +66,7 @@ impl LiveNodes {
     }
 
     /// Returns the live cores of one region.
-    pub fn of_region(&self, region: RegionId) -> impl Iterator<Item = &NodeId> {
+    pub fn in_region(&self, region: RegionId) -> impl Iterator<Item = &NodeId> {
         self.cores.iter().filter(move |node| node.region == region)
     }
 }
@@ -76,7 +76,7 @@ impl LiveNodes {
 /// successor order. The list is empty if no core is eligible or the shard is not in the world.
 #[must_use]
 pub fn candidates(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<NodeId> {
-    Rings::of(live).candidates(&region_order(world, shard, live), shard)
+    Rings::new(live).candidates(&region_order(world, shard, live), shard)
 }
 
 /// Returns the core that should serve the shard, which is the first of its [`candidates`].
@@ -101,8 +101,8 @@ pub fn follower(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<N
 }
 
 fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
-    let region = order.iter().find(|region| live.of_region(**region).next().is_some())?;
-    ring(live.of_region(*region)).get(&Key(shard)).map(|point| point.core.clone())
+    let region = order.iter().find(|region| live.in_region(**region).next().is_some())?;
+    ring(live.in_region(*region)).get(&Key(shard)).map(|point| point.core.clone())
 }
 
 /// Returns whether `me` may claim the shard. It must be the first candidate. Outside the home
@@ -181,17 +181,21 @@ impl Owners {
     /// Computes the [`owner`] of every shard in the world.
     #[must_use]
     pub fn compute(world: &World, live: &LiveNodes) -> Self {
-        Self::by(world, live, |shard| region_order(world, shard, live))
+        Self::with_order(world, live, |shard| region_order(world, shard, live))
     }
 
     /// Computes [`request_target`] for every shard in the world.
     #[must_use]
-    pub fn to_ask(world: &World, live: &LiveNodes) -> Self {
-        Self::by(world, live, |shard| home_and_others(world, shard))
+    pub fn request_targets(world: &World, live: &LiveNodes) -> Self {
+        Self::with_order(world, live, |shard| home_and_others(world, shard))
     }
 
-    fn by(world: &World, live: &LiveNodes, order: impl Fn(&ShardId) -> Vec<RegionId>) -> Self {
-        let rings = Rings::of(live);
+    fn with_order(
+        world: &World,
+        live: &LiveNodes,
+        order: impl Fn(&ShardId) -> Vec<RegionId>,
+    ) -> Self {
+        let rings = Rings::new(live);
         let owner = |shard: ShardId| {
             let ring = order(&shard).iter().find_map(|region| rings.0.get(region))?;
             Some((shard, ring.get(&Key(&shard))?.core.clone()))
@@ -201,13 +205,13 @@ impl Owners {
 
     /// Returns the core that the table assigns to `shard`.
     #[must_use]
-    pub fn of(&self, shard: &ShardId) -> Option<&NodeId> {
+    pub fn get(&self, shard: &ShardId) -> Option<&NodeId> {
         self.0.get(shard)
     }
 }
 
 fn regions_with_live_cores(zone: &Zone, live: &LiveNodes) -> usize {
-    zone.regions.iter().filter(|region| live.of_region(**region).next().is_some()).count()
+    zone.regions.iter().filter(|region| live.in_region(**region).next().is_some()).count()
 }
 
 /// One hash ring per region.
@@ -225,9 +229,9 @@ fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, StableBu
 }
 
 impl Rings {
-    fn of(live: &LiveNodes) -> Self {
+    fn new(live: &LiveNodes) -> Self {
         let regions: BTreeSet<RegionId> = live.cores().map(|core| core.region).collect();
-        Self(regions.into_iter().map(|region| (region, ring(live.of_region(region)))).collect())
+        Self(regions.into_iter().map(|region| (region, ring(live.in_region(region)))).collect())
     }
 
     fn candidates(&self, order: &[RegionId], shard: &ShardId) -> Vec<NodeId> {

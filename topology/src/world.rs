@@ -36,7 +36,7 @@ pub struct World {
     /// The links with a configured delay or loss. The delay of other links is estimated from the
     /// regions' coordinates.
     pub links: Vec<Link>,
-    /// The tenants from the latest reload. See [`World::take_tenants`].
+    /// The tenants from the latest reload. See [`World::reload_tenants`].
     pub(crate) reloaded: ReloadedTenants,
 }
 
@@ -280,7 +280,7 @@ impl World {
         self.zone(shard.zone).is_some_and(|zone| {
             zone.regions.contains(&shard.home)
                 && zone.offers(shard.durability)
-                && shard.n < zone.shards_ever()
+                && shard.n < zone.max_shards()
         })
     }
 
@@ -319,12 +319,12 @@ impl Region {
 impl Zone {
     /// Returns the number of shards that IDs may refer to, which is the larger of the current and
     /// the founding count.
-    fn shards_ever(&self) -> u16 {
+    fn max_shards(&self) -> u16 {
         self.shards.max(self.founding_shards)
     }
 
     fn shards_homed_in(&self, home: RegionId) -> impl Iterator<Item = ShardId> + use<> {
-        let (zone, shards) = (self.id, self.shards_ever());
+        let (zone, shards) = (self.id, self.max_shards());
         [Durability::Region, Durability::MultiRegion]
             .into_iter()
             .filter(|durability| self.offers(*durability))

@@ -96,8 +96,8 @@ struct Relay {
     streams: usize,
     watched: HashMap<ConversationId, Watched>,
     /// Watch requests that await the owner's response, by request ID.
-    asked: HashMap<u64, ConversationId>,
-    rids: u64,
+    pending_watches: HashMap<u64, ConversationId>,
+    last_rid: u64,
     /// Frames queued for the owner.
     frames: VecDeque<ToOwner>,
 }
@@ -118,8 +118,8 @@ impl Relay {
             feed: Feed::new(region, behind_max),
             streams: 0,
             watched: HashMap::new(),
-            asked: HashMap::new(),
-            rids: 0,
+            pending_watches: HashMap::new(),
+            last_rid: 0,
             frames: VecDeque::new(),
         }
     }
@@ -132,13 +132,13 @@ impl Relay {
     ) {
         loop {
             tokio::select! {
-                room = frames.reserve(), if !self.frames.is_empty() => {
-                    let (Ok(room), Some(frame)) = (room, self.frames.pop_front()) else { return };
-                    room.send(frame.to_bytes());
+                permit = frames.reserve(), if !self.frames.is_empty() => {
+                    let (Ok(permit), Some(frame)) = (permit, self.frames.pop_front()) else { return };
+                    permit.send(frame.to_bytes());
                 }
                 input = edges.recv(), if self.frames.len() < FRAMES_MAX => {
                     let Some(Input { from, request, .. }) = input else { return };
-                    self.take(&from, request);
+                    self.on_request(&from, request);
                     if self.streams == 0 {
                         return;
                     }
@@ -147,7 +147,7 @@ impl Relay {
                     let Ok(Some(bytes)) = received else { return };
                     match FromOwner::from_bytes(&bytes) {
                         Ok(FromOwner::End(_)) => return,
-                        Ok(frame) => self.relay(frame),
+                        Ok(frame) => self.on_owner_frame(frame),
                         Err(error) => {
                             tracing::warn!(%error, "malformed frame from the shard owner, stopping the relay");
                             return;
@@ -159,7 +159,7 @@ impl Relay {
     }
 
     /// Handles a request from an edge.
-    fn take(&mut self, from: &Arc<Outbox>, request: OwnerRequest) {
+    fn on_request(&mut self, from: &Arc<Outbox>, request: OwnerRequest) {
         match request {
             OwnerRequest::Attach => {
                 self.streams += 1;
@@ -175,9 +175,10 @@ impl Relay {
             OwnerRequest::Unwatch { conversation } => {
                 self.feed.unwatch(from, &conversation);
                 if let Some(watched) = self.watched.get_mut(&conversation) {
-                    let is_over = |waiting: &mut (Arc<Outbox>, u64)| waiting.0.id() == from.id();
-                    let over = watched.waiting.extract_if(.., is_over);
-                    over.for_each(|(edge, rid)| edge.reply(rid, Err(elsewhere())));
+                    let is_from_edge =
+                        |waiting: &mut (Arc<Outbox>, u64)| waiting.0.id() == from.id();
+                    let cancelled = watched.waiting.extract_if(.., is_from_edge);
+                    cancelled.for_each(|(edge, rid)| edge.reply(rid, Err(watch_at_owner_error())));
                 }
                 self.unwatch_unused(conversation);
             }
@@ -190,15 +191,15 @@ impl Relay {
     }
 
     fn watch(&mut self, from: &Arc<Outbox>, rid: u64, conversation: ConversationId) {
-        let known = self.watched.entry(conversation).or_insert_with(|| {
-            self.rids += 1;
-            self.asked.insert(self.rids, conversation);
-            self.frames.push_back(ToOwner::watch_from_now(self.rids, conversation));
-            Watched { rid: self.rids, after_ver: None, waiting: Vec::new() }
+        let watched = self.watched.entry(conversation).or_insert_with(|| {
+            self.last_rid += 1;
+            self.pending_watches.insert(self.last_rid, conversation);
+            self.frames.push_back(ToOwner::watch_from_now(self.last_rid, conversation));
+            Watched { rid: self.last_rid, after_ver: None, waiting: Vec::new() }
         });
-        match known.after_ver {
-            Some(after_ver) => begin(&mut self.feed, from, rid, conversation, after_ver),
-            None => known.waiting.push((from.clone(), rid)),
+        match watched.after_ver {
+            Some(after_ver) => start_watch(&mut self.feed, from, rid, conversation, after_ver),
+            None => watched.waiting.push((from.clone(), rid)),
         }
     }
 
@@ -212,7 +213,7 @@ impl Relay {
     }
 
     /// Handles a frame from the owner.
-    fn relay(&mut self, frame: FromOwner) {
+    fn on_owner_frame(&mut self, frame: FromOwner) {
         match frame {
             FromOwner::Feed { deliveries } => {
                 for delivery in deliveries {
@@ -225,20 +226,22 @@ impl Relay {
                     }
                 }
             }
-            FromOwner::Signal(signalled) => self.feed.signal(signalled),
+            FromOwner::Signal(signal) => self.feed.signal(signal),
             FromOwner::Reply { rid, result: Ok(Answer::Watching { head_ver, .. }) } => {
-                self.answered(rid, Ok(head_ver));
+                self.on_watch_reply(rid, Ok(head_ver));
             }
             FromOwner::Reply { rid, result } => {
-                let refusal = result.err().unwrap_or_else(elsewhere);
-                self.answered(rid, Err(refusal));
+                let refusal = result.err().unwrap_or_else(watch_at_owner_error);
+                self.on_watch_reply(rid, Err(refusal));
             }
             // The edges fall back to the owner, which redirects them.
-            FromOwner::Moved { rid: Some(rid), .. } => self.answered(rid, Err(elsewhere())),
+            FromOwner::Moved { rid: Some(rid), .. } => {
+                self.on_watch_reply(rid, Err(watch_at_owner_error()))
+            }
             FromOwner::Moved { rid: None, conversation, .. }
             | FromOwner::Lagged { conversation } => {
                 self.watched.remove(&conversation);
-                self.feed.lag_all(conversation);
+                self.feed.drop_all_lagged(conversation);
             }
             FromOwner::Unsupported { .. } | FromOwner::Unknown(_) => {
                 tracing::debug!("ignoring a frame from a shard owner that runs another version");
@@ -250,8 +253,8 @@ impl Relay {
 
     /// Handles the owner's response to a watch: the version after which it sends changes, or an
     /// error.
-    fn answered(&mut self, rid: u64, result: Result<u64, Refusal>) {
-        let Some(conversation) = self.asked.remove(&rid) else { return };
+    fn on_watch_reply(&mut self, rid: u64, result: Result<u64, Refusal>) {
+        let Some(conversation) = self.pending_watches.remove(&rid) else { return };
         let Some(watched) = self.watched.get_mut(&conversation).filter(|it| it.rid == rid) else {
             return;
         };
@@ -260,7 +263,7 @@ impl Relay {
             Ok(head_ver) => {
                 watched.after_ver = Some(head_ver);
                 for (edge, rid) in waiting {
-                    begin(&mut self.feed, &edge, rid, conversation, head_ver);
+                    start_watch(&mut self.feed, &edge, rid, conversation, head_ver);
                 }
                 self.unwatch_unused(conversation);
             }
@@ -274,7 +277,7 @@ impl Relay {
 
 /// Starts an edge's watch and replies with the version after which it receives all changes. The
 /// edge gets the other fields of the reply from the owner.
-fn begin(
+fn start_watch(
     feed: &mut Feed,
     edge: &Arc<Outbox>,
     rid: u64,
@@ -296,7 +299,7 @@ fn watching(head_ver: u64) -> Answer {
     }
 }
 
-fn elsewhere() -> Refusal {
+fn watch_at_owner_error() -> Refusal {
     Refusal::new(
         ErrorCode::HomeUnavailable,
         "the relay cannot feed this conversation; watch it at the owner",
@@ -314,7 +317,7 @@ mod tests {
 
     fn attach(relay: &mut Relay) -> Arc<Outbox> {
         let edge = stream(&mut relay.feed, 1_000);
-        relay.take(&edge, OwnerRequest::Attach);
+        relay.on_request(&edge, OwnerRequest::Attach);
         edge
     }
 
@@ -329,16 +332,16 @@ mod tests {
             after_epoch,
             relayed: false,
         };
-        relay.take(edge, watch);
+        relay.on_request(edge, watch);
     }
 
     fn answer(relay: &mut Relay, rid: u64, head_ver: u64) {
-        relay.relay(FromOwner::Reply { rid, result: Ok(watching(head_ver)) });
+        relay.on_owner_frame(FromOwner::Reply { rid, result: Ok(watching(head_ver)) });
     }
 
     fn send(relay: &mut Relay, ver: u64) {
         let deliveries = vec![wire::command::Delivery { change: change(ver), view: None }];
-        relay.relay(FromOwner::Feed { deliveries });
+        relay.on_owner_frame(FromOwner::Feed { deliveries });
     }
 
     #[tokio::test]
@@ -364,7 +367,7 @@ mod tests {
         let (first, second) = (attach(&mut relay), attach(&mut relay));
         watch(&mut relay, &first);
         answer(&mut relay, 1, 4);
-        relay.take(&first, OwnerRequest::Detach);
+        relay.on_request(&first, OwnerRequest::Detach);
         assert_eq!(
             relay.frames.pop_back(),
             Some(ToOwner::Unwatch { conversation: conversation() })
@@ -384,7 +387,7 @@ mod tests {
         watch(&mut relay, &first);
         watch(&mut relay, &second);
         answer(&mut relay, 1, 4);
-        relay.relay(FromOwner::Lagged { conversation: conversation() });
+        relay.on_owner_frame(FromOwner::Lagged { conversation: conversation() });
         send(&mut relay, 9);
         assert_eq!(delivered(&first).await, (vec![], vec![4], 1));
         assert_eq!(delivered(&second).await, (vec![], vec![4], 1));

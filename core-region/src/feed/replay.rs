@@ -55,22 +55,22 @@ pub(crate) struct Done {
 /// Runs a replay once all slots before `committed` are projected.
 pub(crate) async fn run(
     store: Arc<dyn Store>,
-    reading: Arc<Semaphore>,
+    read_permits: Arc<Semaphore>,
     mut projected: Projected,
     committed: Slot,
     replay: Replay,
 ) -> Done {
-    let complete = projected.reach(committed).await.is_ok()
-        && deliver(&store, &reading, &replay).await.is_some();
+    let complete = projected.wait_for(committed).await.is_ok()
+        && deliver(&store, &read_permits, &replay).await.is_some();
     Done { conversation: replay.conversation, generation: replay.generation, complete }
 }
 
 /// Returns the last `ver` that the edge has in common with this log, given that the edge's last
 /// change is from `epoch`. This is the last change from that epoch or an earlier one, up to the
 /// edge's version.
-async fn shared(
+async fn last_common_ver(
     store: &Arc<dyn Store>,
-    reading: &Semaphore,
+    read_permits: &Semaphore,
     replay: &Replay,
     epoch: Epoch,
 ) -> Option<u64> {
@@ -78,11 +78,11 @@ async fn shared(
     let mut step = 1;
     while up_to > 0 {
         let from = up_to.saturating_sub(step);
-        let page = changes(store, reading, replay, from, step).await?;
-        let known =
+        let page = read_changes(store, read_permits, replay, from, step).await?;
+        let common =
             page.iter().take_while(|change| change.ver <= up_to && change.epoch <= epoch).last();
-        match known {
-            Some(known) => return Some(known.ver),
+        match common {
+            Some(common) => return Some(common.ver),
             None => up_to = from,
         }
         step = PAGE as u64;
@@ -91,15 +91,15 @@ async fn shared(
 }
 
 /// Reads a page of changes. Returns `None` if the store is corrupt.
-async fn changes(
+async fn read_changes(
     store: &Arc<dyn Store>,
-    reading: &Semaphore,
+    read_permits: &Semaphore,
     replay: &Replay,
     after_ver: u64,
     limit: u64,
 ) -> Option<Vec<Recorded>> {
     let limit = usize::try_from(limit).map_or(PAGE, |limit| limit.min(PAGE));
-    let permit = reading.acquire().await.ok()?;
+    let permit = read_permits.acquire().await.ok()?;
     let page = retry_forever(|| store.changes(replay.conversation, after_ver, limit)).await;
     drop(permit);
     page.inspect_err(
@@ -110,13 +110,13 @@ async fn changes(
 
 /// Queues the replayed changes in the outbox. Returns `None` if the store is corrupt or a change is
 /// missing.
-async fn deliver(store: &Arc<dyn Store>, reading: &Semaphore, replay: &Replay) -> Option<()> {
+async fn deliver(store: &Arc<dyn Store>, read_permits: &Semaphore, replay: &Replay) -> Option<()> {
     let mut last = match replay.after.epoch {
-        Some(epoch) => shared(store, reading, replay, epoch).await?,
+        Some(epoch) => last_common_ver(store, read_permits, replay, epoch).await?,
         None => replay.after.ver,
     };
     while last < replay.up_to_ver {
-        let page = changes(store, reading, replay, last, replay.up_to_ver - last).await?;
+        let page = read_changes(store, read_permits, replay, last, replay.up_to_ver - last).await?;
         if page.first()?.ver != last + 1 {
             tracing::error!(
                 conversation = %replay.conversation,
@@ -131,7 +131,7 @@ async fn deliver(store: &Arc<dyn Store>, reading: &Semaphore, replay: &Replay) -
             }
             last = change.ver;
             let view = change.event.view_needed().then(|| replay.view.clone()).flatten();
-            replay.to.deliver_when_room(&Delivery::encode(&change, &view)).await;
+            replay.to.deliver_or_wait(&Delivery::encode(&change, &view)).await;
         }
     }
     Some(())

@@ -27,7 +27,7 @@ use consumer::{ConsumerContext, ConsumerError};
 
 /// Maximum number of conversations whose last message time is cached. For others it is read from
 /// the store.
-const SENT_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
+const LAST_SENT_CACHE_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
 /// Maximum number of notes from one shard to one home region that await a response. At the limit,
 /// notes wait for up to [`HOME_TIMEOUT`] and are then dropped.
 const OUTSTANDING_MAX: usize = 4_096;
@@ -58,44 +58,46 @@ enum ShouldNotify {
 /// Produces the activity notes of one shard.
 pub(super) struct ActivityNotes {
     /// The timestamp of each conversation's last message.
-    sent: LruCache<ConversationId, u64>,
-    homes: Arc<RegionLimiters>,
+    last_sent_ms: LruCache<ConversationId, u64>,
+    limiters: Arc<RegionLimiters>,
 }
 
 impl Default for ActivityNotes {
     fn default() -> Self {
-        Self { sent: LruCache::new(SENT_MAX), homes: Arc::default() }
+        Self { last_sent_ms: LruCache::new(LAST_SENT_CACHE_MAX), limiters: Arc::default() }
     }
 }
 
 impl ActivityNotes {
     /// Returns a future that sends the notes for a frame's messages, or `None` if there are none.
-    pub(super) fn about(
+    pub(super) fn notes_for(
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
-        let sent = self.sent_in(frame);
-        if sent.is_empty() {
+        let latest = self.last_messages(frame);
+        if latest.is_empty() {
             return None;
         }
-        let (homes, context, slot) = (self.homes.clone(), context.clone(), frame.slot);
+        let (limiters, context, slot) = (self.limiters.clone(), context.clone(), frame.slot);
         Some(async move {
-            let notes: Vec<_> =
-                sent.into_iter().map(|sent| note(&homes, &context, slot, sent)).collect();
+            let notes: Vec<_> = latest
+                .into_iter()
+                .map(|latest| notify_members(&limiters, &context, slot, latest))
+                .collect();
             stream::iter(notes).buffer_unordered(CONCURRENT_READS_MAX).try_collect::<()>().await
         })
     }
 
-    fn sent_in(&mut self, frame: &LogFrame) -> Vec<LastMessage> {
-        let mut sent: BTreeMap<ConversationId, LastMessage> = BTreeMap::new();
+    fn last_messages(&mut self, frame: &LogFrame) -> Vec<LastMessage> {
+        let mut latest: BTreeMap<ConversationId, LastMessage> = BTreeMap::new();
         for change in &frame.changes {
             let Event::Message(message) = &change.event else { continue };
             let (conversation, seq, ts_ms) = (change.conversation, message.seq, change.ts_ms);
             if matches!(conversation.kind, ConversationKind::User | ConversationKind::Channel) {
                 continue;
             }
-            let should_notify = match self.sent.put(conversation, ts_ms) {
+            let should_notify = match self.last_sent_ms.put(conversation, ts_ms) {
                 _ if seq <= activity::FIRST_MESSAGES => ShouldNotify::Yes,
                 Some(before_ms)
                     if activity::should_notify(&conversation, seq, ts_ms, before_ms) =>
@@ -106,35 +108,38 @@ impl ActivityNotes {
                 None => ShouldNotify::DependsOnPrevious { seq, ts_ms },
             };
             let last = LastMessage { conversation, seq, ts_ms, should_notify };
-            let before = sent.insert(conversation, last).map(|before| before.should_notify);
+            let before = latest.insert(conversation, last).map(|before| before.should_notify);
             if let Some(before @ (ShouldNotify::Yes | ShouldNotify::DependsOnPrevious { .. })) =
                 before
-                && let Some(last) = sent.get_mut(&conversation)
+                && let Some(last) = latest.get_mut(&conversation)
                 && matches!(last.should_notify, ShouldNotify::No)
             {
                 last.should_notify = before;
             }
         }
-        sent.into_values().filter(|sent| !matches!(sent.should_notify, ShouldNotify::No)).collect()
+        latest
+            .into_values()
+            .filter(|latest| !matches!(latest.should_notify, ShouldNotify::No))
+            .collect()
     }
 }
 
 /// Notifies all members of a conversation's last message.
-async fn note(
-    homes: &RegionLimiters,
+async fn notify_members(
+    limiters: &RegionLimiters,
     context: &ConsumerContext,
     slot: Slot,
-    sent: LastMessage,
+    message: LastMessage,
 ) -> Result<(), ConsumerError> {
-    let LastMessage { conversation, seq, ts_ms, should_notify } = sent;
+    let LastMessage { conversation, seq, ts_ms, should_notify } = message;
     if let ShouldNotify::DependsOnPrevious { seq, ts_ms } = should_notify {
-        let before_ms = sent_before(context, slot, conversation, seq).await?;
+        let before_ms = previous_ts_ms(context, slot, conversation, seq).await?;
         if !activity::should_notify(&conversation, seq, ts_ms, before_ms) {
             return Ok(());
         }
     }
     // Wait for the projection, so that members added before the message are included.
-    context.projected(slot).await;
+    context.wait_projected(slot).await;
     let Some(rows) = retry_forever(|| context.store().conversation(conversation)).await? else {
         return Ok(());
     };
@@ -142,7 +147,7 @@ async fn note(
     let activity_note = activity::note_for(conversation, seq, ts_ms);
     for member in rows.members.into_iter().filter(|member| !member.gone) {
         let Some(stream) = context.user_stream(&facts.tenant, &member.user) else { continue };
-        let Some(permit) = homes.enter(stream.shard.home).await else {
+        let Some(permit) = limiters.acquire(stream.shard.home).await else {
             metrics::counter!("hearth_activity_notes_dropped_total").increment(1);
             continue;
         };
@@ -154,7 +159,7 @@ async fn note(
 }
 
 /// Returns the timestamp of the message before `seq`, or 0 if it is unknown.
-async fn sent_before(
+async fn previous_ts_ms(
     context: &ConsumerContext,
     slot: Slot,
     id: ConversationId,
@@ -164,7 +169,7 @@ async fn sent_before(
     let read = || retry_forever(|| context.store().messages(id, before, before));
     let mut found = read().await?;
     if found.is_empty() {
-        context.projected(slot).await;
+        context.wait_projected(slot).await;
         found = read().await?;
     }
     Ok(found.first().map_or(0, |change| change.ts_ms))
@@ -175,33 +180,33 @@ async fn sent_before(
 struct RegionLimiters(Mutex<HashMap<RegionId, Arc<RegionLimiter>>>);
 
 struct RegionLimiter {
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     is_down: AtomicBool,
 }
 
 impl RegionLimiters {
     /// Acquires a permit for one more note. Returns `None` if the region is considered down.
-    async fn enter(&self, region: RegionId) -> Option<OwnedSemaphorePermit> {
-        let home = {
-            let mut homes = self.0.lock();
-            homes.entry(region).or_default().clone()
+    async fn acquire(&self, region: RegionId) -> Option<OwnedSemaphorePermit> {
+        let limiter = {
+            let mut limiters = self.0.lock();
+            limiters.entry(region).or_default().clone()
         };
-        let room = home.room.clone();
-        let permit = match room.clone().try_acquire_owned() {
+        let permits = limiter.permits.clone();
+        let permit = match permits.clone().try_acquire_owned() {
             Ok(permit) => Some(permit),
-            Err(_) if home.is_down.load(Ordering::Relaxed) => None,
+            Err(_) if limiter.is_down.load(Ordering::Relaxed) => None,
             Err(_) => {
-                let entered = tokio::time::timeout(HOME_TIMEOUT, room.acquire_owned()).await;
-                entered.ok().and_then(Result::ok)
+                let acquired = tokio::time::timeout(HOME_TIMEOUT, permits.acquire_owned()).await;
+                acquired.ok().and_then(Result::ok)
             }
         };
-        home.is_down.store(permit.is_none(), Ordering::Relaxed);
+        limiter.is_down.store(permit.is_none(), Ordering::Relaxed);
         permit
     }
 }
 
 impl Default for RegionLimiter {
     fn default() -> Self {
-        Self { room: Arc::new(Semaphore::new(OUTSTANDING_MAX)), is_down: AtomicBool::new(false) }
+        Self { permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)), is_down: AtomicBool::new(false) }
     }
 }

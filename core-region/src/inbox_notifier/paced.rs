@@ -80,12 +80,12 @@ impl PacedFrames {
             let mut responses = FuturesUnordered::new();
             // Later membership notes may overtake these. The recipient orders them by `at_ver`.
             for note in notes {
-                let mut turn = pin!(pace.turn(uses_higher_rate.load(Ordering::Relaxed)));
+                let mut acquire = pin!(pace.acquire(uses_higher_rate.load(Ordering::Relaxed)));
                 loop {
                     tokio::select! {
                         biased;
                         Some(()) = responses.next() => {}
-                        () = &mut turn => break,
+                        () = &mut acquire => break,
                     }
                 }
                 responses.push(request(&context, note));
@@ -97,14 +97,14 @@ impl PacedFrames {
     }
 
     /// Notifies the rate limiter if the frame contains messages.
-    pub(super) fn note_messages(&self, frame: &LogFrame) {
+    pub(super) fn record_messages(&self, frame: &LogFrame) {
         if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
-            self.pace.note_message();
+            self.pace.record_message();
         }
     }
 
     /// Records that one more frame is open after the rate-limited frames.
-    pub(super) fn note_open(&mut self) {
+    pub(super) fn record_open_frame(&mut self) {
         self.frames.retain(|paced| !paced.all_sent.is_cancelled());
         for paced in &mut self.frames {
             paced.later_frames_open += 1;

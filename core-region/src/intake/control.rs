@@ -16,7 +16,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     let (mut sender, mut receiver) = channel.split();
     let stopping = intake.tasks.stopping();
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
-        let answer = match NodeRequest::from_bytes(&bytes) {
+        let reply = match NodeRequest::from_bytes(&bytes) {
             Ok(NodeRequest::Handover { rid, shard }) => {
                 NodeReply::Done { rid, result: handover(&intake, &peer, shard) }
             }
@@ -31,7 +31,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 return;
             }
         };
-        if sender.send(answer.to_bytes()).await.is_err() {
+        if sender.send(reply.to_bytes()).await.is_err() {
             return;
         }
     }

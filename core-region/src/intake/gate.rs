@@ -30,13 +30,13 @@ pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
 pub(crate) fn may_feed(
     world: &World,
     (shard, owner): (&ShardId, &NodeId),
-    here: &NodeId,
+    local: &NodeId,
     peer: &NodeId,
 ) -> bool {
-    let is_next_hop = if here == owner {
+    let is_next_hop = if local == owner {
         peer.role == NodeRole::Core
     } else {
-        peer.role == NodeRole::Edge && peer.region == here.region
+        peer.role == NodeRole::Edge && peer.region == local.region
     };
     is_next_hop && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
 }
@@ -64,7 +64,7 @@ pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Res
 ///
 /// # Errors
 /// Returns the error to send to the peer, with the same code as for an unknown frame kind.
-pub(crate) fn is_known(features: &Features, frame: &ToOwner) -> Result<(), Refusal> {
+pub(crate) fn check_feature(features: &Features, frame: &ToOwner) -> Result<(), Refusal> {
     match features.missing(frame.needs()) {
         None => Ok(()),
         Some(feature) => {
@@ -138,8 +138,8 @@ pub(crate) fn check(
 
 /// Returns the error for a request from a newer node that this version does not support. The stream
 /// stays open for other requests.
-fn unknown_type(what: &str, unknown: &Unknown) -> Refusal {
-    let message = format!("this node does not support {what} of kind {}", unknown.kind);
+fn unknown_type(request_kind: &str, unknown: &Unknown) -> Refusal {
+    let message = format!("this node does not support {request_kind} of kind {}", unknown.kind);
     Refusal::new(ErrorCode::UnknownType, message)
 }
 
@@ -443,7 +443,7 @@ mod tests {
     #[test]
     fn a_feed_flows_through_relays_to_their_edges_only_where_the_zone_allows() {
         let owner = node("r1/core/1");
-        for (zone, here, peer, allowed) in [
+        for (zone, local, peer, allowed) in [
             (2, "r1/core/1", "r2/core/1", true),
             (2, "r1/core/1", "r2/edge/1", false),
             (2, "r2/core/1", "r2/edge/1", true),
@@ -451,9 +451,9 @@ mod tests {
             (1, "r1/core/1", "r2/core/1", false),
             (1, "r2/core/1", "r2/edge/1", false),
         ] {
-            let (shard, here, peer) = (shard(zone), node(here), node(peer));
-            let may = may_feed(&world(), (&shard, &owner), &here, &peer);
-            assert_eq!(may, allowed, "from {here} to {peer} and zone {zone}");
+            let (shard, local, peer) = (shard(zone), node(local), node(peer));
+            let is_allowed = may_feed(&world(), (&shard, &owner), &local, &peer);
+            assert_eq!(is_allowed, allowed, "from {local} to {peer} and zone {zone}");
         }
     }
 
@@ -482,10 +482,16 @@ mod tests {
 
     #[test]
     fn a_stream_accepts_only_conversations_and_tenants_that_can_be_in_its_shard() {
-        let ours = group(shard(1));
-        assert_eq!(code("r1/edge/1", &command("closed", ours, draft())), None);
-        assert_eq!(code("r1/edge/1", &command("both", ours, draft())), Some(ErrorCode::NotFound));
-        assert_eq!(code("r1/edge/1", &command("nobody", ours, draft())), Some(ErrorCode::NotFound));
+        let local_group = group(shard(1));
+        assert_eq!(code("r1/edge/1", &command("closed", local_group, draft())), None);
+        assert_eq!(
+            code("r1/edge/1", &command("both", local_group, draft())),
+            Some(ErrorCode::NotFound)
+        );
+        assert_eq!(
+            code("r1/edge/1", &command("nobody", local_group, draft())),
+            Some(ErrorCode::NotFound)
+        );
         let no_shard = group(ShardId { n: 999, ..shard(1) });
         let elsewhere = group(shard(3));
         for wrong_shard in [no_shard, elsewhere] {
@@ -511,13 +517,17 @@ mod tests {
 
     #[test]
     fn only_cores_move_conversations_and_only_into_existing_shards() {
-        let ours = group(shard(1));
-        let to = |n| command("closed", ours, MeshCommand::Move { to: ShardId { n, ..shard(1) } });
+        let local_group = group(shard(1));
+        let to =
+            |n| command("closed", local_group, MeshCommand::Move { to: ShardId { n, ..shard(1) } });
         assert_eq!(code("r1/core/1", &to(1)), None);
         assert_eq!(code("r1/edge/1", &to(1)), Some(ErrorCode::Forbidden));
         assert_eq!(code("r1/core/1", &to(999)), Some(ErrorCode::BadRequest));
-        let offer =
-            command("closed", ours, MeshCommand::AcceptTransfer { n: 1, ver: 1, from: shard(1) });
+        let offer = command(
+            "closed",
+            local_group,
+            MeshCommand::AcceptTransfer { generation: 1, ver: 1, from: shard(1) },
+        );
         assert_eq!(
             (code("r1/core/1", &offer), code("r1/edge/1", &offer)),
             (None, Some(ErrorCode::Forbidden))
@@ -526,15 +536,15 @@ mod tests {
 
     #[test]
     fn a_node_that_withholds_the_moves_feature_rejects_move_commands() {
-        let ours = group(shard(1));
-        let order = command("closed", ours, MeshCommand::Move { to: shard(1) });
+        let local_group = group(shard(1));
+        let move_command = command("closed", local_group, MeshCommand::Move { to: shard(1) });
         let older = Features::all_except(&[Feature::Moves]);
         let code = |features: &Features, frame: &ToOwner| {
-            is_known(features, frame).err().map(|refusal| refusal.code)
+            check_feature(features, frame).err().map(|refusal| refusal.code)
         };
-        assert_eq!(code(&older, &order), Some(ErrorCode::UnknownType));
-        assert_eq!(code(&Features::all(), &order), None);
-        assert_eq!(code(&older, &command("closed", ours, draft())), None);
+        assert_eq!(code(&older, &move_command), Some(ErrorCode::UnknownType));
+        assert_eq!(code(&Features::all(), &move_command), None);
+        assert_eq!(code(&older, &command("closed", local_group, draft())), None);
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     let (mut sender, mut receiver) = channel.split();
     let stopping = intake.tasks.stopping();
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
-        let answer = match ToReplica::from_bytes(&bytes) {
+        let reply = match ToReplica::from_bytes(&bytes) {
             Ok(ToReplica::Read { rid, reader, conversation, query, as_of }) => {
                 let outcome = read(&intake, &peer, (reader, conversation), query, as_of).await;
                 stream::reply(rid, outcome)
@@ -31,7 +31,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 return;
             }
         };
-        if sender.send(answer).await.is_err() {
+        if sender.send(reply).await.is_err() {
             return;
         }
     }
@@ -51,9 +51,9 @@ async fn read(
         let message = "this node or the peer may not carry this zone's data";
         return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
     }
-    let (actor, asked) = (Some(reader.clone()), query.clone());
-    let asked = ToOwner::Query { rid: 0, actor, conversation, query: asked };
-    gate::is_known(intake.mesh.features(), &asked)?;
-    gate::check(&intake.world, &shard, peer, &asked)?;
-    intake.replica.answer(reader, conversation, query, as_of).await
+    let (actor, request) = (Some(reader.clone()), query.clone());
+    let request = ToOwner::Query { rid: 0, actor, conversation, query: request };
+    gate::check_feature(intake.mesh.features(), &request)?;
+    gate::check(&intake.world, &shard, peer, &request)?;
+    intake.replica.serve(reader, conversation, query, as_of).await
 }

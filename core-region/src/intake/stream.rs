@@ -30,7 +30,7 @@ pub(super) enum StreamKind {
     /// All requests to the owner of a shard, with its replies and its feed.
     All(ShardId),
     /// Only the feed of this owner, sent by the owner itself or by its relay in another region.
-    Feed { shard: ShardId, owner: NodeId },
+    FeedBatch { shard: ShardId, owner: NodeId },
 }
 
 /// Serves the stream until it ends.
@@ -72,36 +72,40 @@ async fn serve(
     outbox: &Arc<Outbox>,
     receiver: Receiver,
 ) -> CloseCause {
-    let (world, here, peer) = (&intake.world, intake.mesh.node(), outbox.peer());
+    let (world, local, peer) = (&intake.world, intake.mesh.node(), outbox.peer());
     let may_open = match stream_kind {
         StreamKind::All(shard) => gate::may_open(world, shard, peer),
-        StreamKind::Feed { shard, owner } => gate::may_feed(world, (shard, owner), here, peer),
+        StreamKind::FeedBatch { shard, owner } => {
+            gate::may_feed(world, (shard, owner), local, peer)
+        }
     };
     if !may_open {
         tracing::warn!("rejected a stream from a node that may not carry this zone's data");
         return CloseCause::Term(StreamEnd::NotOwner { owner: None });
     }
     let term = match stream_kind {
-        StreamKind::Feed { shard, owner } if owner != here => Ok(intake.relays.term(*shard, owner)),
-        StreamKind::Feed { shard, .. } | StreamKind::All(shard) => {
+        StreamKind::FeedBatch { shard, owner } if owner != local => {
+            Ok(intake.relays.term(*shard, owner))
+        }
+        StreamKind::FeedBatch { shard, .. } | StreamKind::All(shard) => {
             intake.shard_table.term(shard, &intake.limits).await
         }
     };
     let term = match term {
         Ok(term) => term,
-        Err(not_here) => return CloseCause::Term(StreamEnd::NotOwner { owner: not_here.owner }),
+        Err(not_owner) => return CloseCause::Term(StreamEnd::NotOwner { owner: not_owner.owner }),
     };
     let attach = Input::new(outbox.clone(), OwnerRequest::Attach, 0);
     if term.inputs.send(attach).await.is_err() {
         return CloseCause::Term(StreamEnd::Stopping);
     }
-    let over = read(intake, stream_kind, outbox, receiver, &term.inputs).await;
-    if matches!(over, CloseCause::Peer) {
+    let cause = read(intake, stream_kind, outbox, receiver, &term.inputs).await;
+    if matches!(cause, CloseCause::Peer) {
         // If the term has ended, it has already removed the stream.
         let detach = Input::new(outbox.clone(), OwnerRequest::Detach, 0);
         let _ = term.inputs.send(detach).await;
     }
-    over
+    cause
 }
 
 async fn read(
@@ -158,17 +162,30 @@ fn decode_and_authorize(
     bytes: Bytes,
 ) -> Result<Option<OwnerRequest>, CodecError> {
     let frame = ToOwner::from_bytes(&bytes)?;
-    let verdict = gate::is_known(intake.mesh.features(), &frame).and_then(|()| match stream_kind {
-        StreamKind::All(shard) => gate::check(&intake.world, shard, outbox.peer(), &frame),
-        StreamKind::Feed { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
-    });
+    let verdict =
+        gate::check_feature(intake.mesh.features(), &frame).and_then(|()| match stream_kind {
+            StreamKind::All(shard) => gate::check(&intake.world, shard, outbox.peer(), &frame),
+            StreamKind::FeedBatch { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
+        });
     Ok(match frame {
-        ToOwner::Command { rid, actor, conversation, command } => passed(outbox, rid, verdict)
-            .then_some(OwnerRequest::Command { rid, actor, conversation, command }),
-        ToOwner::Query { rid, actor, conversation, query } => passed(outbox, rid, verdict)
-            .then_some(OwnerRequest::Query { rid, actor, conversation, query }),
+        ToOwner::Command { rid, actor, conversation, command } => {
+            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Command {
+                rid,
+                actor,
+                conversation,
+                command,
+            })
+        }
+        ToOwner::Query { rid, actor, conversation, query } => {
+            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Query {
+                rid,
+                actor,
+                conversation,
+                query,
+            })
+        }
         ToOwner::Watch { rid, conversation, after_ver, users, after_epoch, relayed } => {
-            passed(outbox, rid, verdict).then_some(OwnerRequest::Watch {
+            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Watch {
                 rid,
                 conversation,
                 after_ver,
@@ -195,7 +212,7 @@ fn decode_and_authorize(
     })
 }
 
-fn passed(outbox: &Outbox, rid: u64, verdict: Result<(), Refusal>) -> bool {
+fn accept_or_reject(outbox: &Outbox, rid: u64, verdict: Result<(), Refusal>) -> bool {
     match verdict {
         Ok(()) => true,
         Err(refusal) => {
@@ -223,7 +240,7 @@ async fn write_all(
     sender: &mut Sender,
     taken: &mut VecDeque<Outgoing>,
 ) -> Result<(), mesh::SendError> {
-    let mut feed = Feed::default();
+    let mut feed = FeedBatch::default();
     for out in taken.drain(..) {
         let frame = match out {
             Outgoing::Delivery(bytes) => {
@@ -232,31 +249,33 @@ async fn write_all(
             }
             Outgoing::Reply { rid, outcome, .. } => reply(rid, outcome),
             Outgoing::Moved { rid, conversation, placement } => {
-                moved(sender, rid, conversation, placement)
+                encode_redirect(sender, rid, conversation, placement)
             }
-            Outgoing::Signal(_) if sender.lacks(Some(Feature::Signals)).is_some() => continue,
+            Outgoing::Signal(_) if sender.missing_feature(Some(Feature::Signals)).is_some() => {
+                continue;
+            }
             Outgoing::Signal(frame) => frame,
             Outgoing::Lagged(conversation) => FromOwner::Lagged { conversation }.to_bytes(),
             Outgoing::Unsupported(kind) => FromOwner::Unsupported { kind }.to_bytes(),
             Outgoing::End(end) => FromOwner::End(end).to_bytes(),
         };
-        feed.close(sender).await?;
+        feed.flush(sender).await?;
         sender.feed(frame).await?;
     }
-    feed.close(sender).await?;
+    feed.flush(sender).await?;
     sender.flush().await
 }
 
 /// Encodes a redirect. A peer that does not support moves cannot follow it, so its request gets a
 /// retryable error and its watch gets `Lagged` until the node is upgraded.
-fn moved(
+fn encode_redirect(
     sender: &Sender,
     rid: Option<u64>,
     conversation: ConversationId,
     placement: Home,
 ) -> Bytes {
     let moved = FromOwner::Moved { rid, conversation, placement };
-    let frame = match (sender.lacks(moved.needs()), rid) {
+    let frame = match (sender.missing_feature(moved.needs()), rid) {
         (None, _) => moved,
         (Some(feature), Some(rid)) => {
             FromOwner::Reply { rid, result: Err(version::missing_feature(feature)) }
@@ -281,22 +300,22 @@ pub(super) fn reply(rid: u64, outcome: crate::outbox::Outcome) -> Bytes {
 
 /// Collects deliveries into one feed frame.
 #[derive(Default)]
-struct Feed {
+struct FeedBatch {
     encoded: Vec<Bytes>,
     bytes: usize,
 }
 
-impl Feed {
+impl FeedBatch {
     async fn add(&mut self, sender: &mut Sender, delivery: Bytes) -> Result<(), mesh::SendError> {
         if self.bytes + delivery.len() > FEED_FRAME_BYTES {
-            self.close(sender).await?;
+            self.flush(sender).await?;
         }
         self.bytes += delivery.len();
         self.encoded.push(delivery);
         Ok(())
     }
 
-    async fn close(&mut self, sender: &mut Sender) -> Result<(), mesh::SendError> {
+    async fn flush(&mut self, sender: &mut Sender) -> Result<(), mesh::SendError> {
         if self.encoded.is_empty() {
             return Ok(());
         }

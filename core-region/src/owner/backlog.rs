@@ -37,11 +37,11 @@ impl Backlog {
     pub(super) fn push(&mut self, input: Input) {
         let bytes = REQUEST_BYTES + input.bytes;
         self.waiting.push(requester(&input), input, bytes);
-        while let Some(lost) =
+        while let Some(rejected) =
             self.waiting.shed(|requester| matches!(requester, Requester::Tenant(_)))
         {
-            match lost.request.rid() {
-                Some(rid) => lost.from.reply(rid, Err(overloaded())),
+            match rejected.request.rid() {
+                Some(rid) => rejected.from.reply(rid, Err(overloaded())),
                 None => metrics::counter!("hearth_signals_shed_total").increment(1),
             }
         }
@@ -54,15 +54,15 @@ impl Backlog {
 
     /// Drops the requests of a closed stream, because the peer resends them on its next stream.
     /// Signals are kept, because they are never resent.
-    pub(super) fn forget(&mut self, stream: &Outbox) {
-        self.waiting.take_out(|input| {
+    pub(super) fn remove_stream(&mut self, stream: &Outbox) {
+        self.waiting.extract_if(|input| {
             input.from.id() == stream.id() && !matches!(input.request, OwnerRequest::Signal { .. })
         });
     }
 
     /// Returns whether the caller should stop adding requests.
     pub(super) fn is_full(&self) -> bool {
-        self.waiting.is_over()
+        self.waiting.is_over_limit()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -165,8 +165,8 @@ mod tests {
         for rid in [Some(900), Some(901), None] {
             assert!(order[..8].contains(&rid), "{rid:?} waits behind the flood");
         }
-        let of_mallory = order.iter().flatten().filter(|rid| **rid < 900);
-        assert!(of_mallory.is_sorted());
+        let mallory_rids = order.iter().flatten().filter(|rid| **rid < 900);
+        assert!(mallory_rids.is_sorted());
     }
 
     #[tokio::test]
@@ -175,11 +175,11 @@ mod tests {
         let mut backlog = backlog(3);
         backlog.push(send(&edge, "ann", 1));
         (2..=4).for_each(|rid| backlog.push(send(&edge, "mallory", rid)));
-        let mut answers = VecDeque::new();
-        edge.take(&mut answers).await;
-        let [Outgoing::Reply { rid: 4, outcome: Err(refusal), .. }] = answers.make_contiguous()
+        let mut replies = VecDeque::new();
+        edge.take(&mut replies).await;
+        let [Outgoing::Reply { rid: 4, outcome: Err(refusal), .. }] = replies.make_contiguous()
         else {
-            panic!("{answers:?}");
+            panic!("{replies:?}");
         };
         assert_eq!(refusal.code, ErrorCode::Overloaded);
         assert!(refusal.retry_after_ms.is_some());
@@ -198,8 +198,8 @@ mod tests {
             OwnerRequest::Signal { actor: actor("ann"), conversation: conversation(), signal };
         backlog.push(Input::new(lost.clone(), request, 20));
         (11..=14).for_each(|rid| backlog.push(send(&next, "ann", rid)));
-        backlog.forget(&lost);
-        let asked = [None, Some(11), Some(12), Some(13), Some(14)];
-        assert_eq!(rids(&mut backlog), asked, "a receipt is never resent, so it must be kept");
+        backlog.remove_stream(&lost);
+        let expected = [None, Some(11), Some(12), Some(13), Some(14)];
+        assert_eq!(rids(&mut backlog), expected, "a receipt is never resent, so it must be kept");
     }
 }

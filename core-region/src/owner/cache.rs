@@ -30,10 +30,10 @@ impl CacheSlot {
     }
 
     fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.entry.as_ref().is_some_and(Entry::is_settled)
+        self.queue.is_empty() && self.entry.as_ref().is_some_and(Entry::is_fully_projected)
     }
 
-    fn measured(&self) -> usize {
+    fn estimated_bytes(&self) -> usize {
         let existing = self.entry.as_ref().filter(|entry| entry.conversation.head_ver() > 0);
         existing.map_or(0, |entry| entry.conversation.estimated_bytes())
     }
@@ -47,7 +47,7 @@ pub(super) struct ConversationCache {
     bytes: usize,
     /// The number of slots whose conversation exists.
     existing: usize,
-    incarnations: u32,
+    last_incarnation: u32,
 }
 
 impl ConversationCache {
@@ -58,7 +58,7 @@ impl ConversationCache {
             bytes_max,
             bytes: 0,
             existing: 0,
-            incarnations: 0,
+            last_incarnation: 0,
         }
     }
 
@@ -67,9 +67,9 @@ impl ConversationCache {
     pub(super) fn slot(&mut self, id: ConversationId) -> (&mut CacheSlot, bool) {
         let new = !self.slots.contains(&id);
         if new {
-            self.incarnations = self.incarnations.wrapping_add(1);
+            self.last_incarnation = self.last_incarnation.wrapping_add(1);
         }
-        let incarnation = self.incarnations;
+        let incarnation = self.last_incarnation;
         (self.slots.get_or_insert_mut(id, || CacheSlot::new(incarnation)), !new)
     }
 
@@ -85,7 +85,7 @@ impl ConversationCache {
 
     /// Resets the slot of a conversation that is being reloaded. Queued requests are kept, but
     /// their lookup results are discarded as stale.
-    pub(super) fn renew(&mut self, id: ConversationId) -> &mut CacheSlot {
+    pub(super) fn reset(&mut self, id: ConversationId) -> &mut CacheSlot {
         let old = self.pop(&id);
         let (slot, _) = self.slot(id);
         if let Some(old) = old {
@@ -95,17 +95,17 @@ impl ConversationCache {
         slot
     }
 
-    pub(super) fn forget(&mut self, id: &ConversationId) {
+    pub(super) fn remove(&mut self, id: &ConversationId) {
         self.pop(id);
     }
 
     fn pop(&mut self, id: &ConversationId) -> Option<CacheSlot> {
         let slot = self.slots.pop(id)?;
-        self.count_out(&slot);
+        self.subtract_slot(&slot);
         Some(slot)
     }
 
-    fn count_out(&mut self, slot: &CacheSlot) {
+    fn subtract_slot(&mut self, slot: &CacheSlot) {
         self.bytes -= slot.bytes;
         self.existing -= usize::from(slot.bytes > 0);
     }
@@ -113,16 +113,16 @@ impl ConversationCache {
     /// Updates the size of a conversation, and evicts others if a limit is exceeded.
     pub(super) fn measure(&mut self, id: &ConversationId) {
         let Some(slot) = self.slots.peek_mut(id) else { return };
-        let (before, now) = (slot.bytes, slot.measured());
+        let (before, now) = (slot.bytes, slot.estimated_bytes());
         slot.bytes = now;
         self.bytes = self.bytes - before + now;
         self.existing = self.existing - usize::from(before > 0) + usize::from(now > 0);
-        self.make_room();
+        self.evict_idle();
     }
 
     /// Removes the slot of a nonexistent conversation once it has no queued requests.
     pub(super) fn remove_if_nonexistent(&mut self, id: &ConversationId) {
-        if self.slots.peek(id).is_some_and(|slot| slot.is_idle() && slot.measured() == 0) {
+        if self.slots.peek(id).is_some_and(|slot| slot.is_idle() && slot.estimated_bytes() == 0) {
             self.pop(id);
         }
     }
@@ -136,18 +136,18 @@ impl ConversationCache {
         self.bytes
     }
 
-    fn is_over(&self) -> bool {
+    fn is_over_limit(&self) -> bool {
         self.existing > self.count_max || self.bytes > self.bytes_max
     }
 
     /// Evicts idle conversations in LRU order until the cache is within its limits.
-    fn make_room(&mut self) {
+    fn evict_idle(&mut self) {
         let mut candidates = CANDIDATES_MAX;
         // The conversation in use is kept regardless of its size.
-        while self.is_over() && self.existing > 1 && candidates > 0 {
+        while self.is_over_limit() && self.existing > 1 && candidates > 0 {
             let Some((id, slot)) = self.slots.pop_lru() else { return };
             if slot.is_idle() {
-                self.count_out(&slot);
+                self.subtract_slot(&slot);
             } else {
                 candidates -= 1;
                 self.slots.put(id, slot);
@@ -239,8 +239,8 @@ mod tests {
             load(&mut cache, n);
         }
         assert_eq!(cache.len(), 2);
-        cache.forget(&id(4));
-        cache.forget(&id(5));
+        cache.remove(&id(4));
+        cache.remove(&id(5));
         assert_eq!((cache.len(), cache.bytes()), (0, 0));
     }
 }

@@ -61,7 +61,7 @@ impl Decider {
         to: ReplyTo,
         actor: &Actor,
         command: Command,
-        seen: Option<&DedupeEntry>,
+        duplicate: Option<&DedupeEntry>,
     ) {
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
@@ -77,7 +77,7 @@ impl Decider {
             let edit_window_ms =
                 tenant.and_then(|it| it.edit_window_s).map(|seconds| u64::from(seconds) * 1_000);
             let context = DecisionContext { edit_window_ms, ..self.context() };
-            let decision = entry.conversation.decide(context, actor, command, seen);
+            let decision = entry.conversation.decide(context, actor, command, duplicate);
             self.outcome(entry, decision, Some(&actor.user))
         };
         self.reply(entry, to, outcome);
@@ -90,13 +90,13 @@ impl Decider {
         entry: &mut Entry,
         to: ReplyTo,
         stranded: &Change,
-        seen: Option<&DedupeEntry>,
+        duplicate: Option<&DedupeEntry>,
         first_seq: u64,
     ) {
-        let recovered = entry.conversation.recover(self.context(), stranded, seen, first_seq);
+        let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
         if let Some(change) = recovered {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
-            self.apply(entry, vec![flagged(change)]);
+            self.apply(entry, vec![maybe_clear_recovered(change)]);
         }
         self.reply(entry, to, Ok(Answer::Noted));
     }
@@ -105,54 +105,54 @@ impl Decider {
     /// nothing waits too, because its result may depend on unacknowledged changes.
     pub(super) fn reply(&mut self, entry: &Entry, to: ReplyTo, outcome: Outcome) {
         let ReplyTo { outbox, rid } = to;
-        self.pending.reply_after(entry.touched, PendingReply { to: outbox, rid, outcome });
+        self.pending.reply_after(entry.last_slot, PendingReply { to: outbox, rid, outcome });
     }
 
-    /// Applies a decision and returns the response. `to` is the requesting user, or `None` for a
-    /// node.
+    /// Applies a decision and returns the response. `requester` is the requesting user, or `None`
+    /// for a node.
     pub(super) fn outcome(
         &mut self,
         entry: &mut Entry,
         decision: Decision,
-        to: Option<&UserId>,
+        requester: Option<&UserId>,
     ) -> Outcome {
         let decided = match decision {
             Decision::Commit(changes) => self.apply(entry, changes),
-            Decision::Already(decided) => decided,
-            Decision::Refuse(refusal) => return Err(refusal),
+            Decision::AlreadyApplied(decided) => decided,
+            Decision::Reject(refusal) => return Err(refusal),
             // Both cases are handled before a command is decided.
-            Decision::Moved(_) | Decision::NeedsReload => return Err(not_yet()),
+            Decision::Moved(_) | Decision::NeedsReload => return Err(transfer_not_ready()),
         };
-        Ok(entry.conversation.answer(decided, self.region, to))
+        Ok(entry.conversation.answer(decided, self.region, requester))
     }
 
     /// Applies the changes to the conversation and adds them to the open frame.
     fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
         // Changes are encoded only here. The log, the feed and the projections reuse these bytes.
         let changes: Vec<Recorded> = changes.into_iter().map(Recorded::from).collect();
-        let slot = self.pending.make_room(&changes);
-        let decided = changes.last().map_or(Decided::Noted, |change| Decided::of(change));
+        let slot = self.pending.reserve(&changes);
+        let decided = changes.last().map_or(Decided::Noted, |change| Decided::from_change(change));
         let at = Position { epoch: self.epoch, slot };
         for change in changes {
             entry
                 .conversation
                 .apply(&change, at)
                 .expect("a change applies to the state on which it was decided");
-            entry.note_applied(&change, slot);
+            entry.record_applied(&change, slot);
             let view =
-                shows_view(&change).then(|| Box::new(entry.conversation.outline(self.region)));
+                includes_view(&change).then(|| Box::new(entry.conversation.outline(self.region)));
             self.pending.push(change, view);
         }
         decided
     }
 }
 
-pub(super) fn not_yet() -> Refusal {
+pub(super) fn transfer_not_ready() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "the transfer cannot be accepted yet; try again")
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn flagged(change: Change) -> Change {
+fn maybe_clear_recovered(change: Change) -> Change {
     fail::fail_point!("salvage-unflagged", |_| {
         let mut change = change.clone();
         if let wire::change::Event::Message(message) = &mut change.event {
@@ -164,6 +164,6 @@ fn flagged(change: Change) -> Change {
 }
 
 /// Returns whether watchers receive the conversation's view with this change.
-fn shows_view(change: &Change) -> bool {
+fn includes_view(change: &Change) -> bool {
     change.event.view_needed() && change.conversation.kind != ConversationKind::User
 }

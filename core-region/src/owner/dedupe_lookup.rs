@@ -26,9 +26,9 @@ pub(super) enum Lookup {
     InProgress,
     /// The valid entry, if any, and the number of the conversation's changes that were projected
     /// when the lookup started.
-    Known {
+    Done {
         seen: Option<DedupeEntry>,
-        projected_then: u64,
+        projected_at_start: u64,
     },
     /// The lookup failed permanently.
     Failed,
@@ -55,19 +55,19 @@ impl QueuedRequest {
 pub(super) struct LookupResult {
     pub(super) id: ConversationId,
     ticket: u64,
-    projected_then: u64,
+    projected_at_start: u64,
     seen: Result<Option<DedupeEntry>, StoreError>,
 }
 
 /// The deduplication lookups of one term.
 pub(super) struct DedupeLookups {
     store: Arc<dyn Store>,
-    under_way: usize,
+    in_flight: usize,
 }
 
 impl DedupeLookups {
     pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, under_way: 0 }
+        Self { store, in_flight: 0 }
     }
 
     /// Starts a lookup for the request with this ticket, if the request needs one and the result
@@ -79,46 +79,46 @@ impl DedupeLookups {
         ticket: u64,
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let projected_then = entry.projected();
+        let projected_at_start = entry.projected();
         // The head of a queue is exempt from the limit, because nothing else would start its
         // lookup.
-        let is_due = ticket == slot.queue.head_ticket() || self.under_way < LOOKUPS_MAX;
+        let is_due = ticket == slot.queue.head_ticket() || self.in_flight < LOOKUPS_MAX;
         let queued = slot.queue.get_mut(ticket)?;
-        if !entry.covers_since(projected_then)
+        if !entry.covers_since(projected_at_start)
             || !is_due
             || !matches!(queued.lookup, Lookup::NotStarted)
         {
             return None;
         }
-        let (sender, client_msg_id) = in_doubt(entry, &queued.input.request)?;
+        let (sender, client_msg_id) = lookup_key(entry, &queued.input.request)?;
         let (sender, client_msg_id) = (sender.clone(), client_msg_id.clone());
         queued.lookup = Lookup::InProgress;
-        self.under_way += 1;
+        self.in_flight += 1;
         metrics::counter!("hearth_dedupe_lookups_total").increment(1);
         let store = self.store.clone();
         Some(Box::pin(async move {
             let seen = retry_forever(|| store.dedupe(id, &sender, &client_msg_id)).await;
-            Fetched::LookupResult(LookupResult { id, ticket, projected_then, seen })
+            Fetched::LookupResult(LookupResult { id, ticket, projected_at_start, seen })
         }))
     }
 
     /// Handles the result of a lookup. A row from a frame that a later term invalidated is ignored
     /// (R4).
-    pub(super) fn on_answer(
+    pub(super) fn on_result(
         &mut self,
         slot: Option<&mut CacheSlot>,
         found: LookupResult,
         starts: &Starts,
     ) {
-        self.under_way -= 1;
+        self.in_flight -= 1;
         let Some(slot) = slot else { return };
         let conversation = slot.entry.as_ref().map(|entry| &entry.conversation);
-        let counts =
-            |seen: &DedupeEntry| conversation.is_some_and(|known| known.counts(seen, starts));
+        let is_valid =
+            |seen: &DedupeEntry| conversation.is_some_and(|it| it.is_entry_valid(seen, starts));
         let lookup = match found.seen {
             Ok(seen) => {
-                let seen = seen.filter(counts);
-                Lookup::Known { seen, projected_then: found.projected_then }
+                let seen = seen.filter(is_valid);
+                Lookup::Done { seen, projected_at_start: found.projected_at_start }
             }
             Err(error) => {
                 tracing::error!(%error, conversation = %found.id, "failed to read a deduplication row");
@@ -136,36 +136,38 @@ impl DedupeLookups {
 ///
 /// # Errors
 /// Returns the lookup state if the request must wait, because its result is missing or stale.
-pub(super) fn settled(
+pub(super) fn resolve(
     entry: &Entry,
     request: &OwnerRequest,
     lookup: Lookup,
 ) -> Result<Option<DedupeEntry>, Lookup> {
-    if in_doubt(entry, request).is_none() {
+    if lookup_key(entry, request).is_none() {
         return Ok(None);
     }
     match lookup {
-        Lookup::Known { seen, projected_then } if entry.covers_since(projected_then) => Ok(seen),
-        Lookup::Known { .. } | Lookup::NotStarted => Err(Lookup::NotStarted),
-        waits @ (Lookup::InProgress | Lookup::Failed) => Err(waits),
+        Lookup::Done { seen, projected_at_start } if entry.covers_since(projected_at_start) => {
+            Ok(seen)
+        }
+        Lookup::Done { .. } | Lookup::NotStarted => Err(Lookup::NotStarted),
+        pending @ (Lookup::InProgress | Lookup::Failed) => Err(pending),
     }
 }
 
 /// Returns the sender and `client_msg_id` of the request if only the store can determine whether it
 /// is a duplicate.
-pub(super) fn in_doubt<'a>(
+pub(super) fn lookup_key<'a>(
     entry: &Entry,
     request: &'a OwnerRequest,
 ) -> Option<(&'a UserId, &'a ClientMsgId)> {
     match request {
         OwnerRequest::Command { actor, command, .. } => {
             let client_msg_id = command.client_msg_id()?;
-            let in_doubt = entry.conversation.needs_dedupe_lookup(actor, command);
-            in_doubt.then_some((&actor.user, client_msg_id))
+            let needs_lookup = entry.conversation.needs_dedupe_lookup(actor, command);
+            needs_lookup.then_some((&actor.user, client_msg_id))
         }
         OwnerRequest::Recover { stranded, .. } => {
-            let in_doubt = entry.conversation.needs_dedupe_lookup_to_recover(stranded);
-            stranded.event.request().filter(|_| in_doubt)
+            let needs_lookup = entry.conversation.needs_dedupe_lookup_to_recover(stranded);
+            stranded.event.request().filter(|_| needs_lookup)
         }
         OwnerRequest::Attach
         | OwnerRequest::Detach

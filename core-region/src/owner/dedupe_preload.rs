@@ -23,19 +23,19 @@ pub(super) struct Preloaded {
     pub(super) id: ConversationId,
     /// The result applies only to the conversation whose queue issued this ticket.
     pub(super) ticket: u64,
-    asked: Preload,
+    request: Preload,
     sent: Result<Option<Vec<ClientMsgId>>, StoreError>,
 }
 
 /// The preloads of one term.
 pub(super) struct DedupePreloads {
     store: Arc<dyn Store>,
-    under_way: Vec<(ConversationId, UserId)>,
+    in_flight: Vec<(ConversationId, UserId)>,
 }
 
 impl DedupePreloads {
     pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, under_way: Vec::new() }
+        Self { store, in_flight: Vec::new() }
     }
 
     /// Starts a preload for a sender whose request needs a lookup, if one is due. `ticket`
@@ -48,27 +48,28 @@ impl DedupePreloads {
     ) -> Option<impl Future<Output = Preloaded> + Send + use<>> {
         let id = entry.conversation.id();
         let is_covered = entry.covers_since(entry.projected());
-        let asked = entry.conversation.wants_preload(sender).filter(|_| is_covered)?;
+        let request = entry.conversation.wants_preload(sender).filter(|_| is_covered)?;
         let key = (id, sender.clone());
-        if self.under_way.len() == PRELOADS_MAX || self.under_way.contains(&key) {
+        if self.in_flight.len() == PRELOADS_MAX || self.in_flight.contains(&key) {
             return None;
         }
-        self.under_way.push(key);
+        self.in_flight.push(key);
         let store = self.store.clone();
         Some(async move {
-            let sent = store.client_msg_ids(id, &asked.sender, asked.limit).await;
-            Preloaded { id, ticket, asked, sent }
+            let sent = store.client_msg_ids(id, &request.sender, request.limit).await;
+            Preloaded { id, ticket, request, sent }
         })
     }
 
     /// Handles the result of a preload. Rows from invalidated frames are harmless: each only costs
     /// one extra lookup.
-    pub(super) fn on_answer(&mut self, entry: Option<&mut Entry>, found: Preloaded) {
-        let Preloaded { id, asked, sent, .. } = found;
-        self.under_way.retain(|(of, sender)| (of, sender) != (&id, &asked.sender));
+    pub(super) fn on_result(&mut self, entry: Option<&mut Entry>, found: Preloaded) {
+        let Preloaded { id, request, sent, .. } = found;
+        self.in_flight
+            .retain(|(conversation, sender)| (conversation, sender) != (&id, &request.sender));
         let Some(entry) = entry else { return };
         match sent {
-            Ok(sent) => entry.conversation.preload(asked, sent.as_deref()),
+            Ok(sent) => entry.conversation.preload(request, sent.as_deref()),
             Err(error) => {
                 tracing::debug!(%error, conversation = %id, "deduplication preload failed, retrying on the next send");
             }

@@ -12,7 +12,7 @@ use super::OwnerOptions;
 use super::cache::CacheSlot;
 use super::commit::batch::Pending;
 use super::decide::{Decider, ReplyTo};
-use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, in_doubt, settled};
+use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, lookup_key, resolve};
 use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, Loader};
@@ -79,7 +79,7 @@ impl Dispatch {
                 region,
                 store: store.clone(),
                 projected,
-                reading: reads.pages.reading.clone(),
+                read_permits: reads.pages.read_permits.clone(),
                 replays,
                 tasks: tasks.clone(),
             },
@@ -99,7 +99,7 @@ impl Dispatch {
         clippy::result_large_err,
         reason = "the error is rare, and moves the request into a queue"
     )]
-    pub(super) fn attempt(
+    pub(super) fn try_serve(
         &mut self,
         entry: &mut Entry,
         queued: QueuedRequest,
@@ -110,19 +110,19 @@ impl Dispatch {
             return self.redirect(entry, queued, rid, redirect);
         }
         let QueuedRequest { input: Input { from, request, bytes, arrived }, lookup } = queued;
-        let waits = |from, request, lookup| {
+        let defer = |from, request, lookup| {
             Err(QueuedRequest { input: Input { from, request, bytes, arrived }, lookup })
         };
         let committed = self.decider.pending.committed();
         match request {
             request @ (OwnerRequest::Command { .. } | OwnerRequest::Recover { .. }) => {
-                return self.change(entry, Input { from, request, bytes, arrived }, lookup);
+                return self.serve_write(entry, Input { from, request, bytes, arrived }, lookup);
             }
             // Read authorization and member lists must be based on committed membership.
             request @ (OwnerRequest::Query { .. } | OwnerRequest::Watch { .. })
                 if !entry.is_membership_committed() =>
             {
-                return waits(from, request, lookup);
+                return defer(from, request, lookup);
             }
             // Any user of the tenant may read a profile. The gate has verified that this is the
             // named user's stream.
@@ -142,13 +142,13 @@ impl Dispatch {
             }
             OwnerRequest::Query { rid, actor, conversation, query } => {
                 let to = ReplyTo { outbox: from, rid };
-                let is_of_receipts = matches!(query, Query::Receipts { .. });
-                let until = if is_of_receipts { self.commit_receipts() } else { committed };
-                let moment = (until, self.decider.now_ms);
-                self.queries.answer(entry, to, (actor, conversation), query, moment);
+                let is_receipts_query = matches!(query, Query::Receipts { .. });
+                let until = if is_receipts_query { self.commit_receipts() } else { committed };
+                let as_of = (until, self.decider.now_ms);
+                self.queries.serve(entry, to, (actor, conversation), query, as_of);
             }
             OwnerRequest::Watch { rid, users, relayed: true, .. } => {
-                watch::answer(entry, ReplyTo { outbox: from, rid }, &users);
+                watch::reply_watching(entry, ReplyTo { outbox: from, rid }, &users);
             }
             OwnerRequest::Watch {
                 rid,
@@ -164,8 +164,8 @@ impl Dispatch {
                     after_epoch.filter(|_| self.decider.shard.durability == Durability::Region);
                 let after = after_ver.map(|ver| After { ver, epoch });
                 let to = ReplyTo { outbox: from, rid };
-                let what = (conversation, after);
-                self.watches.start(&mut self.feed, entry, to, what, &users, committed);
+                let target = (conversation, after);
+                self.watches.start(&mut self.feed, entry, to, target, &users, committed);
             }
             OwnerRequest::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
             OwnerRequest::Signal { actor, signal, .. } => {
@@ -181,7 +181,7 @@ impl Dispatch {
     /// Schedules all pending receipts for the next frames, so that a receipts query sees every
     /// receipt received before it. Returns the slot after those frames.
     fn commit_receipts(&mut self) -> Slot {
-        let frames = self.receipts.hurry();
+        let frames = self.receipts.flush();
         Slot(self.decider.pending.next_launch().0 + frames as u64)
     }
 
@@ -211,7 +211,7 @@ impl Dispatch {
 
     /// Serves a request that may change the conversation.
     #[allow(clippy::result_large_err, reason = "see `attempt`")]
-    fn change(
+    fn serve_write(
         &mut self,
         entry: &mut Entry,
         input: Input,
@@ -221,10 +221,10 @@ impl Dispatch {
             refuse_unreadable(input, "failed to check whether the request is a duplicate");
             return Ok(());
         }
-        if message_lookup::needed(entry, &input.request).is_some() {
+        if message_lookup::required_message(entry, &input.request).is_some() {
             return Err(QueuedRequest { input, lookup });
         }
-        let seen = match settled(entry, &input.request, lookup) {
+        let seen = match resolve(entry, &input.request, lookup) {
             Ok(seen) => seen,
             Err(lookup) => return Err(QueuedRequest { input, lookup }),
         };
@@ -249,7 +249,7 @@ impl Dispatch {
     }
 
     /// Starts the store reads that the request with this ticket will need.
-    pub(super) fn look_up(&mut self, id: ConversationId, slot: &mut CacheSlot, ticket: u64) {
+    pub(super) fn start_lookups(&mut self, id: ConversationId, slot: &mut CacheSlot, ticket: u64) {
         self.loader.push(self.lookups.request(id, slot, ticket));
         let preload = self.preload(slot, ticket);
         self.loader.push(preload);
@@ -258,7 +258,7 @@ impl Dispatch {
 
     fn preload(&mut self, slot: &mut CacheSlot, ticket: u64) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let (sender, _) = in_doubt(entry, &slot.queue.get_mut(ticket)?.input.request)?;
+        let (sender, _) = lookup_key(entry, &slot.queue.get_mut(ticket)?.input.request)?;
         let read = self.preloads.request(entry, sender, ticket)?;
         Some(Box::pin(async move { Fetched::Preloaded(read.await) }))
     }

@@ -15,7 +15,7 @@ pub(super) struct Entry {
     /// The epoch of the last committed change, as clients see it.
     pub(super) committed_epoch: Epoch,
     /// The last slot of this term that contains a change to the conversation.
-    pub(super) touched: Option<Slot>,
+    pub(super) last_slot: Option<Slot>,
     /// The last `ver` that may have changed the membership.
     last_membership_ver: u64,
     /// While this is not zero, read requests cannot be authorized.
@@ -27,9 +27,9 @@ pub(super) struct Entry {
     projected_seq: u64,
     /// If the conversation has moved to another shard, the change that moved it is before this
     /// slot.
-    pub(super) away_before: Slot,
+    pub(super) moved_before: Slot,
     /// Whether this owner moved the conversation to another shard.
-    has_left: bool,
+    has_moved_out: bool,
 }
 
 impl Entry {
@@ -43,32 +43,32 @@ impl Entry {
             committed_epoch: conversation.last_epoch(),
             last_membership_ver: conversation.head_ver(),
             conversation,
-            touched: None,
+            last_slot: None,
             membership_changes_uncommitted: 0,
             applied: 0,
             projected: 0,
             projected_seq,
-            away_before: committed,
-            has_left: false,
+            moved_before: committed,
+            has_moved_out: false,
         }
     }
 
     /// Records that a change was decided, applied and assigned to `slot`.
-    pub(super) fn note_applied(&mut self, change: &Change, slot: Slot) {
-        self.touched = Some(slot);
+    pub(super) fn record_applied(&mut self, change: &Change, slot: Slot) {
+        self.last_slot = Some(slot);
         self.applied += 1;
         if change.event.changes_membership() {
             self.last_membership_ver = change.ver;
             self.membership_changes_uncommitted += 1;
         }
         if matches!(change.event, Event::MovedOut(_)) {
-            self.away_before = slot.next();
-            self.has_left = true;
+            self.moved_before = slot.next();
+            self.has_moved_out = true;
         }
     }
 
     /// Records that a change was committed.
-    pub(super) fn note_committed(&mut self, change: &Change) {
+    pub(super) fn record_committed(&mut self, change: &Change) {
         (self.committed_ver, self.committed_epoch) = (change.ver, change.epoch);
         if let Event::Message(message) = &change.event {
             self.committed_seq = message.seq;
@@ -79,12 +79,12 @@ impl Entry {
     }
 
     /// Records that a change was projected.
-    pub(super) fn note_projected(&mut self, change: &Change) {
+    pub(super) fn record_projected(&mut self, change: &Change) {
         self.projected += 1;
         if let Event::Message(message) = &change.event {
             self.projected_seq = message.seq;
         }
-        self.conversation.forget_messages(change.ver);
+        self.conversation.evict_messages(change.ver);
     }
 
     /// Returns whether the message with this seq is projected.
@@ -104,20 +104,20 @@ impl Entry {
 
     /// Returns whether the conversation's location is safe to report, because losing a region
     /// cannot undo its last move
-    /// ([`Location::is_certain`](conversation::moving::Location::is_certain)).
-    pub(super) fn is_confirmed(&self) -> bool {
-        self.has_left || self.conversation.location().is_certain()
+    /// ([`Location::is_location_confirmed`](conversation::moving::Location::is_confirmed)).
+    pub(super) fn is_location_confirmed(&self) -> bool {
+        self.has_moved_out || self.conversation.location().is_confirmed()
     }
 
     /// Returns whether all changes are projected, so that reloading would lose nothing.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_fully_projected(&self) -> bool {
         self.applied == self.projected
     }
 
-    /// Returns whether a deduplication lookup that started when `projected_then` changes were
+    /// Returns whether a deduplication lookup that started when `projected_at_start` changes were
     /// projected is still valid. It is if the in-memory window covers all changes since then.
-    pub(super) fn covers_since(&self, projected_then: u64) -> bool {
-        self.applied - projected_then <= DEDUPE_RECENT as u64
+    pub(super) fn covers_since(&self, projected_at_start: u64) -> bool {
+        self.applied - projected_at_start <= DEDUPE_RECENT as u64
     }
 
     /// Returns the view with the committed heads. The membership must be committed.
@@ -133,10 +133,10 @@ impl Entry {
 
     /// Returns the conversation's outline if its membership may have changed after `after_ver`.
     pub(super) fn outline_after(&self, region: RegionId, after_ver: u64) -> Option<Box<View>> {
-        let shown = self.last_membership_ver > after_ver
+        let has_changed = self.last_membership_ver > after_ver
             && self.conversation.id().kind != ConversationKind::User;
         let (head_seq, head_ver) = (self.committed_seq, self.committed_ver);
         let outline = || View { head_seq, head_ver, ..self.conversation.outline(region) };
-        shown.then(|| Box::new(outline()))
+        has_changed.then(|| Box::new(outline()))
     }
 }

@@ -69,7 +69,7 @@ pub(super) struct Loader {
     starts: Starts,
     /// One permit per conversation that is being loaded.
     permits: Arc<Semaphore>,
-    under_way: FuturesUnordered<Fetch>,
+    in_flight: FuturesUnordered<Fetch>,
 }
 
 impl Loader {
@@ -77,20 +77,20 @@ impl Loader {
         store: Arc<dyn Store>,
         shard: ShardId,
         starts: Starts,
-        at_once: usize,
+        concurrency: usize,
     ) -> Self {
-        let permits = Arc::new(Semaphore::new(at_once));
-        Self { store, shard, starts, permits, under_way: FuturesUnordered::new() }
+        let permits = Arc::new(Semaphore::new(concurrency));
+        Self { store, shard, starts, permits, in_flight: FuturesUnordered::new() }
     }
 
     /// Returns the next completed read, or `None` if no read is in progress. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Fetched> {
-        self.under_way.next().await
+        self.in_flight.next().await
     }
 
     pub(super) fn push(&self, fetch: Option<Fetch>) {
         if let Some(fetch) = fetch {
-            self.under_way.push(fetch);
+            self.in_flight.push(fetch);
         }
     }
 
@@ -130,31 +130,31 @@ impl Loader {
 }
 
 /// Loads a conversation, ignoring rows from changes that were lost with a region. `starts` are the
-/// term starts of `here`, the shard that loads it.
+/// term starts of `local_shard`, the shard that loads it.
 async fn read(
     store: &Arc<dyn Store>,
     id: ConversationId,
-    here: ShardId,
+    local_shard: ShardId,
     starts: Starts,
 ) -> Result<Conversation, StoreError> {
     let Some(rows) = retry_forever(|| store.conversation(id)).await? else {
         return Ok(Conversation::empty(id));
     };
     let location = rows.location(id);
-    let judge = location.judge();
+    let authority = location.validating_shard();
     // For a conversation in another shard, only its location matters.
-    if location.arrived && judge != here {
+    if location.arrived && authority != local_shard {
         return Ok(Conversation::load(id, rows));
     }
-    let mut known = BTreeMap::from([(here, starts)]);
-    let judged_by = match id.shard.durability {
+    let mut shard_starts = BTreeMap::from([(local_shard, starts)]);
+    let authority_starts = match id.shard.durability {
         Durability::MultiRegion => None,
         Durability::Region => {
-            know(store, &mut known, judge).await?;
-            known.get(&judge)
+            fetch_starts(store, &mut shard_starts, authority).await?;
+            shard_starts.get(&authority)
         }
     };
-    if let Some(conversation) = from_rows(store, id, rows, judged_by).await? {
+    if let Some(conversation) = from_rows(store, id, rows, authority_starts).await? {
         return Ok(conversation);
     }
     metrics::counter!("hearth_conversations_replayed_total").increment(1);
@@ -162,10 +162,10 @@ async fn read(
     loop {
         let after = conversation.head_ver();
         let changes = retry_forever(|| store.placed_changes(id, after, CHANGES_MAX)).await?;
-        match conversation.replay(&changes, &known) {
-            Replayed::Needs(shard) => know(store, &mut known, shard).await?,
+        match conversation.replay(&changes, &shard_starts) {
+            Replayed::NeedsStarts(shard) => fetch_starts(store, &mut shard_starts, shard).await?,
             Replayed::All if changes.len() == CHANGES_MAX => {}
-            Replayed::All | Replayed::Cut => {
+            Replayed::All | Replayed::Truncated => {
                 tracing::debug!(
                     conversation = %id,
                     head = conversation.head_ver(),
@@ -185,7 +185,7 @@ async fn from_rows(
     rows: LoadedConversation,
     starts: Option<&Starts>,
 ) -> Result<Option<Conversation>, StoreError> {
-    if starts.is_some_and(|starts| !rows.counts(id, starts)) {
+    if starts.is_some_and(|starts| !rows.is_valid(id, starts)) {
         return Ok(None);
     }
     let mut conversation = Conversation::load(id, rows);
@@ -198,7 +198,7 @@ async fn from_rows(
     let mut segments =
         stream::iter(0..CHANNEL_SEGMENTS).map(read).buffered(CONCURRENT_SEGMENTS_MAX);
     while let Some(segment) = segments.next().await.transpose()? {
-        if starts.is_some_and(|starts| !segment.counts(conversation.location(), starts)) {
+        if starts.is_some_and(|starts| !segment.is_valid(conversation.location(), starts)) {
             return Ok(None);
         }
         conversation.load_segment(segment);
@@ -208,13 +208,13 @@ async fn from_rows(
     Ok(Some(conversation))
 }
 
-async fn know(
+async fn fetch_starts(
     store: &Arc<dyn Store>,
-    known: &mut BTreeMap<ShardId, Starts>,
+    shard_starts: &mut BTreeMap<ShardId, Starts>,
     shard: ShardId,
 ) -> Result<(), StoreError> {
-    if let btree_map::Entry::Vacant(place) = known.entry(shard) {
-        place.insert(retry_forever(|| store.lease(shard)).await?.starts);
+    if let btree_map::Entry::Vacant(vacant) = shard_starts.entry(shard) {
+        vacant.insert(retry_forever(|| store.lease(shard)).await?.starts);
     }
     Ok(())
 }

@@ -23,12 +23,12 @@ use consumer::retry::retry_forever;
 pub(super) struct MessageLookups {
     store: Arc<dyn Store>,
     projected: Projected,
-    under_way: HashSet<(ConversationId, RequiredMessage)>,
+    in_flight: HashSet<(ConversationId, RequiredMessage)>,
 }
 
 impl MessageLookups {
     pub(super) fn new(store: Arc<dyn Store>, projected: Projected) -> Self {
-        Self { store, projected, under_way: HashSet::new() }
+        Self { store, projected, in_flight: HashSet::new() }
     }
 
     /// Starts reading the message that the request with this ticket needs, if any. If the message
@@ -40,14 +40,14 @@ impl MessageLookups {
         ticket: u64,
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let needed = needed(entry, &slot.queue.get_mut(ticket)?.input.request)?;
+        let needed = required_message(entry, &slot.queue.get_mut(ticket)?.input.request)?;
         if !entry.has_projected(needed.seq) {
-            if let Some(touched) = entry.touched {
-                self.projected.want(touched.next());
+            if let Some(last_slot) = entry.last_slot {
+                self.projected.request(last_slot.next());
             }
             return None;
         }
-        if !self.under_way.insert((id, needed.clone())) {
+        if !self.in_flight.insert((id, needed.clone())) {
             return None;
         }
         let generation = entry.conversation.messages_generation();
@@ -64,20 +64,20 @@ impl MessageLookups {
     }
 
     /// Handles the result of a lookup.
-    pub(super) fn on_answer(&mut self, slot: Option<&mut CacheSlot>, found: FoundMessage) {
+    pub(super) fn on_result(&mut self, slot: Option<&mut CacheSlot>, found: FoundMessage) {
         let FoundMessage { id, needed, generation, mut loaded } = found;
         if forgets_reactions() {
-            loaded.of_user.clear();
+            loaded.user_reactions.clear();
         }
         if let Some(entry) = slot.and_then(|slot| slot.entry.as_mut()) {
             entry.conversation.load_message(generation, &needed, loaded);
         }
-        self.under_way.remove(&(id, needed));
+        self.in_flight.remove(&(id, needed));
     }
 }
 
 /// Returns the message that must be loaded before the request can be decided, if any.
-pub(super) fn needed(entry: &Entry, request: &OwnerRequest) -> Option<RequiredMessage> {
+pub(super) fn required_message(entry: &Entry, request: &OwnerRequest) -> Option<RequiredMessage> {
     match request {
         OwnerRequest::Command { actor, command, .. } => {
             entry.conversation.needs_message(actor, command)

@@ -51,24 +51,24 @@ impl Moves {
         watermark: ReplicationWatermark,
         shard_client: ShardClient,
     ) -> Self {
-        let (updates_out, updates) = watch::channel(0);
+        let (updates_tx, updates) = watch::channel(0);
         #[expect(clippy::disallowed_methods, reason = "bounded by the number of moves in progress")]
-        let (done_out, done) = mpsc::unbounded_channel();
+        let (done_tx, done) = mpsc::unbounded_channel();
         let shared =
             Arc::new(Mutex::new(Shared { mover: Mover::new(log.shard, None), awaited: false }));
-        let known = shared.clone();
+        let driver_shared = shared.clone();
         tasks.spawn("moves", async move {
             let driver = Driver {
                 tail: LogTail::open(CURSOR, log).await,
                 shard_client,
                 watermark,
-                shared: known,
-                under_way: BTreeSet::new(),
-                numbers: BTreeMap::new(),
-                count: 0,
-                again_at: None,
-                done_out,
-                updates: updates_out,
+                shared: driver_shared,
+                in_flight: BTreeSet::new(),
+                offers_by_id: BTreeMap::new(),
+                last_offer_id: 0,
+                retry_at: None,
+                done_tx,
+                updates: updates_tx,
             };
             driver.run(done).await;
         });
@@ -105,12 +105,12 @@ struct Driver {
     watermark: ReplicationWatermark,
     shared: Arc<Mutex<Shared>>,
     /// Offers that await a response.
-    under_way: BTreeSet<Offer>,
-    numbers: BTreeMap<u64, Offer>,
-    count: u64,
+    in_flight: BTreeSet<Offer>,
+    offers_by_id: BTreeMap<u64, Offer>,
+    last_offer_id: u64,
     /// After a rejected offer, the time at which offers resume.
-    again_at: Option<Instant>,
-    done_out: mpsc::UnboundedSender<(u64, Response)>,
+    retry_at: Option<Instant>,
+    done_tx: mpsc::UnboundedSender<(u64, Response)>,
     updates: watch::Sender<u64>,
 }
 
@@ -119,7 +119,7 @@ impl Driver {
         let log = self.tail.log.clone();
         if forgets_moves() {
             let slot = *log.committed.borrow();
-            self.tail.go_to(Some(Position { epoch: log.epoch, slot }));
+            self.tail.seek(Some(Position { epoch: log.epoch, slot }));
         }
         self.shared.lock().mover = Mover::new(log.shard, Some(self.tail.cursor()));
         // If the previous owner finished every move, the owner task was only waiting for the
@@ -127,21 +127,21 @@ impl Driver {
         self.wake_owner();
         let mut watermark = self.watermark.watermark();
         loop {
-            let offers_wait = self.make_offers(*watermark.borrow_and_update());
-            let room = self.shared.lock().mover.has_room();
-            let again_at = self.again_at;
+            let awaits_replication = self.make_offers(*watermark.borrow_and_update());
+            let has_capacity = self.shared.lock().mover.has_room();
+            let retry_at = self.retry_at;
             tokio::select! {
                 biased;
-                Some((number, response)) = done.recv() => self.answered(number, &response),
-                next = self.tail.next(room) => match next {
-                    Next::Frame(frame) => self.take(&frame),
+                Some((offer_id, response)) = done.recv() => self.on_response(offer_id, &response),
+                next = self.tail.next(has_capacity) => match next {
+                    Next::Frame(frame) => self.on_frame(&frame),
                     Next::Behind => self.catch_up().await,
                     Next::WriteCursor => self.write_cursor().await,
                     Next::Ended => return self.write_cursor().await,
                 },
-                Ok(()) = watermark.changed(), if offers_wait => {}
-                () = tokio::time::sleep_until(again_at.unwrap_or_else(Instant::now)), if again_at.is_some() => {
-                    self.again_at = None;
+                Ok(()) = watermark.changed(), if awaits_replication => {}
+                () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
+                    self.retry_at = None;
                 }
             }
         }
@@ -152,28 +152,28 @@ impl Driver {
     fn make_offers(&mut self, watermark: Slot) -> bool {
         let (ready, open, next): (Vec<Offer>, usize, Slot) = {
             let mover = &mut self.shared.lock().mover;
-            mover.reach(watermark);
-            (mover.offers().collect(), mover.open(), mover.next_slot())
+            mover.set_readable(watermark);
+            (mover.offers().collect(), mover.pending_count(), mover.next_slot())
         };
-        if self.again_at.is_none() {
-            for offer in ready.iter().filter(|offer| !self.under_way.contains(offer)) {
-                self.count += 1;
-                self.numbers.insert(self.count, *offer);
-                let Offer { conversation, n, ver, from, to } = *offer;
-                let (number, done) = (self.count, self.done_out.clone());
+        if self.retry_at.is_none() {
+            for offer in ready.iter().filter(|offer| !self.in_flight.contains(offer)) {
+                self.last_offer_id += 1;
+                self.offers_by_id.insert(self.last_offer_id, *offer);
+                let Offer { conversation, generation: n, ver, from, to } = *offer;
+                let (offer_id, done) = (self.last_offer_id, self.done_tx.clone());
                 let respond = Box::new(move |response| {
                     // The term may have ended, in which case the next owner repeats the offer.
-                    let _ = done.send((number, response));
+                    let _ = done.send((offer_id, response));
                 });
                 self.shard_client.send(Request {
                     shard: to,
                     conversation,
                     actor: system_actor(),
-                    command: MeshCommand::AcceptTransfer { n, ver, from },
+                    command: MeshCommand::AcceptTransfer { generation: n, ver, from },
                     respond,
                 });
             }
-            self.under_way.extend(&ready);
+            self.in_flight.extend(&ready);
         }
         let more = open > ready.len();
         if more {
@@ -182,20 +182,20 @@ impl Driver {
         more
     }
 
-    fn answered(&mut self, number: u64, response: &Response) {
-        let Some(offer) = self.numbers.remove(&number) else { return };
-        self.under_way.remove(&offer);
+    fn on_response(&mut self, offer_id: u64, response: &Response) {
+        let Some(offer) = self.offers_by_id.remove(&offer_id) else { return };
+        self.in_flight.remove(&offer);
         match response {
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: true })) => {
-                tracing::info!(conversation = %offer.conversation, to = %offer.to, n = offer.n, "moved");
+                tracing::info!(conversation = %offer.conversation, to = %offer.to, n = offer.generation, "moved");
                 metrics::counter!("hearth_moves_total").increment(1);
-                self.shared.lock().mover.transfer_accepted(offer.conversation, offer.n);
+                self.shared.lock().mover.transfer_accepted(offer.conversation, offer.generation);
                 self.wake_owner();
             }
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: false })) => {
-                self.shared.lock().mover.arrived(offer.conversation, offer.n);
+                self.shared.lock().mover.on_arrived(offer.conversation, offer.generation);
                 self.wake_owner();
-                self.again_at = Some(Instant::now() + OFFER_BACKOFF);
+                self.retry_at = Some(Instant::now() + OFFER_BACKOFF);
             }
             Response::Answered(_) | Response::Moved(_) => {
                 tracing::warn!(
@@ -204,14 +204,14 @@ impl Driver {
                     to = %offer.to,
                     "transfer not accepted, offering it again"
                 );
-                self.again_at = Some(Instant::now() + OFFER_BACKOFF);
+                self.retry_at = Some(Instant::now() + OFFER_BACKOFF);
             }
         }
     }
 
-    fn take(&mut self, frame: &LogFrame) {
+    fn on_frame(&mut self, frame: &LogFrame) {
         if self.tail.advance(frame).is_some() {
-            self.shared.lock().mover.take(frame);
+            self.shared.lock().mover.on_frame(frame);
             self.wake_owner();
         }
     }
@@ -226,10 +226,10 @@ impl Driver {
     /// Reads a page of the log from the store, and processes as many frames as the mover has
     /// capacity for.
     async fn catch_up(&mut self) {
-        let rows = match self.tail.page().await {
+        let rows = match self.tail.read_page().await {
             Page::Rows(rows) => rows,
             Page::Rebuilt(frame) => {
-                self.shared.lock().mover.take_rebuilt(&frame);
+                self.shared.lock().mover.on_rebuilt_frame(&frame);
                 return;
             }
             Page::RebuiltAll => {
@@ -243,7 +243,7 @@ impl Driver {
                 break;
             }
             match frame {
-                Ok(frame) => self.take(&frame),
+                Ok(frame) => self.on_frame(&frame),
                 // Skipping the row could leave a conversation without a shard.
                 Err(error) => {
                     tracing::error!(%error, "failed to decode a log row, moves are blocked until it is readable");

@@ -23,7 +23,7 @@ pub(super) struct Queries {
 impl Queries {
     /// Serves a query. All slots before `committed` are committed, and `now_ms` is the current
     /// time. `actor` is `None` if an edge queries on its own behalf.
-    pub(super) fn answer(
+    pub(super) fn serve(
         &self,
         entry: &Entry,
         to: ReplyTo,
@@ -31,7 +31,7 @@ impl Queries {
         query: Query,
         (committed, now_ms): (Slot, u64),
     ) {
-        if let Err(refusal) = readable(&entry.conversation, actor.as_ref()) {
+        if let Err(refusal) = check_readable(&entry.conversation, actor.as_ref()) {
             return to.reply(Err(refusal));
         }
         let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
@@ -43,13 +43,13 @@ impl Queries {
             }
             Query::History { before, after, limit, notes } => {
                 let reader = actor.filter(|_| notes).map(|actor| actor.user);
-                let page = Page::of(before, after, limit, head_seq);
+                let page = Page::new(before, after, limit, head_seq);
                 Read::History { conversation, page, reader, head_seq, head_ver }
             }
             Query::Thread { root, before, after, limit } => {
                 let page = actor.and_then(|actor| {
-                    let (of, bounds) = ((conversation, actor.user), (before, after, limit));
-                    ThreadPage::new(of, root, bounds, (head_seq, head_ver))
+                    let (scope, bounds) = ((conversation, actor.user), (before, after, limit));
+                    ThreadPage::new(scope, root, bounds, (head_seq, head_ver))
                 });
                 let Some(page) = page else {
                     let refusal = Refusal::new(ErrorCode::NotFound, "no such message");
@@ -64,7 +64,7 @@ impl Queries {
             Query::Inbox { after, limit } => {
                 let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 let page = if limit == 0 { LINES_MAX } else { limit.min(INBOX_PAGE_MAX).into() };
-                let (lines, more) = entry.conversation.inbox_lines(after.as_ref(), page);
+                let (lines, more) = entry.conversation.inbox_items(after.as_ref(), page);
                 let next = lines.last().filter(|_| more).map(|line| line.conversation);
                 if limit == 0 {
                     return to.reply(Ok(Answer::Inbox { lines, next, head_ver }));
@@ -105,19 +105,19 @@ impl Queries {
 
 /// Builds the read for a receipts query. In a channel it covers only the reader's own receipts, and
 /// has no read count.
-fn receipts(of: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
-    let conversation = of.id();
+fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
+    let conversation = state.id();
     if conversation.kind == ConversationKind::Channel {
         return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
     }
-    Read::Receipts { conversation, reader, members: of.members().keys().cloned().collect(), seq }
+    Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
 }
 
 fn inbox_needs_user() -> Refusal {
     Refusal::new(ErrorCode::BadRequest, "an inbox can only be read by its user")
 }
 
-fn readable(conversation: &Conversation, actor: Option<&Actor>) -> Result<(), Refusal> {
+fn check_readable(conversation: &Conversation, actor: Option<&Actor>) -> Result<(), Refusal> {
     match actor {
         Some(actor) => conversation.readable_by(&actor.tenant, &actor.user),
         None if conversation.facts().is_none()

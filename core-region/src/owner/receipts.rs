@@ -43,14 +43,14 @@ impl Receipts {
         (actor, signal): (&Actor, &Signal),
     ) {
         let Signal::Receipt { read, seq, private } = *signal else { return };
-        if entry.conversation.served_from(shard).is_err() {
+        if entry.conversation.check_served_by(shard).is_err() {
             // The conversation is in another shard, or is moving to one.
             return;
         }
         let reported = ReportedReceipt { read, seq, private };
         let receipt_update =
             entry.conversation.receive_receipt(actor, reported, entry.committed_seq);
-        let Some(ReceiptUpdate { receipts, signalled, audience }) = receipt_update else { return };
+        let Some(ReceiptUpdate { receipts, delivery, audience }) = receipt_update else { return };
         for receipt in receipts {
             if !self.uncommitted.add(receipt) {
                 metrics::counter!("hearth_receipts_dropped_total").increment(1);
@@ -58,23 +58,23 @@ impl Receipts {
         }
         let now = Instant::now();
         self.commit_at.get_or_insert(now + COMMIT_INTERVAL);
-        if let Some(signalled) = signalled.filter(|_| !self.are_shed) {
-            if let Some(announcement) = self.announcer.announce(signalled, audience) {
+        if let Some(delivery) = delivery.filter(|_| !self.are_shed) {
+            if let Some(announcement) = self.announcer.announce(delivery, audience) {
                 feed.signal(announcement);
             }
             self.announce_at.get_or_insert(now + ANNOUNCE_INTERVAL);
         }
     }
 
-    /// Performs the work that is due. With `at_once`, all batched receipts are committed without
+    /// Performs the work that is due. With `flush_now`, all batched receipts are committed without
     /// further delay.
-    pub(super) fn tick(&mut self, feed: &Feed, at_once: bool) {
+    pub(super) fn tick(&mut self, feed: &Feed, flush_now: bool) {
         let now = Instant::now();
-        if self.commit_at.is_some_and(|at| at_once || at <= now) {
-            self.hurry();
+        if self.commit_at.is_some_and(|at| flush_now || at <= now) {
+            self.flush();
         }
         if self.announce_at.is_some_and(|at| at <= now) {
-            self.announcer.next_interval().into_iter().for_each(|signalled| feed.signal(signalled));
+            self.announcer.next_interval().into_iter().for_each(|delivery| feed.signal(delivery));
             self.announce_at = self.announcer.is_in_use().then(|| now + ANNOUNCE_INTERVAL);
         }
     }
@@ -87,15 +87,15 @@ impl Receipts {
 
     /// Ends the current batch without waiting for its deadline, and queues its receipts for the
     /// next log frames. Returns the number of frames needed to write all queued receipts.
-    pub(super) fn hurry(&mut self) -> usize {
+    pub(super) fn flush(&mut self) -> usize {
         self.commit_at = None;
         self.uncommitted.release()
     }
 
     /// Returns whether receipts are queued for the log. If so, the owner must write a frame even if
     /// it has no changes to commit.
-    pub(super) fn is_leaving(&self) -> bool {
-        self.uncommitted.is_leaving()
+    pub(super) fn has_queued(&self) -> bool {
+        self.uncommitted.has_released()
     }
 
     pub(super) fn is_empty(&self) -> bool {

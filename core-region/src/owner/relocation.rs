@@ -11,7 +11,7 @@ use wire::change::Home;
 use wire::command::{Answer, MeshCommand};
 use wire::{ConversationId, ShardId, Slot};
 
-use super::decide::{Decider, ReplyTo, not_yet};
+use super::decide::{Decider, ReplyTo, transfer_not_ready};
 use super::entry::Entry;
 use super::moves::Moves;
 use crate::replication::watermark::ReplicationWatermark;
@@ -36,22 +36,22 @@ impl Relocation {
     }
 
     /// Returns how to redirect a request for this conversation, or `None` if it is served here.
-    pub(super) fn redirect(&mut self, entry: &Entry, here: ShardId) -> Option<Redirect> {
-        let elsewhere = entry.conversation.served_from(here).err()?;
+    pub(super) fn redirect(&mut self, entry: &Entry, local_shard: ShardId) -> Option<Redirect> {
+        let elsewhere = entry.conversation.check_served_by(local_shard).err()?;
         let id = entry.conversation.id();
-        let may_redirect = self.moves.may_redirect(&id, entry.away_before);
-        let confirmed = entry.is_confirmed();
-        Some(self.redirects.on_request(id, here, elsewhere, may_redirect, confirmed))
+        let may_redirect = self.moves.may_redirect(&id, entry.moved_before);
+        let confirmed = entry.is_location_confirmed();
+        Some(self.redirects.on_request(id, local_shard, elsewhere, may_redirect, confirmed))
     }
 
     pub(super) fn reloaded(&mut self, id: &ConversationId) {
-        self.redirects.reloaded(id);
+        self.redirects.on_reloaded(id);
     }
 
     /// Records that `MovedOut` was committed before the slot `before`. Watchers are notified once
     /// the conversation has arrived at its new shard.
     pub(super) fn departed(&mut self, id: ConversationId, to: Home, before: Slot) {
-        self.redirects.departed(id, to, before);
+        self.redirects.on_departed(id, to, before);
         self.moves.request_update();
     }
 
@@ -60,27 +60,29 @@ impl Relocation {
         self.moves.updates().await;
     }
 
-    /// See [`Redirects::look_again`].
-    pub(super) fn look_again(&mut self) -> (Vec<(ConversationId, Home)>, BTreeSet<ConversationId>) {
+    /// See [`Redirects::recheck`].
+    pub(super) fn poll_pending(
+        &mut self,
+    ) -> (Vec<(ConversationId, Home)>, BTreeSet<ConversationId>) {
         let moves = &self.moves;
-        self.redirects.look_again(|id, before| moves.may_redirect(id, before))
+        self.redirects.recheck(|id, before| moves.may_redirect(id, before))
     }
 
     /// Replies to an offer if the conversation is known to be in this shard. Otherwise returns the
     /// offer, which must then be decided on the state in the store, because memory alone cannot
     /// prove that the conversation is not here.
-    pub(super) fn answer_if_here(
+    pub(super) fn reply_if_local(
         &mut self,
         decider: &mut Decider,
         entry: Option<&Entry>,
         offer: PendingOffer,
     ) -> Option<PendingOffer> {
         let Some(entry) = entry else { return Some(offer) };
-        let Offer { n, ver, from, .. } = offer.offer;
-        let command = MeshCommand::AcceptTransfer { n, ver, from };
+        let Offer { generation: n, ver, from, .. } = offer.offer;
+        let command = MeshCommand::AcceptTransfer { generation: n, ver, from };
         let conversation = &entry.conversation;
         let decision = conversation.decide(decider.context(), &system_actor(), command, None);
-        let Decision::Already(decided) = decision else { return Some(offer) };
+        let Decision::AlreadyApplied(decided) = decision else { return Some(offer) };
         let answer = conversation.answer(decided, decider.region, None);
         let answer = self.with_replication(entry, offer.offer, answer);
         decider.reply(entry, offer.to, Ok(answer));
@@ -96,11 +98,11 @@ impl Relocation {
         offer: PendingOffer,
         loaded: Conversation,
     ) {
-        let offer = self.answer_if_here(decider, entry.as_ref(), offer);
+        let offer = self.reply_if_local(decider, entry.as_ref(), offer);
         let Some(PendingOffer { offer, to }) = offer else { return };
-        let is_settled = entry.as_ref().is_none_or(Entry::is_settled);
-        if !is_settled || decider.pending.is_backed_up() {
-            return to.reply(Err(not_yet()));
+        let is_projected = entry.as_ref().is_none_or(Entry::is_fully_projected);
+        if !is_projected || decider.pending.is_backed_up() {
+            return to.reply(Err(transfer_not_ready()));
         }
         let decision = loaded.admit(decider.context(), offer);
         let entry = entry.insert(Entry::new(loaded, decider.pending.committed()));
@@ -113,10 +115,11 @@ impl Relocation {
     /// region, for shards where the acknowledgement does not imply that (M5).
     fn with_replication(&mut self, entry: &Entry, offer: Offer, answer: Answer) -> Answer {
         let Answer::TransferAccepted { everywhere: false } = answer else { return answer };
-        let before = entry.touched.map_or(entry.away_before, Slot::next);
+        let before = entry.last_slot.map_or(entry.moved_before, Slot::next);
         let watermark = &self.watermark;
         let reached = |slot| watermark.wait_for(slot);
-        let everywhere = self.redirects.is_replicated(offer.conversation, offer.n, before, reached);
+        let everywhere =
+            self.redirects.is_replicated(offer.conversation, offer.generation, before, reached);
         Answer::TransferAccepted { everywhere }
     }
 }

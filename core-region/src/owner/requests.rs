@@ -43,41 +43,41 @@ impl Requests {
 
     /// Serves or queues a new request for a conversation.
     #[allow(clippy::result_large_err, reason = "the error moves the request into its queue")]
-    pub(super) fn arrive(&mut self, id: ConversationId, input: Input, dispatch: &mut Dispatch) {
+    pub(super) fn submit(&mut self, id: ConversationId, input: Input, dispatch: &mut Dispatch) {
         let pending = &dispatch.decider.pending;
         let is_note = id.kind == ConversationKind::User && input.request.is_command();
-        let is_held = if is_note { !pending.has_room_for_notes() } else { pending.is_backed_up() };
+        let must_queue = if is_note { !pending.accepts_notes() } else { pending.is_backed_up() };
         let (slot, is_known) = self.cache.slot(id);
         if !is_known {
             dispatch.loader.load(id);
         }
         let CacheSlot { entry, queue, .. } = slot;
         let serve = match entry {
-            Some(entry) if !is_held => Some(|request| dispatch.attempt(entry, request)),
+            Some(entry) if !must_queue => Some(|request| dispatch.try_serve(entry, request)),
             Some(_) | None => None,
         };
-        if !queue.arrive(QueuedRequest::new(input), serve) {
+        if !queue.submit(QueuedRequest::new(input), serve) {
             return;
         }
         self.waiting += 1;
         let ticket = queue.tickets().end - 1;
-        dispatch.look_up(id, slot, ticket);
-        if is_held && slot.queue.list() {
-            self.list_of(id).push_back(id);
+        dispatch.start_lookups(id, slot, ticket);
+        if must_queue && slot.queue.mark_listed() {
+            self.run_queue(id).push_back(id);
         }
     }
 
     /// Handles a transfer offer from another shard. Replies directly if possible, and otherwise
     /// loads the conversation first.
-    pub(super) fn offered(&mut self, offer: PendingOffer, dispatch: &mut Dispatch) {
+    pub(super) fn on_offer(&mut self, offer: PendingOffer, dispatch: &mut Dispatch) {
         let entry = self.cache.entry(&offer.offer.conversation).map(|entry| &*entry);
         let Dispatch { relocation, decider, loader, .. } = dispatch;
-        if let Some(offer) = relocation.answer_if_here(decider, entry, offer) {
+        if let Some(offer) = relocation.reply_if_local(decider, entry, offer) {
             loader.load_offered(offer);
         }
     }
 
-    fn list_of(&mut self, id: ConversationId) -> &mut VecDeque<ConversationId> {
+    fn run_queue(&mut self, id: ConversationId) -> &mut VecDeque<ConversationId> {
         if id.kind == ConversationKind::User {
             &mut self.runnable_streams
         } else {
@@ -91,36 +91,36 @@ impl Requests {
         while !dispatch.decider.pending.is_backed_up()
             && let Some(id) = self.runnable.pop_front()
         {
-            self.serve_some(id, dispatch, Pending::is_backed_up);
+            self.serve_batch(id, dispatch, Pending::is_backed_up);
         }
-        while dispatch.decider.pending.has_room_for_notes()
+        while dispatch.decider.pending.accepts_notes()
             && let Some(id) = self.runnable_streams.pop_front()
         {
-            self.serve_some(id, dispatch, |pending| !pending.has_room_for_notes());
+            self.serve_batch(id, dispatch, |pending| !pending.accepts_notes());
         }
     }
 
     #[allow(clippy::result_large_err, reason = "the error moves the request into its queue")]
-    fn serve_some(
+    fn serve_batch(
         &mut self,
         id: ConversationId,
         dispatch: &mut Dispatch,
-        is_over: impl Fn(&Pending) -> bool,
+        should_stop: impl Fn(&Pending) -> bool,
     ) {
         let Some(slot) = self.cache.peek(&id) else { return };
-        slot.queue.unlist();
+        slot.queue.mark_unlisted();
         let CacheSlot { entry: Some(entry), queue, .. } = slot else { return };
-        let (mut served, mut is_cut) = (0, false);
-        while !is_cut && queue.serve_first(|request| dispatch.attempt(entry, request)) {
+        let (mut served, mut is_preempted) = (0, false);
+        while !is_preempted && queue.serve_first(|request| dispatch.try_serve(entry, request)) {
             served += 1;
-            is_cut = served == REQUESTS_PER_TURN || is_over(&dispatch.decider.pending);
+            is_preempted = served == REQUESTS_PER_TURN || should_stop(&dispatch.decider.pending);
         }
-        let is_listed = is_cut && queue.list();
+        let is_rescheduled = is_preempted && queue.mark_listed();
         let first = slot.queue.head_ticket();
-        dispatch.look_up(id, slot, first);
+        dispatch.start_lookups(id, slot, first);
         self.waiting -= served;
-        if is_listed {
-            self.list_of(id).push_back(id);
+        if is_rescheduled {
+            self.run_queue(id).push_back(id);
         }
         self.cache.remove_if_nonexistent(&id);
     }
@@ -134,7 +134,7 @@ impl Requests {
             }
             Fetched::Offered { offer, loaded } => {
                 let id = offer.offer.conversation;
-                self.on_offered(offer, loaded, dispatch);
+                self.on_offer_loaded(offer, loaded, dispatch);
                 id
             }
             Fetched::Reloaded { id, loaded } => {
@@ -144,18 +144,18 @@ impl Requests {
             Fetched::LookupResult(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id);
-                dispatch.lookups.on_answer(slot, found, &dispatch.decider.starts);
+                dispatch.lookups.on_result(slot, found, &dispatch.decider.starts);
                 id
             }
             Fetched::Preloaded(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id).filter(|slot| slot.queue.has_issued(found.ticket));
-                dispatch.preloads.on_answer(slot.and_then(|slot| slot.entry.as_mut()), found);
+                dispatch.preloads.on_result(slot.and_then(|slot| slot.entry.as_mut()), found);
                 id
             }
             Fetched::Message(found) => {
                 let id = found.id;
-                dispatch.messages.on_answer(self.cache.peek(&id), *found);
+                dispatch.messages.on_result(self.cache.peek(&id), *found);
                 id
             }
         };
@@ -172,7 +172,7 @@ impl Requests {
                 let committed = dispatch.decider.pending.committed();
                 slot.entry = Some(Entry::new(*conversation, committed));
                 for ticket in slot.queue.tickets() {
-                    dispatch.look_up(id, slot, ticket);
+                    dispatch.start_lookups(id, slot, ticket);
                 }
             }
             Err(error) => {
@@ -181,13 +181,13 @@ impl Requests {
                 for request in slot.queue.drain() {
                     refuse_unreadable(request.input, "failed to load the conversation");
                 }
-                self.cache.forget(&id);
+                self.cache.remove(&id);
             }
         }
     }
 
     /// Handles the completed load of an offered conversation.
-    fn on_offered(&mut self, offer: PendingOffer, loaded: Loaded, dispatch: &mut Dispatch) {
+    fn on_offer_loaded(&mut self, offer: PendingOffer, loaded: Loaded, dispatch: &mut Dispatch) {
         let id = offer.offer.conversation;
         // An empty result means that the conversation was never created, as far as this region can
         // see.
@@ -197,11 +197,11 @@ impl Requests {
                 "the offered conversation cannot be read here yet; try again",
             )));
         };
-        let slot = self.cache.renew(id);
+        let slot = self.cache.reset(id);
         let Dispatch { relocation, decider, .. } = dispatch;
         relocation.accept(decider, &mut slot.entry, offer, *loaded);
         if slot.entry.is_none() && slot.queue.is_empty() {
-            self.cache.forget(&id);
+            self.cache.remove(&id);
         }
     }
 
@@ -211,19 +211,19 @@ impl Requests {
         let committed = dispatch.decider.pending.committed();
         let Some(entry) = self.cache.entry(&id) else { return };
         if let Ok(loaded) = loaded
-            && entry.is_settled()
-            && !entry.is_confirmed()
+            && entry.is_fully_projected()
+            && !entry.is_location_confirmed()
         {
-            self.cache.renew(id).entry = Some(Entry::new(*loaded, committed));
+            self.cache.reset(id).entry = Some(Entry::new(*loaded, committed));
         }
     }
 
     /// Schedules a conversation whose queued requests may now be ready.
     pub(super) fn make_runnable(&mut self, id: ConversationId) {
         if let Some(slot) = self.cache.peek(&id)
-            && slot.queue.list()
+            && slot.queue.mark_listed()
         {
-            self.list_of(id).push_back(id);
+            self.run_queue(id).push_back(id);
         }
     }
 }

@@ -13,14 +13,14 @@ use wire::{ErrorCode, ShardId};
 
 use crate::input::{Input, OwnerRequest};
 
-const ORDER: &[Work] = &[Work::Typing, Work::Receipts, Work::Reads];
+const SHED_ORDER: &[Work] = &[Work::Typing, Work::Receipts, Work::Reads];
 /// Retry delay suggested with a rejection.
 const RETRY_MS: u64 = 1_000;
 
 /// The load shedding state of one shard.
 pub(super) struct Shedding {
     shard: ShardId,
-    begun: Instant,
+    started_at: Instant,
     overload: Overload,
     /// The number of kinds of work that were being shed at the last reported change.
     reported: usize,
@@ -30,23 +30,23 @@ pub(super) struct Shedding {
 impl Shedding {
     pub(super) fn new(shard: ShardId) -> Self {
         let gauge = metrics::gauge!("hearth_shard_shed_kinds", "shard" => shard.to_string());
-        let (begun, overload) = (Instant::now(), Overload::new(ORDER, 0));
-        Self { shard, begun, overload, reported: 0, gauge }
+        let (started_at, overload) = (Instant::now(), Overload::new(SHED_ORDER, 0));
+        Self { shard, started_at, overload, reported: 0, gauge }
     }
 
-    fn ms_of(&self, now: Instant) -> u64 {
-        u64::try_from((now - self.begun).as_millis()).unwrap_or(u64::MAX)
+    fn elapsed_ms(&self, now: Instant) -> u64 {
+        u64::try_from((now - self.started_at).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Records the queueing delay of a request that is about to be served.
-    pub(super) fn served(&mut self, input: &Input) {
+    pub(super) fn record_delay(&mut self, input: &Input) {
         let now = Instant::now();
-        self.overload.waited(now - input.arrived, self.ms_of(now));
+        self.overload.on_dequeue(now - input.arrived, self.elapsed_ms(now));
     }
 
     /// Records that no request is queued.
     pub(super) fn idle(&mut self) {
-        self.overload.idle(self.ms_of(Instant::now()));
+        self.overload.on_idle(self.elapsed_ms(Instant::now()));
         self.report();
     }
 
@@ -63,7 +63,7 @@ impl Shedding {
     }
 
     fn report(&mut self) {
-        if !self.overload.take_report(self.ms_of(Instant::now())) {
+        if !self.overload.take_report(self.elapsed_ms(Instant::now())) {
             return;
         }
         let shed = self.overload.shed();
@@ -80,14 +80,14 @@ impl Shedding {
     }
 
     /// Rejects the request if it is being shed, and otherwise returns it.
-    pub(super) fn pass(&self, input: Input) -> Option<Input> {
+    pub(super) fn admit(&self, input: Input) -> Option<Input> {
         if !(is_read(&input.request) && self.sheds(Work::Reads)) {
             return Some(input);
         }
         if let Some(rid) = input.request.rid() {
             metrics::counter!("hearth_requests_shed_total").increment(1);
-            let why = "this conversation's shard is overloaded; try again later";
-            let refusal = Refusal::new(ErrorCode::Overloaded, why);
+            let message = "this conversation's shard is overloaded; try again later";
+            let refusal = Refusal::new(ErrorCode::Overloaded, message);
             input.from.reply(rid, Err(Refusal { retry_after_ms: Some(RETRY_MS), ..refusal }));
         }
         None
@@ -149,35 +149,35 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn under_overload_user_pages_are_rejected_and_other_requests_are_served() {
         let stream = Arc::new(Outbox::new("r1/edge/1".parse().unwrap(), 99, 99));
-        let arrives = |request| Input::new(stream.clone(), request, 20);
+        let input = |request| Input::new(stream.clone(), request, 20);
         let changes = |actor| {
             let query = Query::Changes { after_ver: 0, limit: 9 };
-            arrives(OwnerRequest::Query { rid: 7, actor, conversation: CONVERSATION, query })
+            input(OwnerRequest::Query { rid: 7, actor, conversation: CONVERSATION, query })
         };
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
         let send =
             OwnerRequest::Command { rid: 8, actor: ann(), conversation: CONVERSATION, command };
         let mut shedding = Shedding::new(SHARD);
-        for _ in ORDER {
+        for _ in SHED_ORDER {
             let late = changes(None);
             tokio::time::advance(Duration::from_secs(1)).await;
-            shedding.served(&late);
+            shedding.record_delay(&late);
         }
-        assert_eq!(shedding.take_change(), Some(ORDER));
-        assert!(shedding.pass(changes(Some(ann()))).is_none());
-        let mut answers = VecDeque::new();
-        stream.take(&mut answers).await;
-        let [Outgoing::Reply { rid: 7, outcome: Err(refusal), .. }] = answers.make_contiguous()
+        assert_eq!(shedding.take_change(), Some(SHED_ORDER));
+        assert!(shedding.admit(changes(Some(ann()))).is_none());
+        let mut replies = VecDeque::new();
+        stream.take(&mut replies).await;
+        let [Outgoing::Reply { rid: 7, outcome: Err(refusal), .. }] = replies.make_contiguous()
         else {
-            panic!("{answers:?}");
+            panic!("{replies:?}");
         };
         assert_eq!(refusal.code, ErrorCode::Overloaded);
         assert!(refusal.retry_after_ms.is_some());
-        assert!(shedding.pass(changes(None)).is_some(), "backfill is still served");
-        assert!(shedding.pass(arrives(send)).is_some());
+        assert!(shedding.admit(changes(None)).is_some(), "backfill is still served");
+        assert!(shedding.admit(input(send)).is_some());
         tokio::time::advance(Duration::from_secs(10)).await;
         shedding.idle();
-        assert!(shedding.pass(changes(Some(ann()))).is_some());
+        assert!(shedding.admit(changes(Some(ann()))).is_some());
     }
 }

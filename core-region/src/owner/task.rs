@@ -58,7 +58,7 @@ pub(crate) struct OwnerTask {
 
 impl OwnerTask {
     /// Starts a term. The tail of the log must already be projected.
-    pub(crate) fn begin(options: OwnerOptions, term: &Term, inputs: mpsc::Receiver<Input>) -> Self {
+    pub(crate) fn start(options: OwnerOptions, term: &Term, inputs: mpsc::Receiver<Input>) -> Self {
         let OwnerOptions { shard, store, limits, tasks, progress, .. } = &options;
         let region = options.node.region;
         let projector = Projector::start(
@@ -80,7 +80,7 @@ impl OwnerTask {
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);
         let moves =
             Moves::start(tasks, log.clone(), watermark.clone(), options.shard_client.clone());
-        progress.began(term);
+        progress.on_term_start(term);
         Trimmer::start(tasks, &log, &options);
         let (observer, window) = (progress.clone(), limits.consumer_frames_open);
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
@@ -121,7 +121,7 @@ impl OwnerTask {
             let more = !draining && self.serve_waiting();
             if let Some(shed) = self.shedding.take_change() {
                 self.dispatch.receipts.are_shed = shed.contains(&Work::Receipts);
-                self.progress.sheds(shed);
+                self.progress.set_shed(shed);
             }
             let wake = match self.launch(draining) {
                 Ok(wake) => wake,
@@ -136,11 +136,11 @@ impl OwnerTask {
             let reading = !draining && !self.backlog.is_full();
             let wake = [wake, self.dispatch.receipts.wake_at()].into_iter().flatten().min();
             let wake_at = wake.unwrap_or_else(Instant::now);
-            let turn = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 Some(append) = self.pipeline.appends.next() => self.on_append(append),
                 Some(read) = self.pipeline.fence_reads.next() => self.on_fence(read),
-                () = pipeline::renewed(&mut self.pipeline.held) => self.pipeline.on_renewed(),
+                () = pipeline::lease_changed(&mut self.pipeline.lease) => self.pipeline.on_lease_change(),
                 Some(fetched) = self.dispatch.loader.next() => {
                     self.requests.on_fetched(fetched, &mut self.dispatch);
                     Ok(())
@@ -148,16 +148,16 @@ impl OwnerTask {
                 () = self.committed.projected() => { self.on_projected(); Ok(()) }
                 () = self.dispatch.relocation.updates() => { self.on_moved(); Ok(()) }
                 Some(done) = self.replayed.recv() => {
-                    self.dispatch.feed.replayed(&done);
+                    self.dispatch.feed.finish_replay(&done);
                     Ok(())
                 }
                 () = &mut drain, if !draining => { draining = true; Ok(()) }
-                open = self.inputs.recv_many(&mut arrived, INPUTS_PER_ITERATION), if reading => {
+                received = self.inputs.recv_many(&mut arrived, INPUTS_PER_ITERATION), if reading => {
                     // All senders are dropped only when the intake stops, so no stream is left.
-                    draining |= open == 0;
+                    draining |= received == 0;
                     // An idle owner may have slept since it last read the clock.
                     self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
-                    arrived.drain(..).for_each(|input| self.take(input));
+                    arrived.drain(..).for_each(|input| self.on_input(input));
                     Ok(())
                 }
                 () = tokio::time::sleep_until(wake_at), if wake.is_some() => Ok(()),
@@ -170,13 +170,13 @@ impl OwnerTask {
                 }
                 () = std::future::ready(()), if more => Ok(()),
             };
-            if let Err(stopped) = turn {
+            if let Err(stopped) = result {
                 break TermEnd::Fenced(stopped);
             }
         };
         if matches!(ended, TermEnd::Drained(_)) {
             self.committed.finish().await;
-            self.progress.projected(self.dispatch.decider.pending.committed());
+            self.progress.set_projected(self.dispatch.decider.pending.committed());
         }
         let streams = self.dispatch.feed.into_streams().collect();
         (ended, ShutdownNotice { streams, inputs: self.inputs })
@@ -184,7 +184,7 @@ impl OwnerTask {
 
     /// Returns whether more requests can be accepted: no full frame is waiting, and queued requests
     /// and unprojected changes are below their limits.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let pending = &self.dispatch.decider.pending;
         !pending.is_backed_up()
             && self.requests.waiting() < self.limits.gated_per_shard
@@ -194,13 +194,13 @@ impl OwnerTask {
 
     /// Launches pending frames to the log. If pacing delays a frame, returns the time at which to
     /// try again.
-    fn launch(&mut self, at_once: bool) -> Result<Option<Instant>, Stopped> {
+    fn launch(&mut self, flush_now: bool) -> Result<Option<Instant>, Stopped> {
         let Dispatch { decider, feed, receipts, .. } = &mut self.dispatch;
-        receipts.tick(feed, at_once);
-        while (decider.pending.next_bytes() > 0 || receipts.is_leaving())
+        receipts.tick(feed, flush_now);
+        while (decider.pending.next_bytes() > 0 || receipts.has_queued())
             && self.committed.changes_unprojected() < self.limits.changes_unprojected
         {
-            let eager = at_once || decider.pending.is_backed_up();
+            let eager = flush_now || decider.pending.is_backed_up();
             match self.pipeline.may_launch(eager) {
                 Launch::Now => {}
                 Launch::At(when) => return Ok(Some(when)),
@@ -221,24 +221,24 @@ impl OwnerTask {
     fn serve_waiting(&mut self) -> bool {
         self.requests.serve_runnable(&mut self.dispatch);
         for _ in 0..INPUTS_PER_ITERATION {
-            if !self.has_room() {
+            if !self.has_capacity() {
                 return false;
             }
             let Some(input) = self.backlog.pop() else { return false };
-            self.arrive(input);
+            self.submit(input);
         }
         true
     }
 
     /// Handles a new input. A request is served immediately if there is capacity and the backlog is
     /// empty.
-    fn take(&mut self, input: Input) {
-        let Some(input) = self.shedding.pass(input) else { return };
+    fn on_input(&mut self, input: Input) {
+        let Some(input) = self.shedding.admit(input) else { return };
         match input.request {
             OwnerRequest::Attach => self.dispatch.feed.attach(input.from),
             OwnerRequest::Detach => {
                 self.dispatch.feed.detach(&input.from);
-                self.backlog.forget(&input.from);
+                self.backlog.remove_stream(&input.from);
             }
             OwnerRequest::Signal { actor, conversation, signal }
                 if !matches!(signal, Signal::Receipt { .. }) =>
@@ -251,8 +251,8 @@ impl OwnerTask {
             | OwnerRequest::Query { .. }
             | OwnerRequest::Watch { .. }
             | OwnerRequest::Unwatch { .. } => {
-                if self.backlog.is_empty() && self.has_room() {
-                    self.arrive(input);
+                if self.backlog.is_empty() && self.has_capacity() {
+                    self.submit(input);
                 } else {
                     self.backlog.push(input);
                 }
@@ -265,18 +265,20 @@ impl OwnerTask {
         self.backlog.len() + self.requests.waiting()
     }
 
-    fn arrive(&mut self, input: Input) {
-        self.shedding.served(&input);
+    fn submit(&mut self, input: Input) {
+        self.shedding.record_delay(&input);
         let id = match &input.request {
-            // Already handled in `take`.
+            // Already handled in `on_input`.
             OwnerRequest::Attach | OwnerRequest::Detach => return,
             OwnerRequest::Command { rid, conversation, command, .. } => {
-                if let Command::Mesh(MeshCommand::AcceptTransfer { n, ver, from }) = *command {
+                if let Command::Mesh(MeshCommand::AcceptTransfer { generation: n, ver, from }) =
+                    *command
+                {
                     let to = self.dispatch.decider.shard;
-                    let offer = Offer { conversation: *conversation, n, ver, from, to };
+                    let offer = Offer { conversation: *conversation, generation: n, ver, from, to };
                     let to = ReplyTo { rid: *rid, outbox: input.from };
                     let offer = PendingOffer { offer, to };
-                    return self.requests.offered(offer, &mut self.dispatch);
+                    return self.requests.on_offer(offer, &mut self.dispatch);
                 }
                 if let Some(refusal) = self.pipeline.refusal() {
                     return input.from.reply(*rid, Err(refusal));
@@ -298,7 +300,7 @@ impl OwnerTask {
                 *conversation
             }
         };
-        self.requests.arrive(id, input, &mut self.dispatch);
+        self.requests.submit(id, input, &mut self.dispatch);
     }
 
     /// Forwards a signal immediately or drops it. A signal is never queued and never loads a
@@ -309,20 +311,20 @@ impl OwnerTask {
             return;
         }
         let Some(entry) = self.requests.cache.entry(&conversation) else { return };
-        let known = &entry.conversation;
-        let may = known.readable_by(&actor.tenant, &actor.user).is_ok()
-            && known.shares_signals()
-            && known.served_from(self.dispatch.decider.shard).is_ok();
-        if may {
+        let state = &entry.conversation;
+        let is_allowed = state.readable_by(&actor.tenant, &actor.user).is_ok()
+            && state.shares_signals()
+            && state.check_served_by(self.dispatch.decider.shard).is_ok();
+        if is_allowed {
             self.dispatch.feed.signal(SignalDelivery { conversation, user: actor.user, signal });
         }
     }
 
     /// Handles the progress or completion of a move.
     fn on_moved(&mut self) {
-        let (arrived, waiting) = self.dispatch.relocation.look_again();
+        let (arrived, waiting) = self.dispatch.relocation.poll_pending();
         for (id, home) in arrived {
-            self.dispatch.feed.moved(id, home);
+            self.dispatch.feed.redirect(id, home);
         }
         for id in waiting {
             self.requests.make_runnable(id);
@@ -363,7 +365,7 @@ impl OwnerTask {
             // change.
             let committed = self.dispatch.decider.pending.committed();
             let (cache, waiting) = (&self.requests.cache, self.waiting());
-            self.progress.committed(committed, (cache.len(), cache.bytes()), waiting);
+            self.progress.set_committed(committed, (cache.len(), cache.bytes()), waiting);
             self.commit(in_flight);
         }
     }
@@ -371,11 +373,11 @@ impl OwnerTask {
     /// Handles a committed frame: sends its replies and deliveries in decision order.
     fn commit(&mut self, in_flight: InFlight) {
         let InFlight { frame, on_commit, launched } = in_flight;
-        self.pipeline.committed(&frame, launched);
+        self.pipeline.record_commit(&frame, launched);
         for change in &frame.changes {
             let id = change.conversation;
             if let Some(entry) = self.requests.cache.entry(&id) {
-                entry.note_committed(change);
+                entry.record_committed(change);
             }
             if let Event::MovedOut(out) = &change.event {
                 self.dispatch.relocation.departed(id, out.to, frame.slot.next());
@@ -387,10 +389,10 @@ impl OwnerTask {
         }
         let mut views = on_commit.views.into_iter().peekable();
         for (index, change) in frame.changes.iter().enumerate() {
-            let view = views.next_if(|(of, _)| *of == index).map(|(_, view)| view);
+            let view = views.next_if(|(view_index, _)| *view_index == index).map(|(_, view)| view);
             self.dispatch.feed.publish(change, &view);
         }
-        self.committed.take(frame);
+        self.committed.push(frame);
     }
 
     fn on_projected(&mut self) {
@@ -402,14 +404,14 @@ impl OwnerTask {
             for change in &frame.changes {
                 let id = change.conversation;
                 if let Some(entry) = self.requests.cache.entry(&id) {
-                    entry.note_projected(change);
+                    entry.record_projected(change);
                 }
                 // Measure here, because only fully projected conversations can be evicted.
                 self.requests.cache.measure(&id);
                 self.requests.make_runnable(id);
             }
         }
-        self.progress.projected(projected);
+        self.progress.set_projected(projected);
     }
 }
 

@@ -36,11 +36,11 @@ const ROWS_PER_READ: usize = 16;
 
 pub(super) struct Trimmer {
     log: CommittedLog,
-    here: RegionId,
+    local_region: RegionId,
     /// All regions of the shard's zone.
     zone: Vec<RegionId>,
     consumers: Vec<&'static str>,
-    kept: Duration,
+    retention: Duration,
     wall_clock: WallClock,
 }
 
@@ -49,17 +49,17 @@ impl Trimmer {
     pub(super) fn start(tasks: &Tasks, log: &CommittedLog, options: &OwnerOptions) {
         let trimmer = Self {
             log: log.clone(),
-            here: options.node.region,
+            local_region: options.node.region,
             zone: options.zone.clone(),
             consumers: options.consumers.names().chain([moves::CURSOR]).collect(),
-            kept: options.log_kept,
+            retention: options.log_retention,
             wall_clock: options.wall_clock.clone(),
         };
         tasks.spawn("trimmer", trimmer.run());
     }
 
     async fn run(self) {
-        let interval = (self.kept / CHECKS_PER_RETENTION).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let interval = (self.retention / CHECKS_PER_RETENTION).clamp(INTERVAL_MIN, INTERVAL_MAX);
         let trim = async {
             loop {
                 tokio::time::sleep(interval).await;
@@ -70,7 +70,7 @@ impl Trimmer {
                 }
             }
         };
-        self.log.over.run_until_cancelled(trim).await;
+        self.log.term_ended.run_until_cancelled(trim).await;
     }
 
     /// Runs one round of trimming. Returns `false` if this term will never have anything to trim
@@ -81,17 +81,17 @@ impl Trimmer {
         let committed = *self.log.committed.borrow();
         metrics::gauge!("hearth_log_frames", "shard" => shard.to_string())
             .set(committed.0.saturating_sub(trimmed.0) as f64);
-        let kept_ms = u64::try_from(self.kept.as_millis()).unwrap_or(u64::MAX);
-        let keep_since = self.wall_clock.unix_ms().saturating_sub(kept_ms);
+        let retention_ms = u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX);
+        let cutoff_ms = self.wall_clock.unix_ms().saturating_sub(retention_ms);
         // Usually the oldest row has not expired, and this is the only read of the log.
-        if !self.is_old(trimmed, keep_since).await? {
+        if !self.is_expired(trimmed, cutoff_ms).await? {
             return Ok(true);
         }
         let Some(readers) = self.readers().await? else { return Ok(false) };
-        let passed = if passes_readers() { committed } else { readers.passed() };
+        let passed = if ignores_readers() { committed } else { readers.passed() };
         let mut search = Search::new(trimmed, passed);
         while let Some(slot) = search.next() {
-            search.on(slot, self.is_old(slot, keep_since).await?);
+            search.on(slot, self.is_expired(slot, cutoff_ms).await?);
         }
         let before = search.found();
         if before > trimmed {
@@ -101,14 +101,14 @@ impl Trimmer {
         Ok(true)
     }
 
-    /// Returns whether the row in `slot` was written before `keep_since` (milliseconds since the
+    /// Returns whether the row in `slot` was written before `cutoff_ms` (milliseconds since the
     /// Unix epoch). Returns `false` for an unreadable row.
-    async fn is_old(&self, slot: Slot, keep_since: u64) -> Result<bool, StoreError> {
+    async fn is_expired(&self, slot: Slot, cutoff_ms: u64) -> Result<bool, StoreError> {
         let CommittedLog { store, shard, starts, .. } = &self.log;
         let rows = store.read_log(*shard, slot, ROWS_PER_READ).await?;
         let row = rows.iter().find(|row| starts.owns(row.at));
         let frame = row.and_then(|row| LogFrame::from_row(row).ok());
-        Ok(frame.is_some_and(|frame| frame.ts_ms < keep_since))
+        Ok(frame.is_some_and(|frame| frame.ts_ms < cutoff_ms))
     }
 
     /// Returns the positions of all readers of the log, or `None` if another core has claimed the
@@ -138,19 +138,19 @@ impl Trimmer {
     /// Returns the position of a region's follower, after making it durable in that region.
     async fn follower(&self, region: RegionId, projected: Position) -> Result<Slot, StoreError> {
         let CommittedLog { store, shard, starts, .. } = &self.log;
-        let (there, mark) = (store.at(region), Mark::Follower(region));
-        let position = if region == self.here {
+        let (region_store, mark) = (store.at(region), Mark::Follower(region));
+        let position = if region == self.local_region {
             projected
         } else {
-            there.mark(*shard, &mark).await?.unwrap_or_default()
+            region_store.mark(*shard, &mark).await?.unwrap_or_default()
         };
-        there.write_mark(*shard, &mark, position).await?;
+        region_store.write_mark(*shard, &mark, position).await?;
         Ok(starts.bound(position))
     }
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn passes_readers() -> bool {
+fn ignores_readers() -> bool {
     fail::fail_point!("trims-what-is-read", |_| true);
     false
 }

@@ -16,7 +16,7 @@ use crate::feed::replay::{self, After};
 use consumer::Projected;
 
 /// Replies with the conversation's heads and with the subset of `users` who are members.
-pub(super) fn answer(entry: &Entry, to: ReplyTo, users: &[UserId]) {
+pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
     let members = entry.conversation.members();
     let is_direct = entry.conversation.id().kind == ConversationKind::Direct;
     let pair = members.keys().filter(|_| is_direct).cloned().collect();
@@ -37,7 +37,7 @@ pub(super) struct Watches {
     pub(super) store: Arc<dyn Store>,
     pub(super) projected: Projected,
     /// One permit per running store read.
-    pub(super) reading: Arc<Semaphore>,
+    pub(super) read_permits: Arc<Semaphore>,
     pub(super) replays: mpsc::Sender<replay::Done>,
     pub(super) tasks: Tasks,
 }
@@ -56,16 +56,16 @@ impl Watches {
     ) {
         let (head_ver, outbox) = (entry.committed_ver, to.outbox.clone());
         // Reply before the first delivery, so that the edge knows where the watch starts.
-        answer(entry, to, users);
+        reply_watching(entry, to, users);
         match after {
             None if feed.is_watching(&outbox, &conversation) => {}
             Some(after) if after.ver < head_ver || after.may_be_lost(entry.committed_epoch) => {
                 let watch = feed.watch(&outbox, conversation, head_ver, true);
                 let Some(generation) = watch else { return };
                 // After a fork, the start of the replay is not known until the changes are read.
-                let shown_after =
+                let view_after =
                     if after.may_be_lost(entry.committed_epoch) { 0 } else { after.ver };
-                let view = entry.outline_after(self.region, shown_after);
+                let view = entry.outline_after(self.region, view_after);
                 let request = replay::Replay {
                     to: outbox,
                     conversation,
@@ -85,7 +85,7 @@ impl Watches {
     fn replay(&self, request: replay::Replay, committed: Slot) {
         let replay = replay::run(
             self.store.clone(),
-            self.reading.clone(),
+            self.read_permits.clone(),
             self.projected.clone(),
             committed,
             request,

@@ -43,33 +43,42 @@ pub(crate) enum ClaimError {
 pub(crate) struct Claim {
     store: Arc<dyn Store>,
     shard: ShardId,
-    me: NodeId,
+    node: NodeId,
     takeover: Takeover,
     /// Results of operations that ran ahead of time, kept until the state machine requests them.
-    ahead: Vec<(Op, OpResult)>,
+    prefetched: Vec<(Op, OpResult)>,
     has_read_marks: bool,
-    began: Instant,
-    last: Instant,
+    started_at: Instant,
+    last_step_at: Instant,
 }
 
 impl Claim {
-    /// Creates a claim for the node `me`. `observed` is the shard's lease, if it was just read.
+    /// Creates a claim for the node `node`. `observed` is the shard's lease, if it was just read.
     ///
     /// # Errors
     /// Fails if the claim cannot succeed.
     pub(crate) fn new(
         store: Arc<dyn Store>,
         shard: ShardId,
-        me: NodeId,
+        node: NodeId,
         claimant: Claimant,
         observed: Option<&Lease>,
     ) -> Result<Self, ClaimError> {
         let takeover = match observed {
-            Some(lease) => Takeover::over(lease, claimant)?,
+            Some(lease) => Takeover::from_lease(lease, claimant)?,
             None => Takeover::new(claimant),
         };
-        let (ahead, now) = (Vec::new(), Instant::now());
-        Ok(Self { store, shard, me, takeover, ahead, has_read_marks: false, began: now, last: now })
+        let (prefetched, now) = (Vec::new(), Instant::now());
+        Ok(Self {
+            store,
+            shard,
+            node,
+            takeover,
+            prefetched,
+            has_read_marks: false,
+            started_at: now,
+            last_step_at: now,
+        })
     }
 
     /// Runs all steps before the claim is written, including the wait until a dead owner can no
@@ -78,9 +87,10 @@ impl Claim {
     /// # Errors
     /// Fails if the takeover fails.
     pub(crate) async fn prepare(mut self) -> Result<Self, ClaimError> {
-        while let Some(todo) = self.takeover.next().filter(|todo| !matches!(todo, Op::Claim { .. }))
+        while let Some(next_op) =
+            self.takeover.next().filter(|next_op| !matches!(next_op, Op::Claim { .. }))
         {
-            self.step(todo).await?;
+            self.step(next_op).await?;
         }
         Ok(self)
     }
@@ -90,37 +100,37 @@ impl Claim {
     /// # Errors
     /// Fails if the takeover fails or the tail of the log cannot be decoded.
     pub(crate) async fn finish(mut self) -> Result<Term, ClaimError> {
-        while let Some(todo) = self.takeover.next() {
-            self.step(todo).await?;
+        while let Some(next_op) = self.takeover.next() {
+            self.step(next_op).await?;
         }
-        let Self { store, shard, takeover, began, last, .. } = self;
+        let Self { store, shard, takeover, started_at, last_step_at, .. } = self;
         let term = takeover.finished().ok_or(TakeoverError::UnexpectedResult)?;
         project_tail(&store, shard, &term).await?;
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "project")
-            .record(last.elapsed());
-        metrics::histogram!("hearth_takeover_seconds").record(began.elapsed());
+            .record(last_step_at.elapsed());
+        metrics::histogram!("hearth_takeover_seconds").record(started_at.elapsed());
         tracing::info!(
             epoch = term.epoch.0,
             start = term.start.0,
             tail = term.tail.len(),
-            took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
+            took_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX),
             "took over the shard"
         );
         Ok(term)
     }
 
-    async fn step(&mut self, todo: Op) -> Result<(), ClaimError> {
-        let step = name(&todo);
-        if let Op::WaitUntil { .. } = todo {
+    async fn step(&mut self, next_op: Op) -> Result<(), ClaimError> {
+        let step = step_name(&next_op);
+        if let Op::WaitUntil { .. } = next_op {
             tracing::info!("waiting for the previous owner's timed lease to expire");
         }
-        if let Op::ReadMarks { .. } = todo
+        if let Op::ReadMarks { .. } = next_op
             && std::mem::replace(&mut self.has_read_marks, true)
         {
             // Rows are still being replicated to this region.
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
-        let done = match self.result_of(todo).await {
+        let done = match self.execute(next_op).await {
             Ok(done) => done,
             Err(error) => {
                 tracing::debug!(%error, step, "takeover step: outcome unknown, retrying");
@@ -130,32 +140,33 @@ impl Claim {
         };
         self.takeover.on(done)?;
         let now = Instant::now();
-        metrics::histogram!("hearth_takeover_step_seconds", "step" => step).record(now - self.last);
-        self.last = now;
+        metrics::histogram!("hearth_takeover_step_seconds", "step" => step)
+            .record(now - self.last_step_at);
+        self.last_step_at = now;
         Ok(())
     }
 
     /// Performs an operation, along with any later operations that may run concurrently. If one of
     /// those fails, it is repeated when its step is reached.
-    async fn result_of(&mut self, todo: Op) -> Result<OpResult, StoreError> {
-        if let Some(at) = self.ahead.iter().position(|(op, _)| *op == todo) {
-            return Ok(self.ahead.swap_remove(at).1);
+    async fn execute(&mut self, next_op: Op) -> Result<OpResult, StoreError> {
+        if let Some(at) = self.prefetched.iter().position(|(op, _)| *op == next_op) {
+            return Ok(self.prefetched.swap_remove(at).1);
         }
-        let perform = |op| perform(&self.store, self.shard, &self.me, op);
-        let mut ahead = self.takeover.ahead();
-        ahead.retain(|op| self.ahead.iter().all(|(done, _)| done != op));
+        let perform = |op| perform(&self.store, self.shard, &self.node, op);
+        let mut prefetched = self.takeover.concurrent_ops();
+        prefetched.retain(|op| self.prefetched.iter().all(|(done, _)| done != op));
         let (done, results) =
-            tokio::join!(perform(todo), join_all(ahead.iter().cloned().map(perform)));
-        let results = ahead.into_iter().zip(results);
-        self.ahead.extend(results.filter_map(|(op, result)| Some((op, result.ok()?))));
+            tokio::join!(perform(next_op), join_all(prefetched.iter().cloned().map(perform)));
+        let results = prefetched.into_iter().zip(results);
+        self.prefetched.extend(results.filter_map(|(op, result)| Some((op, result.ok()?))));
         done
     }
 }
 
-fn name(todo: &Op) -> &'static str {
-    match todo {
+fn step_name(next_op: &Op) -> &'static str {
+    match next_op {
         Op::ReadLease => "read_lease",
-        Op::ReadCores { .. } | Op::WaitUntil { .. } | Op::BreakCores { .. } => "break",
+        Op::ReadCores { .. } | Op::WaitUntil { .. } | Op::RevokeCores { .. } => "break",
         Op::Claim { .. } => "claim",
         Op::WriteFence { .. } => "fence",
         Op::ReadMarks { .. } => "marks",
@@ -168,35 +179,35 @@ fn name(todo: &Op) -> &'static str {
 async fn perform(
     store: &Arc<dyn Store>,
     shard: ShardId,
-    me: &NodeId,
-    todo: Op,
+    node: &NodeId,
+    next_op: Op,
 ) -> Result<OpResult, StoreError> {
-    Ok(match todo {
+    Ok(match next_op {
         Op::ReadLease => OpResult::Lease(store.lease(shard).await?),
         Op::ReadCores { region } => {
             let leases = store.core_leases(shard.zone, region).await?;
             OpResult::Cores { leases, replied_at: clock::now() }
         }
-        Op::WaitUntil { until } => OpResult::Clock(waited(until).await),
-        Op::BreakCores { region, lives } => {
+        Op::WaitUntil { until } => OpResult::Clock(wait_until(until).await),
+        Op::RevokeCores { region, heartbeats: incarnations } => {
             let mut all = Cas::Applied;
-            for (incarnation, beat) in lives {
-                let of = CoreKey { zone: shard.zone, region, incarnation };
-                if store.break_core(of, beat).await? == Cas::Refused {
+            for (incarnation, beat) in incarnations {
+                let key = CoreKey { zone: shard.zone, region, incarnation };
+                if store.break_core(key, beat).await? == Cas::Refused {
                     all = Cas::Refused;
                 }
             }
             OpResult::Cas(all)
         }
         Op::Claim { observed, nonce, fence_mode } => {
-            OpResult::Cas(store.claim(shard, observed, me, nonce, fence_mode).await?)
+            OpResult::Cas(store.claim(shard, observed, node, nonce, fence_mode).await?)
         }
         Op::WriteFence { epoch } => {
             store.write_fence(shard, epoch).await?;
             OpResult::Fenced
         }
-        Op::ReadMarks { across } => {
-            let checkpoint = if across { Mark::Follower(me.region) } else { Mark::Checkpoint };
+        Op::ReadMarks { cross_region: across } => {
+            let checkpoint = if across { Mark::Follower(node.region) } else { Mark::Checkpoint };
             let (checkpoint, committed) = tokio::try_join!(
                 store.mark(shard, &checkpoint),
                 store.mark(shard, &Mark::Committed)
@@ -216,7 +227,7 @@ async fn perform(
 
 /// Waits until the lease clock reaches `until`. The fail point is for the simulator's mutation
 /// tests and has no effect in other builds.
-async fn waited(until: Uptime) -> Uptime {
+async fn wait_until(until: Uptime) -> Uptime {
     fail::fail_point!("lease-not-waited-for", |_| until);
     clock::until(until).await
 }

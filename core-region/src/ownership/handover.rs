@@ -7,17 +7,17 @@ use mesh::Mesh;
 use wire::stream::{FromOwner, NodeReply, NodeRequest, Purpose};
 use wire::{NodeId, ShardId};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Requests that `successor` claim the shard. A failure is only logged, because the successor also
 /// learns of the change through gossip.
 pub(super) async fn request_claim(mesh: &Mesh, shard: ShardId, successor: &NodeId) {
-    let notified = tokio::time::timeout(ANSWER_TIMEOUT, async {
+    let notified = tokio::time::timeout(REPLY_TIMEOUT, async {
         let channel = mesh.open(successor, Purpose::Control).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(NodeRequest::Handover { rid: 1, shard }.to_bytes()).await.ok()?;
-        let answer = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
-        matches!(answer, NodeReply::Done { rid: 1, result: Ok(()) }).then_some(())
+        let reply = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
+        matches!(reply, NodeReply::Done { rid: 1, result: Ok(()) }).then_some(())
     });
     if !matches!(notified.await, Ok(Some(()))) {
         tracing::info!(%successor, "failed to notify the successor of the handover, relying on gossip");

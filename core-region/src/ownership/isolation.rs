@@ -51,10 +51,10 @@ pub(super) async fn wait_while_isolated(
 /// Waits while all other nodes reject this process because a newer instance of the same node is
 /// running. The store cannot distinguish the two, because they have the same node ID.
 async fn wait_while_superseded(options: &OwnershipOptions, on_wait: &impl Fn(NodeId)) {
-    let Some(why) = options.mesh.outlived() else { return };
-    tracing::warn!(why, "this process will not claim any shard");
+    let Some(reason) = options.mesh.superseded_reason() else { return };
+    tracing::warn!(reason, "this process will not claim any shard");
     on_wait(options.node.clone());
-    while options.mesh.outlived().is_some() {
+    while options.mesh.superseded_reason().is_some() {
         tokio::time::sleep(poll_interval(options.limits.lease.claim_wait())).await;
     }
 }
@@ -104,9 +104,9 @@ async fn wait_for_lease_expiry(
             unchanged_since = Instant::now();
         }
         if let Ok(leases) = options.store.core_leases(shard.zone, holder.region).await {
-            let held = leases.into_iter().filter(|lease| lease.node == holder && !lease.broken);
+            let active = leases.into_iter().filter(|lease| lease.node == holder && !lease.broken);
             let renewals: HashMap<_, _> =
-                held.map(|lease| (lease.incarnation, lease.beat)).collect();
+                active.map(|lease| (lease.incarnation, lease.beat)).collect();
             if renewals != last_renewals {
                 last_renewals = renewals;
                 unchanged_since = Instant::now();
@@ -118,7 +118,7 @@ async fn wait_for_lease_expiry(
             // A failed read is no evidence that the owner is dead.
             unchanged_since = Instant::now();
         }
-        tokio::time::sleep(poll_interval(timing.renewal())).await;
+        tokio::time::sleep(poll_interval(timing.renew_interval())).await;
     }
 }
 
@@ -130,7 +130,7 @@ fn poll_interval(renewal: Duration) -> Duration {
 fn takeover_waits_for_lease(options: &OwnershipOptions, shard: ShardId, lease: &Lease) -> bool {
     let by_lease =
         shard.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-    by_lease || lease.left_by(shard.durability, options.node.region).is_some()
+    by_lease || lease.remote_term(shard.durability, options.node.region).is_some()
 }
 
 /// Returns the owner recorded in the store, unless it is this core, it has released the shard, or
@@ -144,7 +144,9 @@ async fn owner_to_wait_for(options: &OwnershipOptions, shard: ShardId) -> Option
                 return None;
             }
             Ok(lease) => return lease.owner.filter(|owner| *owner != options.node),
-            Err(_) => tokio::time::sleep(poll_interval(options.limits.lease.renewal())).await,
+            Err(_) => {
+                tokio::time::sleep(poll_interval(options.limits.lease.renew_interval())).await
+            }
         }
     }
 }

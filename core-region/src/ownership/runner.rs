@@ -105,50 +105,50 @@ impl Runner {
             node = %self.shared.node,
             shard = %self.shard
         );
-        self.live().instrument(span).await;
+        self.run_loop().instrument(span).await;
     }
 
-    async fn live(mut self) {
+    async fn run_loop(mut self) {
         let stopping = self.shared.tasks.stopping();
         loop {
             let wanted = stopping.run_until_cancelled(self.wait_until_desired()).await;
             if wanted.is_none() {
-                return self.elsewhere(None);
+                return self.set_not_owner(None);
             }
-            let shut_out = tokio::select! {
-                () = stopping.cancelled() => return self.elsewhere(None),
-                () = unwanted(&mut self.desired_owner, self.handoff_until) => true,
+            let is_unwanted = tokio::select! {
+                () = stopping.cancelled() => return self.set_not_owner(None),
+                () = wait_until_undesired(&mut self.desired_owner, self.handoff_until) => true,
                 Some(_) = self.handoff.recv() => false,
                 () = isolation::wait_while_isolated(&self.shared, self.shard, |owner| {
                     self.state.send_replace(ShardState::Elsewhere { owner: Some(owner) });
                 }) => false,
             };
-            if shut_out {
+            if is_unwanted {
                 continue;
             }
             self.state.send_replace(ShardState::Claiming);
             let claim = tokio::select! {
-                () = stopping.cancelled() => return self.elsewhere(None),
+                () = stopping.cancelled() => return self.set_not_owner(None),
                 claim = Self::prepare(&self.shared, self.shard, &mut self.handoff) => claim,
-                () = unwanted(&mut self.desired_owner, self.handoff_until) => {
+                () = wait_until_undesired(&mut self.desired_owner, self.handoff_until) => {
                     tracing::debug!("the desired owner has changed, abandoning the claim");
                     continue;
                 }
                 never = Self::request_release(&self.shared, self.shard) => match never {},
             };
             // If the desired owner changes from here on, the shard is handed over after the claim.
-            let taken = match claim {
+            let claimed = match claim {
                 Ok(claim) => tokio::select! {
-                    taken = stopping.run_until_cancelled(claim.finish()) => taken,
+                    claimed = stopping.run_until_cancelled(claim.finish()) => claimed,
                     never = Self::request_release(&self.shared, self.shard) => match never {},
                 },
                 Err(error) => Some(Err(error)),
             };
-            match taken {
-                None => return self.elsewhere(None),
+            match claimed {
+                None => return self.set_not_owner(None),
                 Some(Ok(term)) => self.serve(term).await,
                 Some(Err(error)) => {
-                    self.elsewhere(self.log_claim_error(&error));
+                    self.set_not_owner(self.log_claim_error(&error));
                     stopping.run_until_cancelled(self.backoff.pause()).await;
                 }
             }
@@ -165,7 +165,7 @@ impl Runner {
                 DesiredOwner::Nobody => Some(None),
             };
             if let Some(owner) = owner {
-                self.elsewhere(owner);
+                self.set_not_owner(owner);
             }
             tokio::select! {
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },
@@ -178,7 +178,7 @@ impl Runner {
         }
     }
 
-    fn elsewhere(&self, owner: Option<NodeId>) {
+    fn set_not_owner(&self, owner: Option<NodeId>) {
         self.state.send_replace(ShardState::Elsewhere { owner });
     }
 
@@ -189,7 +189,7 @@ impl Runner {
         shard: ShardId,
         handoff: &mut mpsc::Receiver<NodeId>,
     ) -> Result<Claim, ClaimError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut lease = shared.store.lease(shard).await.ok();
         let owner = lease.as_ref().and_then(|lease| lease.owner.clone());
         if let Some(owner) = owner.filter(|owner| *owner != shared.node) {
@@ -212,7 +212,7 @@ impl Runner {
             lease = lease.filter(|lease| lease.fence_mode == FenceMode::Read);
         }
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
-            .record(began.elapsed());
+            .record(started_at.elapsed());
         let claimant = claimant(shared, shard).await;
         Claim::new(shared.store.clone(), shard, shared.node.clone(), claimant, lease.as_ref())?
             .prepare()
@@ -230,24 +230,26 @@ impl Runner {
             let is_alive = |node: &NodeId| {
                 *node != shared.node && shared.mesh.membership().borrow().is_alive(node)
             };
-            let left =
-                lease.left_by(shard.durability, shared.node.region).map(|acting| acting.region);
-            let owner = lease
-                .owner
-                .filter(|owner| is_alive(owner) && left.is_none_or(|left| owner.region == left));
+            let previous_region =
+                lease.remote_term(shard.durability, shared.node.region).map(|acting| acting.region);
+            let owner = lease.owner.filter(|owner| {
+                is_alive(owner)
+                    && previous_region.is_none_or(|previous_region| owner.region == previous_region)
+            });
             if let Some(owner) = &owner {
                 // An owner that serves the shard keeps the probe stream open.
-                let serves = tokio::time::timeout(
+                let probe = tokio::time::timeout(
                     PROBE_TIMEOUT,
                     handover::wait_until_released(&shared.mesh, shard, owner),
                 )
                 .await;
-                if serves.is_err() {
+                if probe.is_err() {
                     continue;
                 }
             }
             let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
-            let mut neighbours = cores.filter(|node| Some(node.region) == left && is_alive(node));
+            let mut neighbours =
+                cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
             if let Some(holder) = owner.or_else(|| neighbours.next()) {
                 tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");
                 handover::request_claim(&shared.mesh, shard, &holder).await;
@@ -271,13 +273,13 @@ impl Runner {
 
     /// Serves the shard for one term.
     async fn serve(&mut self, term: Term) {
-        let began = Instant::now();
-        self.forget_handoffs();
+        let started_at = Instant::now();
+        self.discard_handoffs();
         let (epoch, nonce) = (term.epoch, term.nonce);
-        let timed = term.ack_by != AckBy::Fence;
+        let uses_timed_lease = term.ack_by != AckBy::Fence;
         let forks = term.forks.clone();
-        let (inputs_out, inputs) = mpsc::channel(self.shared.limits.inputs_per_shard);
-        let serving = OwnerTask::begin(self.options(), &term, inputs);
+        let (inputs_tx, inputs) = mpsc::channel(self.shared.limits.inputs_per_shard);
+        let serving = OwnerTask::start(self.options(), &term, inputs);
         drop(term);
         let Self { shard, shared, .. } = &*self;
         let (node, store) = (shared.node.clone(), shared.store.clone());
@@ -287,29 +289,29 @@ impl Runner {
             node,
             store,
             progress,
-            inputs: inputs_out.clone(),
+            inputs: inputs_tx.clone(),
             epoch,
             nonce,
         };
-        self.state.send_replace(ShardState::Serving(TermHandle { inputs: inputs_out }));
-        let (why_out, mut why) = oneshot::channel();
+        self.state.send_replace(ShardState::Serving(TermHandle { inputs: inputs_tx }));
+        let (reason_tx, mut stop_reason) = oneshot::channel();
         let stopping = self.shared.tasks.stopping();
         let (desired_owner, state) = (&mut self.desired_owner, &self.state);
         let (handoff_until, draining) = (self.handoff_until, self.draining.clone());
-        let (late_out, late) = oneshot::channel::<()>();
+        let (draining_tx, draining_rx) = oneshot::channel::<()>();
         let drain = async move {
-            let wanted = successor_wanted(desired_owner, handoff_until, &draining);
+            let wanted = wait_for_successor(desired_owner, handoff_until, &draining);
             let reason = tokio::select! {
                 successor = wanted => StopReason::Successor(successor),
                 () = stopping.cancelled() => StopReason::Stopping,
             };
             state.send_modify(ShardState::hand_over);
             // Both receivers live as long as this term.
-            let _ = why_out.send(reason);
-            let _ = late_out.send(());
+            let _ = reason_tx.send(reason);
+            let _ = draining_tx.send(());
         };
-        let too_late = async move {
-            if late.await.is_ok() {
+        let drain_timeout = async move {
+            if draining_rx.await.is_ok() {
                 tokio::time::sleep(DRAIN_TIMEOUT).await;
             } else {
                 std::future::pending::<()>().await;
@@ -317,26 +319,28 @@ impl Runner {
         };
         let ended = tokio::select! {
             ended = AssertUnwindSafe(serving.run(drain)).catch_unwind() => ended.ok(),
-            () = too_late => None,
+            () = drain_timeout => None,
             never = salvager.run(forks).then(|()| std::future::pending()) => never,
         };
-        if began.elapsed() > TERM_STABLE_AFTER {
+        if started_at.elapsed() > TERM_STABLE_AFTER {
             self.backoff.reset();
         }
         match ended {
             Some((TermEnd::Drained(end), notice)) => {
-                let why = why.try_recv().ok();
-                if let Some(end) = end.filter(|_| timed) {
+                let stop_reason = stop_reason.try_recv().ok();
+                if let Some(end) = end.filter(|_| uses_timed_lease) {
                     self.release(epoch, nonce, end).await;
                 }
-                self.hand_over(why, notice).await;
+                self.hand_over(stop_reason, notice).await;
             }
-            Some((TermEnd::Fenced(stopped), notice)) => self.fenced(epoch.0, stopped, notice).await,
+            Some((TermEnd::Fenced(stopped), notice)) => {
+                self.on_fenced(epoch.0, stopped, notice).await
+            }
             None => {
                 // The task panicked or the drain timed out, which is treated as a crash. The
                 // streams see their queue close.
                 tracing::error!(epoch = epoch.0, "term ended abnormally");
-                self.elsewhere(None);
+                self.set_not_owner(None);
                 self.backoff.pause().await;
             }
         }
@@ -348,7 +352,7 @@ impl Runner {
         OwnerOptions {
             shard: self.shard,
             zone: zone.map(|zone| zone.regions.clone()).unwrap_or_default(),
-            log_kept: zone.map_or(Duration::MAX, |zone| zone.log_kept),
+            log_retention: zone.map_or(Duration::MAX, |zone| zone.log_kept),
             node: self.shared.node.clone(),
             store: self.shared.store.clone(),
             limits: self.shared.limits.clone(),
@@ -358,7 +362,7 @@ impl Runner {
             world: self.shared.world.clone(),
             consumers: self.shared.consumers.clone(),
             wall_clock: self.shared.mesh.wall_clock(),
-            timed_lease: self.shared.lease_renewers.of(self.shard.zone),
+            timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
         }
     }
 
@@ -377,16 +381,16 @@ impl Runner {
         }
     }
 
-    async fn hand_over(&mut self, why: Option<StopReason>, notice: ShutdownNotice) {
-        let Some(StopReason::Successor(successor)) = why else {
+    async fn hand_over(&mut self, stop_reason: Option<StopReason>, notice: ShutdownNotice) {
+        let Some(StopReason::Successor(successor)) = stop_reason else {
             tracing::info!("stopped serving");
-            self.elsewhere(None);
+            self.set_not_owner(None);
             return notice.end(&StreamEnd::Stopping);
         };
-        self.forget_handoffs();
+        self.discard_handoffs();
         // Notify the successor first, because it may be waiting. Then notify the edges, which
         // connect to it immediately.
-        self.elsewhere(Some(successor.clone()));
+        self.set_not_owner(Some(successor.clone()));
         handover::request_claim(&self.shared.mesh, self.shard, &successor).await;
         tracing::info!(%successor, "handed the shard over");
         notice.end(&StreamEnd::NotOwner { owner: Some(successor) });
@@ -395,25 +399,25 @@ impl Runner {
     /// Discards handover requests received before or during this core's term, which are already
     /// fulfilled. After the term they would look new, and this core would take the shard back from
     /// its successor.
-    fn forget_handoffs(&mut self) {
+    fn discard_handoffs(&mut self) {
         while let Ok(handoff_from) = self.handoff.try_recv() {
             tracing::debug!(%handoff_from, "discarding a handover request that is already fulfilled");
         }
     }
 
-    async fn fenced(&mut self, epoch: u64, stopped: Stopped, notice: ShutdownNotice) {
+    async fn on_fenced(&mut self, epoch: u64, stopped: Stopped, notice: ShutdownNotice) {
         let lease =
             tokio::time::timeout(OWNER_HINT_TIMEOUT, self.shared.store.lease(self.shard)).await;
         let owner = lease.ok().and_then(Result::ok).and_then(|lease| lease.owner);
         let owner = owner.filter(|owner| *owner != self.shared.node);
-        let what = if stopped.fence.is_some() {
+        let cause = if stopped.fence.is_some() {
             "another core owns the shard"
         } else {
             "the timed lease was revoked"
         };
-        tracing::warn!(epoch, %stopped, ?owner, what, "fenced, no longer acknowledging changes");
+        tracing::warn!(epoch, %stopped, ?owner, cause, "fenced, no longer acknowledging changes");
         metrics::counter!("hearth_terms_fenced_total").increment(1);
-        self.elsewhere(owner.clone());
+        self.set_not_owner(owner.clone());
         notice.end(&StreamEnd::NotOwner { owner });
         // If the cores disagree on the owner, let the other core serve for a while before
         // reclaiming the shard.
@@ -426,24 +430,24 @@ impl Runner {
 /// setting. Waits until the lease is registered (L4).
 async fn claimant(shared: &OwnershipOptions, shard: ShardId) -> Claimant {
     let untimed = Claimant::untimed(Nonce(rand::random()), shared.node.region, shard.durability);
-    let Some(mut held) = shared.lease_renewers.of(shard.zone) else { return untimed };
+    let Some(mut lease) = shared.lease_renewers.for_zone(shard.zone) else { return untimed };
     let by_lease = shared.world.zone(shard.zone).is_some_and(|zone| zone.fence == Fence::Lease);
     if shard.durability == Durability::MultiRegion && !by_lease {
         // Older leases of this process, from when the zone had another setting, may have to be
         // revoked.
-        return Claimant { incarnation: held.borrow().incarnation, ..untimed };
+        return Claimant { incarnation: lease.borrow().incarnation, ..untimed };
     }
     // The channel closes only when the core stops.
-    let incarnation = held
-        .wait_for(|held| held.incarnation.is_some())
+    let incarnation = lease
+        .wait_for(|lease| lease.incarnation.is_some())
         .await
-        .map_or(None, |held| held.incarnation);
+        .map_or(None, |lease| lease.incarnation);
     Claimant { fence_mode: FenceMode::Lease, incarnation, ..untimed }
 }
 
 /// Resolves when the grace period after a handover has ended and another core has been the desired
 /// owner for a while.
-async fn successor_wanted(
+async fn wait_for_successor(
     desired_owner: &mut watch::Receiver<DesiredOwner>,
     handoff_until: Option<Instant>,
     draining: &watch::Receiver<bool>,
@@ -455,14 +459,15 @@ async fn successor_wanted(
         let _ = tokio::time::timeout_at(until, own).await;
     }
     loop {
-        let Some(successor) = other_than_me(desired_owner).await else {
+        let Some(successor) = wait_for_other_owner(desired_owner).await else {
             // The channel closes only when the core stops.
             return std::future::pending().await;
         };
         let other =
             |desired_owner: &DesiredOwner| *desired_owner != DesiredOwner::Other(successor.clone());
-        let steady = if *draining.borrow() { SUCCESSOR_SETTLE_DRAINING } else { SUCCESSOR_SETTLE };
-        if tokio::time::timeout(steady, desired_owner.wait_for(other)).await.is_err() {
+        let settle_time =
+            if *draining.borrow() { SUCCESSOR_SETTLE_DRAINING } else { SUCCESSOR_SETTLE };
+        if tokio::time::timeout(settle_time, desired_owner.wait_for(other)).await.is_err() {
             return successor;
         }
     }
@@ -470,7 +475,7 @@ async fn successor_wanted(
 
 /// Resolves when this core is not the desired owner, but not before the grace period after a
 /// handover has ended.
-async fn unwanted(
+async fn wait_until_undesired(
     desired_owner: &mut watch::Receiver<DesiredOwner>,
     handoff_until: Option<Instant>,
 ) {
@@ -486,7 +491,7 @@ async fn unwanted(
     }
 }
 
-async fn other_than_me(desired_owner: &mut watch::Receiver<DesiredOwner>) -> Option<NodeId> {
+async fn wait_for_other_owner(desired_owner: &mut watch::Receiver<DesiredOwner>) -> Option<NodeId> {
     let wanted = desired_owner
         .wait_for(|desired_owner| matches!(desired_owner, DesiredOwner::Other(_)))
         .await

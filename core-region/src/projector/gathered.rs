@@ -10,7 +10,7 @@ use wire::Slot;
 const CHANGES_MAX: usize = 512;
 const BYTES_MAX: usize = 1024 * 1024;
 /// A batch holds at most the term's limit of unprojected changes divided by this number.
-const PARTS: usize = 4;
+const LIMIT_DIVISOR: usize = 4;
 
 /// The frames of the next batch, in slot order.
 pub(super) struct FrameBatch {
@@ -23,7 +23,7 @@ pub(super) struct FrameBatch {
 impl FrameBatch {
     /// Creates an empty batch. `unprojected_max` is the term's limit of unprojected changes.
     pub(super) fn new(unprojected_max: usize) -> Self {
-        let changes_max = (unprojected_max / PARTS).clamp(1, CHANGES_MAX);
+        let changes_max = (unprojected_max / LIMIT_DIVISOR).clamp(1, CHANGES_MAX);
         Self { frames: Vec::new(), changes: 0, changes_max, bytes: 0 }
     }
 
@@ -76,12 +76,12 @@ mod tests {
 
     #[test]
     fn a_batch_holds_a_fraction_of_the_unprojected_limit() {
-        let mut gathered = FrameBatch::new(8);
-        gathered.add(frame(4));
-        assert!(!gathered.is_full());
-        gathered.add(frame(5));
-        assert!(gathered.is_full());
-        assert_eq!((gathered.first(), gathered.take().len()), (Some(Slot(4)), 2));
-        assert!(gathered.is_empty() && !gathered.is_full());
+        let mut batch = FrameBatch::new(8);
+        batch.add(frame(4));
+        assert!(!batch.is_full());
+        batch.add(frame(5));
+        assert!(batch.is_full());
+        assert_eq!((batch.first(), batch.take().len()), (Some(Slot(4)), 2));
+        assert!(batch.is_empty() && !batch.is_full());
     }
 }

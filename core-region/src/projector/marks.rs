@@ -8,13 +8,13 @@ use store::{Mark, Store, StoreError};
 use tokio::sync::{oneshot, watch};
 use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
-use super::{Projected, RETRY};
+use super::{Projected, RETRY_DELAY};
 
 pub(super) struct Marks {
     pub(super) store: Arc<dyn Store>,
     pub(super) shard: ShardId,
     /// For a single-region shard, the region in which it is projected.
-    pub(super) here: Option<RegionId>,
+    pub(super) local_region: Option<RegionId>,
     pub(super) epoch: Epoch,
     /// The last checkpoint that was written.
     pub(super) checkpoint: Option<Slot>,
@@ -41,9 +41,9 @@ impl Marks {
                     // The term ended without draining.
                     let Ok(done) = done else { return };
                     let end = *committed.borrow();
-                    let is_fully_projected = projected.reach(end).await.is_ok();
+                    let is_fully_projected = projected.wait_for(end).await.is_ok();
                     while is_fully_projected && self.write(Some(end), end).await.is_err() {
-                        tokio::time::sleep(RETRY).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                     let _ = done.send(());
                     return;
@@ -78,8 +78,8 @@ impl Marks {
             None => Ok(()),
         };
         tokio::try_join!(write(Mark::Committed, committed), write(Mark::Checkpoint, checkpoint))?;
-        if let Some(here) = self.here {
-            write(Mark::Follower(here), checkpoint).await?;
+        if let Some(local_region) = self.local_region {
+            write(Mark::Follower(local_region), checkpoint).await?;
         }
         self.committed = committed.or(self.committed);
         self.checkpoint = checkpoint.or(self.checkpoint);

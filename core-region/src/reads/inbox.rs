@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use conversation::inbox::search::{Last, Search};
+use conversation::inbox::search::{LastMessage, Search};
 use shard_client::Request;
 use store::{Heads, StoreError, Unread};
 use wire::change::Activity;
@@ -15,7 +15,7 @@ use consumer::retry::retry_within;
 
 /// Minimum number of activity times that a search must have read before they are written back to
 /// the user stream. Fewer would not save enough reads.
-const LEARNED_MIN: usize = 32;
+const SAVE_ACTIVITY_MIN: usize = 32;
 
 /// A query for a page of an inbox, most recently active conversation first.
 pub(crate) struct Recent {
@@ -31,7 +31,7 @@ impl Pages {
         let Recent { stream, actor, mut search, now_ms } = recent;
         let mut new_names = HashMap::new();
         loop {
-            let wanted = search.wanted();
+            let wanted = search.heads_to_read();
             if wanted.is_empty() {
                 break;
             }
@@ -40,15 +40,15 @@ impl Pages {
                 let (last, new_name) =
                     heads.map_or((None, None), |heads| (heads.last_message, heads.new_name));
                 new_names.extend(new_name.map(|name| (id, name)));
-                let last = last.map(|last| Last { seq: last.seq, ts_ms: last.ts_ms });
-                let then_ms = match last {
+                let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
+                let active_ms = match last {
                     Some(last) if last.ts_ms > search.as_of_ms() => {
-                        self.sent_up_to(id, last.seq, search.as_of_ms()).await?
+                        self.last_ts_before(id, last.seq, search.as_of_ms()).await?
                     }
                     Some(last) => last.ts_ms,
                     None => 0,
                 };
-                search.found(id, last, then_ms, now_ms);
+                search.record_head(id, last, active_ms, now_ms);
             }
         }
         let (mut lines, next) = search.page(now_ms);
@@ -56,14 +56,14 @@ impl Pages {
             line.name = new_names.remove(&line.conversation).or(line.name.take());
         }
         self.fill_cursors(&actor.user, &mut lines).await?;
-        self.remember(stream, &actor, &search.learned());
+        self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
     }
 
     /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
     /// The message `last_seq` must be later than that. Timestamps never decrease and few messages
     /// arrive while a user is paging, so the search starts at the end.
-    async fn sent_up_to(
+    async fn last_ts_before(
         &self,
         id: ConversationId,
         last_seq: u64,
@@ -86,16 +86,16 @@ impl Pages {
 
     /// Writes the activity times that a search has read to the user stream, so that later searches
     /// need not read them again.
-    fn remember(&self, stream: ConversationId, actor: &Actor, learned: &[Activity]) {
-        if learned.len() < LEARNED_MIN {
+    fn save_activity(&self, stream: ConversationId, actor: &Actor, activities: &[Activity]) {
+        if activities.len() < SAVE_ACTIVITY_MIN {
             return;
         }
-        for some in learned.chunks(ACTIVITIES_PER_NOTE) {
+        for chunk in activities.chunks(ACTIVITIES_PER_NOTE) {
             self.shard_client.send(Request {
                 shard: stream.shard,
                 conversation: stream,
                 actor: actor.clone(),
-                command: MeshCommand::NoteActive { conversations: some.to_vec() },
+                command: MeshCommand::NoteActive { conversations: chunk.to_vec() },
                 respond: Box::new(|_| {}),
             });
         }

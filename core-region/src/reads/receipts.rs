@@ -21,18 +21,18 @@ impl Pages {
         seq: Option<u64>,
     ) -> Result<Answer, StoreError> {
         let is_large = id.kind == ConversationKind::Channel || members.len() > SIGNAL_MEMBERS;
-        let alone = is_large.then(|| reader.clone());
-        let readers = alone.clone().filter(|_| seq.is_none());
+        let only_user = is_large.then(|| reader.clone());
+        let readers = only_user.clone().filter(|_| seq.is_none());
         let reads = retry_within(READ_TIMEOUT, || self.store.reads(id, readers.clone()));
-        let delivered = retry_within(READ_TIMEOUT, || self.store.delivered(id, alone.clone()));
+        let delivered = retry_within(READ_TIMEOUT, || self.store.delivered(id, only_user.clone()));
         let (mut receipt_rows, delivered) = tokio::try_join!(reads, delivered)?;
         receipt_rows.extend(delivered);
-        let mut members = receipts::of_members(members, receipt_rows, reader);
+        let mut members = receipts::member_receipts(members, receipt_rows, reader);
         let read_count = seq.map(|seq| {
-            let have = members.iter().filter(|of| of.read_seq.is_some_and(|read| read >= seq));
-            u32::try_from(have.count()).unwrap_or(u32::MAX)
+            let have_read = members.iter().filter(|it| it.read_seq.is_some_and(|read| read >= seq));
+            u32::try_from(have_read.count()).unwrap_or(u32::MAX)
         });
-        if alone.is_some() {
+        if only_user.is_some() {
             members.retain(|member| member.user_id == *reader);
         }
         Ok(Answer::Receipts { members, read_count })

@@ -67,7 +67,7 @@ impl Pages {
             message.is_some_and(|it| it.seq == thread.root || it.draft.thread == Some(thread.root))
         });
         let page = Page { from: 0, to: 0, has_more, forwards: after.is_some() };
-        let is_truncated = page.cut(&mut messages);
+        let is_truncated = page.truncate(&mut messages);
         let notes = self.annotations_of(thread, &seqs).await?;
         let is_visible = |notes: &MessageAnnotations| {
             let mut messages = messages.iter().filter_map(|change| change.event.message());

@@ -27,7 +27,7 @@ use topology::placement::{self, FailedOver, LiveNodes};
 use wire::{Durability, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::policy::Policy;
-use crate::replication::follower::{acknowledged, followed};
+use crate::replication::follower::{committed_slot, follower_slot};
 use consumer::retry::retry_within;
 
 /// Polling interval for failover decisions.
@@ -84,7 +84,7 @@ pub enum FailoverError {
     WouldLose { region: RegionId, shards: Vec<ShardLossEstimate> },
     /// The region has no live core to take its shards back. Nothing was changed.
     #[error("no core of region {} is alive: restore the region first", region.0)]
-    NotBack { region: RegionId },
+    NoLiveCore { region: RegionId },
     /// The region is still missing frames written during its outage. Nothing was changed.
     #[error("region {} is still catching up; try again later. Missing frames: {}", region.0,
         lagging.iter().map(|(shard, frames)| format!("{frames} of {shard}")).collect::<Vec<_>>().join(", "))]
@@ -105,7 +105,7 @@ pub(crate) struct Failover {
     mesh: Mesh,
     store: Arc<dyn Store>,
     poll_now: Arc<Notify>,
-    known: watch::Receiver<FailedOver>,
+    failed_over: watch::Receiver<FailedOver>,
 }
 
 impl Failover {
@@ -116,18 +116,18 @@ impl Failover {
         store: Arc<dyn Store>,
         tasks: &Tasks,
     ) -> Self {
-        let (known_tx, known) = watch::channel(FailedOver::new());
+        let (failed_over_tx, failed_over) = watch::channel(FailedOver::new());
         let poll_now = Arc::<Notify>::default();
-        let failover = Self { node, world, mesh, store, poll_now, known };
-        tasks.spawn_until_stop("failover", failover.clone().watch(known_tx));
+        let failover = Self { node, world, mesh, store, poll_now, failed_over };
+        tasks.spawn_until_stop("failover", failover.clone().watch(failed_over_tx));
         failover
     }
 
-    pub(crate) fn known(&self) -> watch::Receiver<FailedOver> {
-        self.known.clone()
+    pub(crate) fn subscribe(&self) -> watch::Receiver<FailedOver> {
+        self.failed_over.clone()
     }
 
-    async fn watch(self, known: watch::Sender<FailedOver>) {
+    async fn watch(self, published: watch::Sender<FailedOver>) {
         let zones: Vec<ZoneId> = self.zones().collect();
         let mut policy = Policy::default();
         loop {
@@ -139,11 +139,13 @@ impl Failover {
                     }
                     Err(error) => {
                         tracing::debug!(%error, zone = zone.0, "failed to read failover decisions, keeping the last known ones");
-                        current.extend(known.borrow().iter().filter(|(known, _)| known == zone));
+                        current.extend(
+                            published.borrow().iter().filter(|(published, _)| published == zone),
+                        );
                     }
                 }
             }
-            known.send_if_modified(|before| {
+            published.send_if_modified(|before| {
                 let changed = *before != current;
                 if changed {
                     let regions: Vec<u16> = current.iter().map(|(_, region)| region.0).collect();
@@ -152,7 +154,7 @@ impl Failover {
                 }
                 changed
             });
-            let failed_over = known.borrow().clone();
+            let failed_over = published.borrow().clone();
             policy.evaluate(&self, &failed_over).await;
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -186,7 +188,7 @@ impl Failover {
         let mut estimates = Vec::with_capacity(shards.len());
         for shard in &shards {
             estimates.push(if planned {
-                self.nothing_missing(*shard).await?
+                self.lossless_estimate(*shard).await?
             } else {
                 self.estimate(*shard).await?
             });
@@ -254,7 +256,7 @@ impl Failover {
     ) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
         if !self.is_alive(region) {
-            return Err(FailoverError::NotBack { region });
+            return Err(FailoverError::NoLiveCore { region });
         }
         self.wait_until_caught_up(&shards, region).await?;
         let zones = self.record_decision(&shards, region, false).await?;
@@ -262,7 +264,7 @@ impl Failover {
         self.wait_for_owners(&shards, |acting| acting == region).await?;
         let mut estimates = Vec::with_capacity(shards.len());
         for shard in shards {
-            estimates.push(self.nothing_missing(shard).await?);
+            estimates.push(self.lossless_estimate(shard).await?);
         }
         Ok(FailoverReport { zones, planned: true, shards: estimates })
     }
@@ -305,8 +307,8 @@ impl Failover {
             return Ok(0);
         };
         let (committed, followed) = tokio::try_join!(
-            acknowledged(&self.store, shard, &lease.starts, acting),
-            followed(&self.store, shard, &lease.starts, region)
+            committed_slot(&self.store, shard, &lease.starts, acting),
+            follower_slot(&self.store, shard, &lease.starts, region)
         )?;
         Ok(committed.0.saturating_sub(followed.0))
     }
@@ -357,7 +359,7 @@ impl Failover {
         }
     }
 
-    async fn nothing_missing(&self, shard: ShardId) -> Result<ShardLossEstimate, FailoverError> {
+    async fn lossless_estimate(&self, shard: ShardId) -> Result<ShardLossEstimate, FailoverError> {
         let owner = self.store.lease(shard).await?.owner;
         Ok(ShardLossEstimate {
             shard,
@@ -373,12 +375,12 @@ impl Failover {
     async fn estimate(&self, shard: ShardId) -> Result<ShardLossEstimate, FailoverError> {
         let lost = self.live().with_failed_over(FailedOver::from([(shard.zone, shard.home)]));
         let order = placement::region_order(&self.world, &shard, &lost);
-        let successor = order.into_iter().find(|region| lost.of_region(*region).next().is_some());
+        let successor = order.into_iter().find(|region| lost.in_region(*region).next().is_some());
         let successor = successor.unwrap_or(self.node.region);
         let successor_store = self.store.at(successor);
         let lease = self.store.lease(shard).await?;
-        let followed = followed(&self.store, shard, &lease.starts, successor).await?;
-        let committed = acknowledged(&self.store, shard, &lease.starts, successor).await?;
+        let followed = follower_slot(&self.store, shard, &lease.starts, successor).await?;
+        let committed = committed_slot(&self.store, shard, &lease.starts, successor).await?;
         let (end, last_ts_ms) = replicated_end(&successor_store, shard, &lease, followed).await?;
         let since_ms = last_ts_ms.max(successor_store.fresh_as_of(shard, successor).await?);
         Ok(ShardLossEstimate {
@@ -391,7 +393,7 @@ impl Failover {
     }
 
     fn is_alive(&self, region: RegionId) -> bool {
-        self.live().of_region(region).next().is_some()
+        self.live().in_region(region).next().is_some()
     }
 
     fn live(&self) -> LiveNodes {

@@ -45,7 +45,7 @@ const CONCURRENT_APPENDS_MAX: usize = 16;
 
 /// Returns the slot before which a region that does not serve the shard has its complete log and
 /// projections.
-pub(crate) async fn followed(
+pub(crate) async fn follower_slot(
     store: &Arc<dyn Store>,
     shard: ShardId,
     starts: &Starts,
@@ -55,14 +55,14 @@ pub(crate) async fn followed(
     Ok(starts.bound(mark.unwrap_or_default()))
 }
 
-/// Returns the slot before which everything is acknowledged, according to the region `known_in`.
-pub(crate) async fn acknowledged(
+/// Returns the slot before which everything is acknowledged, according to the region `region`.
+pub(crate) async fn committed_slot(
     store: &Arc<dyn Store>,
     shard: ShardId,
     starts: &Starts,
-    known_in: RegionId,
+    region: RegionId,
 ) -> Result<Slot, StoreError> {
-    let mark = store.at(known_in).mark(shard, &Mark::Committed).await?;
+    let mark = store.at(region).mark(shard, &Mark::Committed).await?;
     Ok(starts.bound(mark.unwrap_or_default()))
 }
 
@@ -87,10 +87,10 @@ impl Followers {
         store: Arc<dyn Store>,
         tasks: &Tasks,
     ) -> Self {
-        let (out, followed) = watch::channel(Followed::default());
+        let (followed_tx, followed) = watch::channel(Followed::default());
         tasks.spawn_until_stop(
             "followers",
-            follow(FollowerContext { node, world, mesh, store }, out),
+            follow(FollowerContext { node, world, mesh, store }, followed_tx),
         );
         Self { followed }
     }
@@ -139,23 +139,23 @@ enum FollowError {
 }
 
 async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
-    let mut known: HashMap<ShardId, ShardFollower> = HashMap::new();
+    let mut followers: HashMap<ShardId, ShardFollower> = HashMap::new();
     loop {
-        let mine = follow.mine();
-        known.retain(|shard, _| mine.contains(shard));
-        let steps = mine.into_iter().map(|shard| {
-            let following = known.remove(&shard);
+        let assigned = follow.assigned_shards();
+        followers.retain(|shard, _| assigned.contains(shard));
+        let steps = assigned.into_iter().map(|shard| {
+            let follower = followers.remove(&shard);
             let follow = &follow;
-            async move { (shard, follow.step(shard, following).await) }
+            async move { (shard, follow.step(shard, follower).await) }
         });
         let steps: Vec<_> =
             stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect().await;
         let mut behind = false;
         for (shard, step) in steps {
             match step {
-                Ok((following, more)) => {
+                Ok((follower, more)) => {
                     behind |= more;
-                    known.insert(shard, following);
+                    followers.insert(shard, follower);
                 }
                 // The follower restarts from its stored mark.
                 Err(error) => {
@@ -163,9 +163,10 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
                 }
             }
         }
-        let mut status: Vec<_> = known.values().map(|following| following.status).collect();
+        let mut status: Vec<_> = followers.values().map(|follower| follower.status).collect();
         status.sort_by_key(|status| status.shard);
-        let starts = known.iter().map(|(shard, of)| (*shard, of.lease.starts.clone())).collect();
+        let starts =
+            followers.iter().map(|(shard, it)| (*shard, it.lease.starts.clone())).collect();
         followed.send_replace(Followed { status, starts });
         if !behind {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -175,121 +176,119 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
 
 impl FollowerContext {
     /// Returns the shards that this core should follow, according to its view of the membership.
-    fn mine(&self) -> Vec<ShardId> {
+    fn assigned_shards(&self) -> Vec<ShardId> {
         let live = {
             let membership = self.mesh.membership();
             let view = membership.borrow();
             LiveNodes::new(view.nodes.keys().cloned())
         };
-        let here = self.node.region;
+        let local_region = self.node.region;
         let shards = self.world.all_shards().into_iter();
-        let mine = shards.filter(|shard| {
+        let assigned = shards.filter(|shard| {
             shard.durability == Durability::Region
-                && self
-                    .world
-                    .zone(shard.zone)
-                    .is_some_and(|zone| zone.regions.len() > 1 && zone.regions.contains(&here))
-                && placement::follower(shard, here, &live).as_ref() == Some(&self.node)
+                && self.world.zone(shard.zone).is_some_and(|zone| {
+                    zone.regions.len() > 1 && zone.regions.contains(&local_region)
+                })
+                && placement::follower(shard, local_region, &live).as_ref() == Some(&self.node)
         });
-        mine.collect()
+        assigned.collect()
     }
 
     /// Processes at most one page of replicated rows. Also returns whether more are available.
     async fn step(
         &self,
         shard: ShardId,
-        following: Option<ShardFollower>,
+        follower: Option<ShardFollower>,
     ) -> Result<(ShardFollower, bool), FollowError> {
-        let mut following = match following {
-            Some(following) => following,
-            None => self.begin(shard).await?,
+        let mut follower = match follower {
+            Some(follower) => follower,
+            None => self.load_follower(shard).await?,
         };
-        let here = self.store.mark(shard, &Mark::Committed).await?;
+        let local_mark = self.store.mark(shard, &Mark::Committed).await?;
         let polled_ms = clock::unix_ms();
-        let source_mark = if Instant::now() >= following.poll_source_at {
-            self.read_source_mark(shard, &mut following).await
+        let source_mark = if Instant::now() >= follower.poll_source_at {
+            self.read_source_mark(shard, &mut follower).await
         } else {
             None
         };
-        following.source_mark = source_mark.or(following.source_mark);
-        let Some(committed) = here.max(following.source_mark) else {
-            return Ok((following, false));
+        follower.source_mark = source_mark.or(follower.source_mark);
+        let Some(committed) = local_mark.max(follower.source_mark) else {
+            return Ok((follower, false));
         };
-        if following.lease.starts.last().is_none_or(|(epoch, _)| epoch < committed.epoch) {
-            following.lease = self.store.lease(shard).await?;
+        if follower.lease.starts.last().is_none_or(|(epoch, _)| epoch < committed.epoch) {
+            follower.lease = self.store.lease(shard).await?;
         }
         // A shard that is served in this region is projected by its owner.
-        if following.lease.acting.is_some_and(|acting| acting.region == self.node.region) {
-            following.status = FollowerStatus { serves: true, ..following.status };
-            return Ok((following, false));
+        if follower.lease.acting.is_some_and(|acting| acting.region == self.node.region) {
+            follower.status = FollowerStatus { serves: true, ..follower.status };
+            return Ok((follower, false));
         }
         // The local owner has advanced the mark, and may have trimmed the log past our cursor.
-        if following.status.serves {
-            return Ok((self.begin(shard).await?, true));
+        if follower.status.serves {
+            return Ok((self.load_follower(shard).await?, true));
         }
-        if let Some((source, rebuild)) = following.rebuild.take()
-            && following.lease.acting.is_some_and(|acting| acting.region == source)
+        if let Some((source, rebuild)) = follower.rebuild.take()
+            && follower.lease.acting.is_some_and(|acting| acting.region == source)
         {
-            return self.rebuild(source, rebuild, following).await;
+            return self.rebuild(source, rebuild, follower).await;
         }
         let fresh = source_mark.map(|source_mark| (source_mark, polled_ms));
-        self.take_page(shard, following, committed, fresh).await
+        self.project_page(shard, follower, committed, fresh).await
     }
 
     /// Projects the next page of the log. `fresh` is the committed mark that was just read from the
     /// serving region, with the time at which the read started.
-    async fn take_page(
+    async fn project_page(
         &self,
         shard: ShardId,
-        mut following: ShardFollower,
+        mut follower: ShardFollower,
         committed: Position,
         fresh: Option<(Position, u64)>,
     ) -> Result<(ShardFollower, bool), FollowError> {
-        let rows =
-            self.store.read_log(shard, following.consumer.next_slot(), ROWS_PER_READ).await?;
-        let mut reading = following.consumer;
+        let rows = self.store.read_log(shard, follower.consumer.next_slot(), ROWS_PER_READ).await?;
+        let mut reader = follower.consumer;
         let taken =
-            reading.take(&rows, rows.len() < ROWS_PER_READ, &following.lease.starts, committed);
+            reader.consume(&rows, rows.len() < ROWS_PER_READ, &follower.lease.starts, committed);
         let frames =
             taken.rows.iter().map(|row| LogFrame::from_row(row)).collect::<Result<Vec<_>, _>>()?;
         let last_ts_ms = frames.last().map(|frame| frame.ts_ms);
         let taken_frames = frames.len();
         project_frames(&self.store, shard, &frames).await;
-        if reading.cursor() != following.consumer.cursor() {
+        if reader.cursor() != follower.consumer.cursor() {
             self.store
-                .write_mark(shard, &Mark::Follower(self.node.region), reading.cursor())
+                .write_mark(shard, &Mark::Follower(self.node.region), reader.cursor())
                 .await?;
         }
         if let Some((source_mark, polled_ms)) = fresh
-            && reading.next_slot() >= following.lease.starts.bound(source_mark)
+            && reader.next_slot() >= follower.lease.starts.bound(source_mark)
         {
             // The mark may not include the acknowledgements of the last second.
             let as_of_ms = polled_ms.saturating_sub(1_000);
             self.store.write_fresh_as_of(shard, self.node.region, as_of_ms).await?;
         }
-        let more = match taken.then {
+        let more = match taken.status {
             ConsumeStatus::Hole(slot) => {
-                self.on_hole(shard, &mut following, slot, committed).await?
+                self.on_hole(shard, &mut follower, slot, committed).await?
             }
-            ConsumeStatus::ReadOn => taken_frames > 0,
+            ConsumeStatus::ReadMore => taken_frames > 0,
             ConsumeStatus::CaughtUp | ConsumeStatus::StaleStarts(_) => {
-                following.missing_since = None;
+                follower.missing_since = None;
                 false
             }
         };
-        following.consumer = reading;
-        let next = reading.next_slot().0;
-        let committed = following.lease.starts.bound(committed).0.max(next);
+        follower.consumer = reader;
+        let next = reader.next_slot().0;
+        let committed = follower.lease.starts.bound(committed).0.max(next);
         metrics::gauge!("hearth_follower_lag_frames", "shard" => shard.to_string())
             .set((committed - next) as f64);
-        following.status = FollowerStatus {
+        follower.status = FollowerStatus {
             shard,
             next,
             committed,
-            last_ts_ms: last_ts_ms.or(following.status.last_ts_ms),
+            last_ts_ms: last_ts_ms.or(follower.status.last_ts_ms),
             serves: false,
         };
-        Ok((following, more))
+        Ok((follower, more))
     }
 
     /// Handles a committed row that is missing in this region. Returns whether to continue without
@@ -297,19 +296,19 @@ impl FollowerContext {
     async fn on_hole(
         &self,
         shard: ShardId,
-        following: &mut ShardFollower,
+        follower: &mut ShardFollower,
         slot: Slot,
         committed: Position,
     ) -> Result<bool, FollowError> {
-        let since = *following.missing_since.get_or_insert_with(Instant::now);
+        let since = *follower.missing_since.get_or_insert_with(Instant::now);
         let fetched = since.elapsed() >= FETCH_AFTER
-            && self.fetch(shard, &following.lease, slot, committed).await?;
+            && self.fetch(shard, &follower.lease, slot, committed).await?;
         if !fetched && since.elapsed() >= FETCH_AFTER + REBUILD_AFTER {
-            following.rebuild = self.begin_rebuild(shard, &following.lease, slot).await?;
+            follower.rebuild = self.begin_rebuild(shard, &follower.lease, slot).await?;
         }
         // A row that was already fetched may take a while to become visible here.
-        let is_new = fetched && following.fetched.replace(slot) != Some(slot);
-        Ok(following.rebuild.is_some() || is_new)
+        let is_new = fetched && follower.fetched.replace(slot) != Some(slot);
+        Ok(follower.rebuild.is_some() || is_new)
     }
 
     /// Reads the committed mark from the serving region. Returns `None` if that region is
@@ -317,12 +316,12 @@ impl FollowerContext {
     async fn read_source_mark(
         &self,
         shard: ShardId,
-        following: &mut ShardFollower,
+        follower: &mut ShardFollower,
     ) -> Option<Position> {
-        following.poll_source_at = Instant::now() + SOURCE_POLL_INTERVAL;
+        follower.poll_source_at = Instant::now() + SOURCE_POLL_INTERVAL;
         // Refresh the lease first, because a previous serving region would return a stale mark.
-        following.lease = self.store.lease(shard).await.ok()?;
-        let source = following.lease.acting?.region;
+        follower.lease = self.store.lease(shard).await.ok()?;
+        let source = follower.lease.acting?.region;
         if source == self.node.region {
             return None;
         }
@@ -348,8 +347,8 @@ impl FollowerContext {
             .checked_sub(1)
             .and_then(|slot| lease.starts.owner_of(Slot(slot)))
             .unwrap_or_default();
-        let mut reading = Consumer::new(Some(Position { epoch: before, slot: from }));
-        let taken = reading.take(&rows, rows.len() < ROWS_PER_READ, &lease.starts, committed);
+        let mut reader = Consumer::new(Some(Position { epoch: before, slot: from }));
+        let taken = reader.consume(&rows, rows.len() < ROWS_PER_READ, &lease.starts, committed);
         let writes: Vec<_> = taken
             .rows
             .iter()
@@ -390,36 +389,36 @@ impl FollowerContext {
         &self,
         source: RegionId,
         mut rebuild: Rebuild,
-        mut following: ShardFollower,
+        mut follower: ShardFollower,
     ) -> Result<(ShardFollower, bool), FollowError> {
-        let shard = following.status.shard;
+        let shard = follower.status.shard;
         let mut frames = Vec::new();
-        let (mut is_whole, mut waits) = (false, false);
-        while frames.len() < ROWS_PER_READ && !is_whole && !waits {
+        let (mut is_complete, mut has_failed) = (false, false);
+        while frames.len() < ROWS_PER_READ && !is_complete && !has_failed {
             match rebuild.next().await {
                 Ok(Some(frame)) => frames.push(frame),
-                Ok(None) => is_whole = true,
+                Ok(None) => is_complete = true,
                 // The frames rebuilt so far are kept.
                 Err(error) => {
                     tracing::warn!(%shard, %error, "failed to rebuild trimmed log rows, retrying");
-                    waits = true;
+                    has_failed = true;
                 }
             }
         }
         project_frames(&self.store, shard, &frames).await;
-        if is_whole {
-            following.consumer = Consumer::new(Some(rebuild.end()));
-            following.missing_since = None;
+        if is_complete {
+            follower.consumer = Consumer::new(Some(rebuild.end()));
+            follower.missing_since = None;
             self.store
-                .write_mark(shard, &Mark::Follower(self.node.region), following.consumer.cursor())
+                .write_mark(shard, &Mark::Follower(self.node.region), follower.consumer.cursor())
                 .await?;
         } else {
-            following.rebuild = Some((source, rebuild));
+            follower.rebuild = Some((source, rebuild));
         }
-        Ok((following, !waits))
+        Ok((follower, !has_failed))
     }
 
-    async fn begin(&self, shard: ShardId) -> Result<ShardFollower, StoreError> {
+    async fn load_follower(&self, shard: ShardId) -> Result<ShardFollower, StoreError> {
         let cursor: Option<Position> =
             self.store.mark(shard, &Mark::Follower(self.node.region)).await?;
         let lease = self.store.lease(shard).await?;

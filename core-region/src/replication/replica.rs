@@ -47,9 +47,9 @@ pub(crate) struct Replica {
     followers: Followers,
     wall_clock: WallClock,
     /// For each conversation, a range of changes that is known to be complete in this region.
-    whole: Mutex<LruCache<ConversationId, ChangeRange>>,
+    verified: Mutex<LruCache<ConversationId, ChangeRange>>,
     /// One permit per request that is being served. Other requests wait.
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 impl Replica {
@@ -58,18 +58,18 @@ impl Replica {
         shard_client: ShardClient,
         followers: Followers,
         wall_clock: WallClock,
-        at_once: usize,
+        concurrency: usize,
     ) -> Self {
-        let reading = Arc::new(Semaphore::new(at_once));
-        let pages = Pages { store: store.here(), shard_client, reading };
-        let (whole, turns) =
-            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Semaphore::new(at_once));
-        Self { pages, followers, wall_clock, whole, turns }
+        let read_permits = Arc::new(Semaphore::new(concurrency));
+        let pages = Pages { store: store.local(), shard_client, read_permits };
+        let (verified, permits) =
+            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Semaphore::new(concurrency));
+        Self { pages, followers, wall_clock, verified, permits }
     }
 
     /// Serves a query for a member, or returns an error if some of the required data is not in this
     /// region.
-    pub(crate) async fn answer(
+    pub(crate) async fn serve(
         &self,
         reader: Actor,
         conversation: ConversationId,
@@ -77,11 +77,11 @@ impl Replica {
         as_of: AsOf,
     ) -> Outcome {
         // The semaphore is never closed.
-        let _turn = self.turns.acquire().await;
+        let _permit = self.permits.acquire().await;
         let answer = match self.prepare(reader, conversation, query, as_of).await {
-            Ok(Some((read, shown))) => {
+            Ok(Some((read, expected))) => {
                 let answer = self.pages.read(read).await?;
-                shown.accepts(&answer, as_of).then_some(answer)
+                expected.accepts(&answer, as_of).then_some(answer)
             }
             Ok(None) => None,
             Err(error) => {
@@ -108,7 +108,7 @@ impl Replica {
         let heads = (head_seq, head_ver);
         Ok(match query {
             Query::History { before, after, limit, notes } => {
-                let page = Page::of(before, after, limit, head_seq);
+                let page = Page::new(before, after, limit, head_seq);
                 if let Some(first) = page.first()
                     && !self.has_all_since(conversation, first, as_of).await?
                 {
@@ -129,12 +129,14 @@ impl Replica {
                 }
             }
             Query::Changes { after_ver, limit } => {
-                let is_here = self.has_all(conversation, after_ver, as_of).await?;
+                let is_complete = self.has_all(conversation, after_ver, as_of).await?;
                 let read = Read::Changes { conversation, after_ver, limit, head_ver, view: None };
-                is_here.then_some((read, ExpectedContent::Changes { after_ver }))
+                is_complete.then_some((read, ExpectedContent::Changes { after_ver }))
             }
             Query::Recent { after, limit } => {
-                let Some(stream) = self.fold(conversation, as_of).await? else { return Ok(None) };
+                let Some(stream) = self.rebuild_stream(conversation, as_of).await? else {
+                    return Ok(None);
+                };
                 let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
                 let search = Search::new(stream.inbox().clone(), after, limit);
                 let now_ms = self.wall_clock.unix_ms();
@@ -159,7 +161,7 @@ impl Replica {
         seq: u64,
         as_of: AsOf,
     ) -> Result<bool, StoreError> {
-        if shows_what_is_here() {
+        if skips_completeness_check() {
             return Ok(true);
         }
         match self.pages.store.messages(conversation, seq, seq).await?.first() {
@@ -180,10 +182,10 @@ impl Replica {
         if wanted.count() == 0 {
             return Ok(true);
         }
-        let known = self.whole().get(&conversation).copied();
-        let nothing = ChangeRange { after_ver, to_ver: after_ver };
-        let (missing, together) =
-            known.and_then(|known| known.join(wanted)).unwrap_or(([wanted, nothing], wanted));
+        let cached = self.verified().get(&conversation).copied();
+        let empty = ChangeRange { after_ver, to_ver: after_ver };
+        let (missing, merged) =
+            cached.and_then(|cached| cached.join(wanted)).unwrap_or(([wanted, empty], wanted));
         for part in missing {
             if part.count() > 0 && !self.has_part(conversation, part, as_of.epoch).await? {
                 return Ok(false);
@@ -192,13 +194,13 @@ impl Replica {
         // Single-region ranges are not cached, because their changes can be lost with a region and
         // replaced.
         if conversation.shard.durability == Durability::MultiRegion {
-            self.whole().put(conversation, together);
+            self.verified().put(conversation, merged);
         }
         Ok(true)
     }
 
-    fn whole(&self) -> MutexGuard<'_, LruCache<ConversationId, ChangeRange>> {
-        self.whole.lock()
+    fn verified(&self) -> MutexGuard<'_, LruCache<ConversationId, ChangeRange>> {
+        self.verified.lock()
     }
 
     async fn has_part(
@@ -220,16 +222,19 @@ impl Replica {
         };
         let entries = store.change_entries(conversation, part.after_ver, count).await?;
         let valid = starts.as_ref().map(|starts| (starts, epoch));
-        let Some(revisions) = Revisions::of_all(&entries, count, valid) else { return Ok(false) };
+        let Some(revisions) = Revisions::from_entries(&entries, count, valid) else {
+            return Ok(false);
+        };
         let seqs = revisions.seqs();
         if seqs.len() > REVISED_MAX {
             return Ok(false);
         }
-        Ok(seqs.is_empty() || revisions.are_in(&store.messages_at(conversation, &seqs).await?))
+        Ok(seqs.is_empty()
+            || revisions.are_applied_to(&store.messages_at(conversation, &seqs).await?))
     }
 
     /// Rebuilds a user stream by applying its changes.
-    async fn fold(
+    async fn rebuild_stream(
         &self,
         stream: ConversationId,
         as_of: AsOf,
@@ -240,13 +245,13 @@ impl Replica {
         let Some(count) = usize::try_from(as_of.ver).ok().filter(|it| *it <= CHANGES_MAX) else {
             return Ok(None);
         };
-        let mut folded = Conversation::empty(stream);
+        let mut rebuilt = Conversation::empty(stream);
         for (at, change) in self.pages.store.placed_changes(stream, 0, count).await? {
-            if folded.apply(&change, at).is_err() {
+            if rebuilt.apply(&change, at).is_err() {
                 return Ok(None);
             }
         }
-        Ok((folded.head_ver() == as_of.ver).then_some(folded))
+        Ok((rebuilt.head_ver() == as_of.ver).then_some(rebuilt))
     }
 }
 
@@ -262,8 +267,10 @@ impl ExpectedContent {
     /// Returns whether the response is complete.
     fn accepts(self, answer: &Answer, as_of: AsOf) -> bool {
         match (self, answer) {
-            _ if shows_what_is_here() => true,
-            (Self::Messages(page), Answer::History { messages, .. }) => page.is_dense(messages),
+            _ if skips_completeness_check() => true,
+            (Self::Messages(page), Answer::History { messages, .. }) => {
+                page.is_contiguous(messages)
+            }
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
                 // Only the owner can provide the view that accompanies a membership change.
                 let has_views = changes.iter().any(|it| it.change.event.view_needed());
@@ -275,7 +282,7 @@ impl ExpectedContent {
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn shows_what_is_here() -> bool {
+fn skips_completeness_check() -> bool {
     fail::fail_point!("shows-what-is-here", |_| true);
     false
 }

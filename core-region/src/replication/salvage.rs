@@ -24,7 +24,7 @@ use crate::outbox::{Outbox, Outgoing};
 use crate::status::Progress;
 
 /// Maximum number of submitted changes that await a reply.
-const OFFERED_MAX: usize = 256;
+const OUTSTANDING_MAX: usize = 256;
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -76,10 +76,10 @@ impl Salvager {
         // since the fork.
         let mut first_seqs = HashMap::new();
         while let Some(step) = salvage.next() {
-            let brought = match self.perform(step, &mut first_seqs).await {
-                Ok(brought) => {
+            let result = match self.perform(step, &mut first_seqs).await {
+                Ok(result) => {
                     backoff.reset();
-                    brought
+                    result
                 }
                 Err(error) => {
                     tracing::debug!(%error, from = from.0, "salvage step failed, retrying");
@@ -87,11 +87,11 @@ impl Salvager {
                     SalvageResult::Unknown
                 }
             };
-            if let Err(unfinished) = salvage.on(brought) {
+            if let Err(unfinished) = salvage.on(result) {
                 return tracing::info!(%unfinished, "salvage stopped before completion");
             }
         }
-        self.progress.salvaged();
+        self.progress.on_fork_salvaged();
         tracing::info!(
             from = from.0,
             start = start.0,
@@ -111,7 +111,7 @@ impl Salvager {
                 SalvageResult::Fenced
             }
             SalvageOp::ReadOld { region, from, limit } => {
-                SalvageResult::Old(store.at(region).read_log(*shard, from, limit).await?)
+                SalvageResult::OldRows(store.at(region).read_log(*shard, from, limit).await?)
             }
             SalvageOp::Recover { rows } => {
                 self.recover(&rows, first_seqs).await?;
@@ -134,10 +134,10 @@ impl Salvager {
         let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
         let mut stranded: VecDeque<Change> =
             frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change).collect();
-        let outbox = Arc::new(Outbox::new(self.node.clone(), OFFERED_MAX, 0));
-        let (mut open, mut taken) = (0, VecDeque::new());
-        while open > 0 || !stranded.is_empty() {
-            while open < OFFERED_MAX
+        let outbox = Arc::new(Outbox::new(self.node.clone(), OUTSTANDING_MAX, 0));
+        let (mut outstanding, mut taken) = (0, VecDeque::new());
+        while outstanding > 0 || !stranded.is_empty() {
+            while outstanding < OUTSTANDING_MAX
                 && let Some(stranded) = stranded.pop_front()
             {
                 let request = OwnerRequest::Recover {
@@ -150,14 +150,14 @@ impl Salvager {
                     .send(Input::new(outbox.clone(), request, 0))
                     .await
                     .map_err(|_| StepError::TermEnded)?;
-                open += 1;
+                outstanding += 1;
             }
             if !outbox.take(&mut taken).await {
                 return Err(StepError::TermEnded);
             }
             for out in taken.drain(..) {
                 match out {
-                    Outgoing::Reply { outcome: Ok(_), .. } => open -= 1,
+                    Outgoing::Reply { outcome: Ok(_), .. } => outstanding -= 1,
                     Outgoing::Reply { outcome: Err(refusal), .. } => {
                         return Err(StepError::Refused(refusal));
                     }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::{Durability, Position, RegionId, ShardId, Slot};
 
-use crate::replication::follower::{acknowledged, followed};
+use crate::replication::follower::{committed_slot, follower_slot};
 use consumer::Projected;
 use consumer::log_tail::CommittedLog;
 
@@ -43,21 +43,22 @@ impl ReplicationWatermark {
     pub(crate) fn start(
         tasks: &Tasks,
         log: &CommittedLog,
-        here: RegionId,
+        local_region: RegionId,
         zone: &[RegionId],
     ) -> Self {
-        let others: Vec<RegionId> = zone.iter().copied().filter(|region| *region != here).collect();
+        let others: Vec<RegionId> =
+            zone.iter().copied().filter(|region| *region != local_region).collect();
         if log.shard.durability == Durability::MultiRegion
             || others.is_empty()
-            || here_is_everywhere()
+            || skips_replication_wait()
         {
             let (watermark, projected) = (log.projected.watch(), log.projected.clone());
             return Self { requested: None, watermark, projected };
         }
-        let (requested, requested_in) = watch::channel(Slot(0));
-        let (watermark_out, watermark) = watch::channel(Slot(0));
+        let (requested, requested_rx) = watch::channel(Slot(0));
+        let (watermark_tx, watermark) = watch::channel(Slot(0));
         let poll = Poll { log: log.clone(), others };
-        tasks.spawn("watermark", poll.run(requested_in, watermark_out));
+        tasks.spawn("watermark", poll.run(requested_rx, watermark_tx));
         let projected = log.projected.clone();
         Self { requested: Some(Arc::new(requested)), watermark, projected }
     }
@@ -69,7 +70,7 @@ impl ReplicationWatermark {
     /// Returns whether the watermark has reached `slot`. If it has not, polling continues in the
     /// background until it does.
     pub(crate) fn wait_for(&self, slot: Slot) -> bool {
-        self.projected.want(slot);
+        self.projected.request(slot);
         if let Some(requested) = &self.requested {
             requested.send_if_modified(|requested| {
                 let more = slot > *requested;
@@ -82,7 +83,7 @@ impl ReplicationWatermark {
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn here_is_everywhere() -> bool {
+fn skips_replication_wait() -> bool {
     fail::fail_point!("here-is-everywhere", |_| true);
     false
 }
@@ -95,8 +96,8 @@ struct Poll {
 impl Poll {
     async fn run(self, mut requested: watch::Receiver<Slot>, watermark: watch::Sender<Slot>) {
         loop {
-            let known = *watermark.borrow();
-            if requested.wait_for(|requested| *requested > known).await.is_err()
+            let current = *watermark.borrow();
+            if requested.wait_for(|requested| *requested > current).await.is_err()
                 || requested.has_changed().is_err()
             {
                 // The term has ended.
@@ -105,7 +106,7 @@ impl Poll {
             let projected = self.log.projected.slot();
             let others =
                 min_position(&self.log.store, self.log.shard, &self.log.starts, &self.others).await;
-            let now = projected.min(others).max(known);
+            let now = projected.min(others).max(current);
             watermark.send_replace(now);
             if now < *requested.borrow() {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -123,14 +124,14 @@ pub(crate) async fn min_position(
     regions: &[RegionId],
 ) -> Slot {
     let slots =
-        join_all(regions.iter().map(|&region| followed(store, shard, starts, region))).await;
-    let known = slots.into_iter().map(|slot| {
+        join_all(regions.iter().map(|&region| follower_slot(store, shard, starts, region))).await;
+    let positions = slots.into_iter().map(|slot| {
         slot.unwrap_or_else(|error| {
             tracing::debug!(%error, %shard, "failed to read a region's follower mark");
             Slot(0)
         })
     });
-    known.min().unwrap_or(Slot(u64::MAX))
+    positions.min().unwrap_or(Slot(u64::MAX))
 }
 
 /// Returns whether, within a timeout, all regions of the zone have replicated everything that the
@@ -142,7 +143,7 @@ pub(crate) async fn all_replicas_caught_up(
     shard: ShardId,
     zone: &[RegionId],
 ) -> bool {
-    if here_is_everywhere() {
+    if skips_replication_wait() {
         return true;
     }
     let until = Instant::now() + REPLICATION_TIMEOUT;
@@ -150,9 +151,9 @@ pub(crate) async fn all_replicas_caught_up(
     // A shard that has never been served is empty.
     let Some(acting) = lease.acting.map(|acting| acting.region) else { return true };
     let others: Vec<RegionId> = zone.iter().copied().filter(|region| *region != acting).collect();
-    let Ok(seen) = heartbeats(store, shard, &others).await else { return false };
+    let Ok(initial) = heartbeats(store, shard, &others).await else { return false };
     tokio::time::sleep(COMMITTED_MARK_DELAY).await;
-    let Ok(committed) = acknowledged(store, shard, &lease.starts, acting).await else {
+    let Ok(committed) = committed_slot(store, shard, &lease.starts, acting).await else {
         return false;
     };
     if committed == Slot(0) {
@@ -160,10 +161,10 @@ pub(crate) async fn all_replicas_caught_up(
     }
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let goes_on = heartbeats(store, shard, &others)
+        let all_advanced = heartbeats(store, shard, &others)
             .await
-            .is_ok_and(|now| now.iter().zip(&seen).all(|(now, seen)| now != seen));
-        if goes_on && min_position(store, shard, &lease.starts, &others).await >= committed {
+            .is_ok_and(|now| now.iter().zip(&initial).all(|(now, initial)| now != initial));
+        if all_advanced && min_position(store, shard, &lease.starts, &others).await >= committed {
             return true;
         }
         if Instant::now() >= until {

@@ -39,7 +39,7 @@ async fn amendments_pipelined_with_their_message_are_decided_in_order() {
     }
     stream.start(&ann, id, edit("e-2", 1, "three")).await;
     stream.flush().await;
-    let answers = stream.answers(3 + 2 * users.len()).await;
+    let answers = stream.recv_replies(3 + 2 * users.len()).await;
     let vers: Vec<u64> = answers.values().cloned().map(|answer| ack(answer).ver).collect();
     assert!(vers.is_sorted(), "versions must follow the request order: {vers:?}");
 
@@ -54,7 +54,7 @@ async fn amendments_pipelined_with_their_message_are_decided_in_order() {
     assert_eq!(notes[0].reactions[0].count as usize, users.len());
     assert!(notes[0].reactions[0].me);
 
-    let deleted = edge.ask(&ann, id, amend("d-1", 1, Amendment::Delete)).await;
+    let deleted = edge.request(&ann, id, amend("d-1", 1, Amendment::Delete)).await;
     assert_eq!(ack(deleted).seq, 1);
     let Answer::History { messages, notes, .. } =
         edge.query(&reader, id, newest(200)).await.unwrap()
@@ -77,10 +77,10 @@ async fn a_message_reloaded_for_an_edit_keeps_its_reaction_count() {
     // More messages than an owner caches, so the first one is evicted.
     for seq in 1..=70 {
         edge.send(&ann, id, &format!("m-{seq}"), "one").await;
-        ack(edge.ask(&ann, id, react(&format!("r-{seq}"), seq)).await);
+        ack(edge.request(&ann, id, react(&format!("r-{seq}"), seq)).await);
     }
-    ack(edge.ask(&ann, id, edit("e", 1, "two")).await);
-    ack(edge.ask(&bob, id, react("r", 1)).await);
+    ack(edge.request(&ann, id, edit("e", 1, "two")).await);
+    ack(edge.request(&bob, id, react("r", 1)).await);
     let Answer::History { notes, .. } = edge.query(&bob, id, newest(200)).await.unwrap() else {
         panic!("a page")
     };

@@ -33,12 +33,12 @@ async fn acknowledged_messages_are_not_lost_duplicated_or_reordered_when_owners_
     let mut random = StdRng::seed_from_u64(seed);
     let mut harness = Harness::empty(TWO_AT_HOME);
     harness.add_all();
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let ms = Duration::from_millis;
     harness.simulated().set_fault_profile(FaultProfile {
         delay: ms(1)..ms(30),
-        lost: 0.03,
-        late: 0.05,
+        loss_rate: 0.03,
+        late_rate: 0.05,
         late_by: ms(500)..ms(5_000),
         statement_timeout: ms(400),
         ..FaultProfile::calm()
@@ -82,29 +82,29 @@ async fn acknowledged_messages_are_not_lost_duplicated_or_reordered_when_owners_
 /// Sends messages in order, several at a time. After a disconnect, resends the unacknowledged ones
 /// in order.
 async fn write(edge: Edge, id: ConversationId, actor: Actor, lane: u64, checker: Shared) {
-    let mut open: VecDeque<(String, UserCommand)> = VecDeque::new();
+    let mut unacked: VecDeque<(String, UserCommand)> = VecDeque::new();
     let mut next = 0;
-    while next < SENDS || !open.is_empty() {
+    while next < SENDS || !unacked.is_empty() {
         let mut stream = edge.open(id.shard).await;
         let mut rids = VecDeque::new();
-        for (_, command) in &open {
+        for (_, command) in &unacked {
             rids.push_back(stream.start(&actor, id, command.clone()).await);
         }
         loop {
-            while open.len() < WINDOW && next < SENDS {
+            while unacked.len() < WINDOW && next < SENDS {
                 let name = format!("m-{next}");
                 next += 1;
                 let command = send(&name, "hello");
                 let cmid = ClientMsgId::new(&name).unwrap();
                 checker.lock().unwrap().sent(lane, id, &actor.user, &cmid, "hello");
                 rids.push_back(stream.start(&actor, id, command.clone()).await);
-                open.push_back((name, command));
+                unacked.push_back((name, command));
             }
             stream.flush().await;
             let Some(rid) = rids.pop_front() else { return };
-            let Some(answer) = stream.answer(rid).await else { break };
+            let Some(answer) = stream.recv_reply(rid).await else { break };
             tokio::time::sleep(PAUSE).await;
-            let (name, _) = open.pop_front().unwrap();
+            let (name, _) = unacked.pop_front().unwrap();
             let cmid = ClientMsgId::new(&name).unwrap();
             checker.lock().unwrap().acked(id, &actor.user, &cmid, &ack(answer));
         }
@@ -135,7 +135,7 @@ async fn observe(edge: Edge, id: ConversationId, name: String, checker: Shared) 
                     "{name}: gap or duplicate in the feed"
                 );
                 last_ver += 1;
-                if let Some(message) = Observed::of(&delivery.change) {
+                if let Some(message) = Observed::from_change(&delivery.change) {
                     seen += 1;
                     checker.lock().unwrap().observed(&name, id, &message);
                 }

@@ -43,17 +43,17 @@ impl Consumer for Faulty {
         self.name
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         let is_on = *self.is_on.borrow();
-        let mut on = self.is_on.clone();
+        let mut enabled = self.is_on.clone();
         let (seen, slot) = (self.seen.clone(), frame.slot.0);
         match self.fault {
             Fault::Stalls => {
-                let _ = on.wait_for(|on| !on).await;
+                let _ = enabled.wait_for(|enabled| !enabled).await;
             }
             Fault::Panics if is_on && slot > 3 => {
                 self.has_panicked.store(true, Ordering::Relaxed);
@@ -64,7 +64,7 @@ impl Consumer for Faulty {
             }
             Fault::NeverDone => {
                 return Ok(Done::When(Box::pin(async move {
-                    let _ = on.wait_for(|on| !on).await;
+                    let _ = enabled.wait_for(|enabled| !enabled).await;
                     seen.lock().unwrap().push(slot);
                     Ok(())
                 })));
@@ -79,7 +79,7 @@ impl Consumer for Faulty {
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_panicking_failing_or_slow_consumer_lags_without_delaying_acks() {
-    let (on_out, on) = watch::channel(true);
+    let (enabled_tx, enabled) = watch::channel(true);
     let faults = [
         ("still", Fault::Stalls),
         ("panics", Fault::Panics),
@@ -91,7 +91,7 @@ async fn a_stalled_panicking_failing_or_slow_consumer_lags_without_delaying_acks
     let seen = faults.map(|_| Arc::<Mutex<Vec<u64>>>::default());
     let mut consumers = Consumers::new();
     for ((name, fault), seen) in faults.into_iter().zip(&seen) {
-        let (seen, is_on, has_panicked) = (seen.clone(), on.clone(), has_panicked.clone());
+        let (seen, is_on, has_panicked) = (seen.clone(), enabled.clone(), has_panicked.clone());
         consumers = consumers.with(move || Faulty {
             name,
             fault,
@@ -113,12 +113,12 @@ async fn a_stalled_panicking_failing_or_slow_consumer_lags_without_delaying_acks
 
     // Send one message per frame, to produce many frames.
     let mut stream = edge.open(shard).await;
-    let began = Instant::now();
+    let started_at = Instant::now();
     for n in 0..SENDS {
-        let answer = stream.command(&ann, id, send(&format!("m-{n}"), "x")).await;
-        answer.expect("the stream is open").expect("acknowledged");
+        let reply = stream.command(&ann, id, send(&format!("m-{n}"), "x")).await;
+        reply.expect("the stream is open").expect("acknowledged");
     }
-    assert!(began.elapsed() < DEADLINE, "acks waited for a consumer");
+    assert!(started_at.elapsed() < DEADLINE, "acks waited for a consumer");
     let committed = harness.status(&owner, &shard).committed;
     assert!(committed > SENDS as u64);
 
@@ -141,7 +141,7 @@ async fn a_stalled_panicking_failing_or_slow_consumer_lags_without_delaying_acks
     assert!(has_panicked.load(Ordering::Relaxed));
     assert_eq!(harness.cores[&owner].core.status().panicked, [""; 0], "the core is healthy");
 
-    on_out.send_replace(false);
+    enabled_tx.send_replace(false);
     for ((name, _), seen) in faults.into_iter().zip(seen) {
         eventually("each consumer to catch up", || {
             status(&harness, name).filter(|status| status.lag_frames == 0 && !status.is_failing)

@@ -29,9 +29,9 @@ pub(crate) struct Edge {
 pub(crate) struct Stream {
     sender: Sender,
     receiver: Receiver,
-    rids: u64,
+    last_rid: u64,
     /// Feed frames that arrived while waiting for replies.
-    pub(crate) fed: VecDeque<FromOwner>,
+    pub(crate) buffered: VecDeque<FromOwner>,
     pub(crate) ended: Option<StreamEnd>,
 }
 
@@ -64,10 +64,10 @@ impl Edge {
 
     /// Opens a stream to the current owner of the shard, retrying until the deadline.
     pub(crate) async fn open(&self, shard: ShardId) -> Stream {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut hint: Option<NodeId> = None;
         loop {
-            assert!(began.elapsed() < DEADLINE, "no core serves {shard}");
+            assert!(started_at.elapsed() < DEADLINE, "no core serves {shard}");
             let owner = hint.take().or_else(|| {
                 let membership = self.mesh.membership();
                 let view = membership.borrow();
@@ -90,7 +90,7 @@ impl Edge {
     }
 
     /// Sends a command, reconnecting and resending until there is a reply.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         actor: &Actor,
         id: ConversationId,
@@ -123,7 +123,7 @@ impl Edge {
     pub(crate) async fn create(&self, actor: &Actor, id: ConversationId, members: &[&str]) -> View {
         let members = members.iter().map(|name| user(name)).collect();
         let command = UserCommand::CreateGroup { name: "g".into(), members };
-        match self.ask(actor, id, command).await.unwrap() {
+        match self.request(actor, id, command).await.unwrap() {
             Answer::View { view, .. } => *view,
             other => panic!("{other:?}"),
         }
@@ -136,7 +136,7 @@ impl Edge {
         client_msg_id: &str,
         body: &str,
     ) -> Ack {
-        ack(self.ask(actor, id, send(client_msg_id, body)).await)
+        ack(self.request(actor, id, send(client_msg_id, body)).await)
     }
 
     /// Returns the seq and `client_msg_id` of each message on the newest page.
@@ -175,18 +175,18 @@ impl Stream {
             tokio::time::timeout(Duration::from_secs(1), mesh.open(owner, Purpose::Shard(shard)));
         let channel = opened.await.map_err(drop)?.map_err(drop)?;
         let (sender, receiver) = channel.split();
-        let (fed, ended) = (VecDeque::new(), None);
-        let mut stream = Self { sender, receiver, rids: 0, fed, ended };
+        let (buffered, ended) = (VecDeque::new(), None);
+        let mut stream = Self { sender, receiver, last_rid: 0, buffered, ended };
         // Any reply to this query shows that the node serves the shard.
         let unique = [0; 16];
-        let nobody = ConversationId { kind: wire::ConversationKind::Group, shard, unique };
-        if stream.query(None, nobody, Query::View { members_after: None }).await.is_some() {
+        let probe_id = ConversationId { kind: wire::ConversationKind::Group, shard, unique };
+        if stream.query(None, probe_id, Query::View { members_after: None }).await.is_some() {
             return Ok(Ok(stream));
         }
         Ok(Err(stream.ended.unwrap_or(StreamEnd::Stopping)))
     }
 
-    pub(crate) async fn raw(&mut self, bytes: Bytes) {
+    pub(crate) async fn send_raw(&mut self, bytes: Bytes) {
         // If the stream is broken, the next receive reports it.
         let _ = self.sender.send(bytes).await;
     }
@@ -198,8 +198,8 @@ impl Stream {
         conversation: ConversationId,
         command: impl Into<Command>,
     ) -> u64 {
-        self.rids += 1;
-        let rid = self.rids;
+        self.last_rid += 1;
+        let rid = self.last_rid;
         let command = command.into();
         let frame = ToOwner::Command { rid, actor: actor.clone(), conversation, command };
         let _ = self.sender.feed(frame.to_bytes()).await;
@@ -219,7 +219,7 @@ impl Stream {
     ) -> Option<Result<Answer, Refusal>> {
         let rid = self.start(actor, conversation, command).await;
         self.flush().await;
-        self.answer(rid).await
+        self.recv_reply(rid).await
     }
 
     pub(crate) async fn query(
@@ -228,11 +228,13 @@ impl Stream {
         conversation: ConversationId,
         query: Query,
     ) -> Option<Result<Answer, Refusal>> {
-        self.rids += 1;
-        let rid = self.rids;
-        self.raw(ToOwner::Query { rid, actor: actor.cloned(), conversation, query }.to_bytes())
-            .await;
-        self.answer(rid).await
+        self.last_rid += 1;
+        let rid = self.last_rid;
+        self.send_raw(
+            ToOwner::Query { rid, actor: actor.cloned(), conversation, query }.to_bytes(),
+        )
+        .await;
+        self.recv_reply(rid).await
     }
 
     pub(crate) async fn watch(
@@ -241,10 +243,10 @@ impl Stream {
         after_ver: Option<u64>,
         users: &[&str],
     ) -> Option<Result<Answer, Refusal>> {
-        self.rids += 1;
-        let rid = self.rids;
+        self.last_rid += 1;
+        let rid = self.last_rid;
         let users = users.iter().map(|name| user(name)).collect();
-        self.raw(
+        self.send_raw(
             ToOwner::Watch {
                 rid,
                 conversation,
@@ -256,13 +258,13 @@ impl Stream {
             .to_bytes(),
         )
         .await;
-        self.answer(rid).await
+        self.recv_reply(rid).await
     }
 
     /// Starts a watch after the change with this version and epoch.
     pub(crate) async fn watch_after(&mut self, conversation: ConversationId, ver: u64, epoch: u64) {
-        self.rids += 1;
-        let (rid, after_epoch) = (self.rids, Some(Epoch(epoch)));
+        self.last_rid += 1;
+        let (rid, after_epoch) = (self.last_rid, Some(Epoch(epoch)));
         let frame = ToOwner::Watch {
             rid,
             conversation,
@@ -271,49 +273,54 @@ impl Stream {
             after_epoch,
             relayed: false,
         };
-        self.raw(frame.to_bytes()).await;
-        self.answer(rid).await.unwrap().unwrap();
+        self.send_raw(frame.to_bytes()).await;
+        self.recv_reply(rid).await.unwrap().unwrap();
     }
 
     /// Starts a watch after `after_ver`, without waiting for the reply.
     pub(crate) async fn watch_again(&mut self, conversation: ConversationId, after_ver: u64) {
-        self.rids += 1;
+        self.last_rid += 1;
         let frame = ToOwner::Watch {
-            rid: self.rids,
+            rid: self.last_rid,
             conversation,
             after_ver: Some(after_ver),
             users: vec![],
             after_epoch: None,
             relayed: false,
         };
-        self.raw(frame.to_bytes()).await;
+        self.send_raw(frame.to_bytes()).await;
     }
 
-    pub(crate) async fn answer(&mut self, rid: u64) -> Option<Result<Answer, Refusal>> {
+    pub(crate) async fn recv_reply(&mut self, rid: u64) -> Option<Result<Answer, Refusal>> {
         loop {
             match self.next().await? {
-                FromOwner::Reply { rid: of, result } if of == rid => return Some(result),
-                FromOwner::Reply { rid: of, .. } => {
-                    panic!("received a reply to {of} instead of {rid}")
+                FromOwner::Reply { rid: reply_rid, result } if reply_rid == rid => {
+                    return Some(result);
                 }
-                other => self.fed.push_back(other),
+                FromOwner::Reply { rid: reply_rid, .. } => {
+                    panic!("received a reply to {reply_rid} instead of {rid}")
+                }
+                other => self.buffered.push_back(other),
             }
         }
     }
 
     /// Collects `count` replies in any order, or fewer if the stream ends.
-    pub(crate) async fn answers(&mut self, count: usize) -> BTreeMap<u64, Result<Answer, Refusal>> {
-        let mut answers = BTreeMap::new();
-        while answers.len() < count {
+    pub(crate) async fn recv_replies(
+        &mut self,
+        count: usize,
+    ) -> BTreeMap<u64, Result<Answer, Refusal>> {
+        let mut replies = BTreeMap::new();
+        while replies.len() < count {
             match self.next().await {
                 Some(FromOwner::Reply { rid, result }) => {
-                    assert!(answers.insert(rid, result).is_none(), "duplicate reply to {rid}");
+                    assert!(replies.insert(rid, result).is_none(), "duplicate reply to {rid}");
                 }
-                Some(other) => self.fed.push_back(other),
+                Some(other) => self.buffered.push_back(other),
                 None => break,
             }
         }
-        answers
+        replies
     }
 
     /// Returns the next frame, or `None` at the end of the stream.
@@ -338,7 +345,7 @@ impl Stream {
     pub(crate) async fn deliveries(&mut self, count: usize) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         while deliveries.len() < count {
-            let frame = match self.fed.pop_front() {
+            let frame = match self.buffered.pop_front() {
                 Some(frame) => frame,
                 None => {
                     self.next().await.expect("the stream ended before everything was delivered")

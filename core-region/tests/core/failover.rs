@@ -15,7 +15,7 @@ use wire::{
 
 use super::edge::{Edge, ack, actor, newest, send, user, vers};
 use super::harness::{DEADLINE, Harness, THREE, eventually, node};
-use super::moves::{moved, redirect_for};
+use super::moves::{recv_redirect, redirect_for};
 
 const HOME: RegionId = RegionId(1);
 const AWAY: RegionId = RegionId(2);
@@ -34,26 +34,32 @@ fn add(harness: &mut Harness, core: &NodeId) {
 }
 
 /// Starts three regions with one core each, and returns a single-region shard homed in the first.
-pub(crate) async fn three() -> (Harness, ShardId) {
-    in_world(THREE).await
+pub(crate) async fn start_three_regions() -> (Harness, ShardId) {
+    start_world(THREE).await
 }
 
-async fn in_world(world: &str) -> (Harness, ShardId) {
+async fn start_world(world: &str) -> (Harness, ShardId) {
     let mut harness = Harness::empty(world);
     for core in ["r1/core/1", "r2/core/1", "r3/core/1"] {
         add(&mut harness, &node(core));
     }
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let shards = harness.world.shards_homed_in(HOME);
     let shard = *shards.iter().find(|shard| shard.durability == wire::Durability::Region).unwrap();
     (harness, shard)
 }
 
-/// Waits until the core `by` considers the core `other` alive or dead, as given by `is_alive`.
-pub(crate) async fn wait_for_liveness(harness: &Harness, by: &str, other: &str, is_alive: bool) {
-    let (mesh, other) = (&harness.cores[&node(by)].mesh, node(other));
-    let knows = || mesh.membership().borrow().is_alive(&other) == is_alive;
-    eventually("the membership change to be detected", || knows().then_some(())).await;
+/// Waits until the core `observer` considers the core `other` alive or dead, as given by
+/// `is_alive`.
+pub(crate) async fn wait_for_liveness(
+    harness: &Harness,
+    observer: &str,
+    other: &str,
+    is_alive: bool,
+) {
+    let (mesh, other) = (&harness.cores[&node(observer)].mesh, node(other));
+    let is_detected = || mesh.membership().borrow().is_alive(&other) == is_alive;
+    eventually("the membership change to be detected", || is_detected().then_some(())).await;
 }
 
 async fn messages(edge: &Edge, id: ConversationId) -> Vec<Change> {
@@ -80,14 +86,14 @@ fn summaries(messages: &[Change]) -> Vec<(u64, String, bool)> {
 pub(crate) async fn wait_replicated(harness: &Harness, from: &str, shard: ShardId, to: RegionId) {
     let end = harness.status(&node(from), &shard).committed;
     let store = harness.store(to);
-    let there = async {
+    let replicated = async {
         while store.read_log(shard, Slot(0), 1_000).await.unwrap().len()
             < usize::try_from(end).unwrap()
         {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, there).await.unwrap();
+    tokio::time::timeout(DEADLINE, replicated).await.unwrap();
 }
 
 /// Simulates that the projections of these events, starting at version `ver`, are replicated, but
@@ -117,7 +123,7 @@ async fn replicate_projections_only(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers_them_flagged() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r2/edge/1"));
     let ann = actor("local", "ann");
     let id = edge.group_in(shard);
@@ -140,7 +146,9 @@ async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers
     match away.fail_over(HOME, false).await {
         Err(FailoverError::WouldLose { region: HOME, shards }) => {
             assert!(
-                shards.iter().any(|outlook| outlook.shard == shard && outlook.window_ms.is_some()),
+                shards
+                    .iter()
+                    .any(|estimate| estimate.shard == shard && estimate.window_ms.is_some()),
                 "{shards:?}"
             );
         }
@@ -151,18 +159,18 @@ async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers
         0,
         "nothing is decided"
     );
-    let decided = away.fail_over(HOME, true).await.unwrap();
-    assert!(!decided.planned);
-    let outlook = decided.shards.iter().find(|outlook| outlook.shard == shard).unwrap();
-    assert_eq!(outlook.owner.as_ref().map(|owner| owner.region), Some(AWAY));
+    let report = away.fail_over(HOME, true).await.unwrap();
+    assert!(!report.planned);
+    let estimate = report.shards.iter().find(|estimate| estimate.shard == shard).unwrap();
+    assert_eq!(estimate.owner.as_ref().map(|owner| owner.region), Some(AWAY));
     assert_eq!(
         summaries(&messages(&edge, id).await).len(),
         3,
         "only the replicated messages are present"
     );
     // Retry a message that was acknowledged but lost, then send a new one.
-    let again = edge.send(&ann, id, "m-5", "x").await;
-    assert_eq!((again.seq, again.duplicate, again.epoch.0 > epoch), (4, false, true));
+    let retried = edge.send(&ann, id, "m-5", "x").await;
+    assert_eq!((retried.seq, retried.duplicate, retried.epoch.0 > epoch), (4, false, true));
     assert_eq!(edge.send(&ann, id, "n-1", "x").await.seq, 5);
     // A watcher that has changes from the lost region receives the changes that replaced them.
     let mut watching = edge.open(shard).await;
@@ -172,10 +180,10 @@ async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers
         harness.simulated().heal(HOME, other);
     }
     assert_eq!(vers(&watching.deliveries(2).await)[&id], [7, 8], "the salvaged messages");
-    let whole =
+    let expected =
         [(1, "m-1"), (2, "m-2"), (3, "m-3"), (4, "m-5"), (5, "n-1"), (6, "m-4"), (7, "m-6")];
-    let whole = whole.map(|(seq, name)| (seq, name.to_owned(), seq > 5));
-    assert_eq!(summaries(&messages(&edge, id).await), whole);
+    let expected = expected.map(|(seq, name)| (seq, name.to_owned(), seq > 5));
+    assert_eq!(summaries(&messages(&edge, id).await), expected);
     let forks = async {
         while !harness.store(AWAY).lease(shard).await.unwrap().forks.is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -188,7 +196,7 @@ async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers
     wait_for_liveness(&harness, "r2/core/1", "r1/core/1", true).await;
     let back = away.fail_back(HOME).await.unwrap();
     assert!(back.planned && harness.owner(&shard).await.region == HOME);
-    assert_eq!(summaries(&messages(&edge, id).await), whole);
+    assert_eq!(summaries(&messages(&edge, id).await), expected);
     assert_eq!(edge.send(&ann, id, "m-7", "x").await.seq, 8);
     assert!(edge.send(&ann, id, "m-6", "x").await.duplicate);
 }
@@ -196,26 +204,29 @@ async fn a_failover_loses_exactly_the_unreplicated_messages_and_salvage_recovers
 /// Kills the home region of a shard whose zone tolerates `max_rpo_s` seconds of data loss.
 /// Replication is cut for `cut_for` before that.
 async fn lose_home_region(max_rpo_s: u16, cut_for: Duration) -> (Harness, ShardId) {
-    let (mut harness, shard) =
-        in_world(&THREE.replacen("shards = 1", &format!("max_rpo_s = {max_rpo_s}\nshards = 1"), 1))
-            .await;
+    let (mut harness, shard) = start_world(&THREE.replacen(
+        "shards = 1",
+        &format!("max_rpo_s = {max_rpo_s}\nshards = 1"),
+        1,
+    ))
+    .await;
     let edge = harness.edge(&node("r2/edge/1"));
     let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
     edge.send(&ann, id, "m-1", "x").await;
-    let said = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis();
-    let whole = async {
+    let sent_ms = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis();
+    let caught_up = async {
         while harness
             .store(AWAY)
             .fresh_as_of(shard, AWAY)
             .await
             .unwrap()
-            .is_none_or(|as_of_ms| u128::from(as_of_ms) <= said)
+            .is_none_or(|as_of_ms| u128::from(as_of_ms) <= sent_ms)
         {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, whole)
+    tokio::time::timeout(DEADLINE, caught_up)
         .await
         .expect("the follower confirms that it is caught up");
     if !cut_for.is_zero() {
@@ -252,7 +263,7 @@ async fn a_lost_region_is_left_to_operators_beyond_the_rpo() {
 
 #[tokio::test(start_paused = true)]
 async fn losing_a_region_during_a_planned_failover_requires_accepting_the_loss() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let away = harness.cores[&node("r2/core/1")].core.clone();
     harness.kill(&node("r1/core/1"));
     // No other core has detected the failure yet.
@@ -273,7 +284,7 @@ async fn losing_a_region_during_a_planned_failover_requires_accepting_the_loss()
 
 #[tokio::test(start_paused = true)]
 async fn a_live_region_fails_over_and_back_without_data_loss() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r3/edge/1"));
     let ann = actor("local", "ann");
     let id = edge.group_in(shard);
@@ -289,15 +300,15 @@ async fn a_live_region_fails_over_and_back_without_data_loss() {
             assert!(ack.epoch.0 >= epoch);
             epoch = ack.epoch.0;
         }
-        let decided = if round % 2 == 0 {
+        let report = if round % 2 == 0 {
             far.fail_over(HOME, false).await
         } else {
             far.fail_back(HOME).await
         };
-        assert!(decided.unwrap().planned);
-        let there = if round % 2 == 0 { AWAY } else { HOME };
-        assert_eq!(harness.owner(&shard).await.region, there);
-        assert!(harness.store(there).lease(shard).await.unwrap().forks.is_empty());
+        assert!(report.unwrap().planned);
+        let serving_region = if round % 2 == 0 { AWAY } else { HOME };
+        assert_eq!(harness.owner(&shard).await.region, serving_region);
+        assert!(harness.store(serving_region).lease(shard).await.unwrap().forks.is_empty());
     }
     let all: Vec<_> = (1..=seq).map(|seq| (seq, format!("m-{seq}"), false)).collect();
     assert_eq!(summaries(&messages(&edge, id).await), all);
@@ -313,13 +324,13 @@ async fn a_live_region_fails_over_and_back_without_data_loss() {
 }
 
 /// Waits until a region's follower has processed all slots before `end`, and returns its mark.
-async fn followed(harness: &Harness, core: &str, shard: ShardId, end: u64) -> Position {
+async fn wait_for_follower(harness: &Harness, core: &str, shard: ShardId, end: u64) -> Position {
     let core = node(core);
-    let there = || {
+    let find_follower = || {
         let followers = harness.cores[&core].core.status().followers;
         followers.into_iter().find(|follower| follower.shard == shard && follower.next == end)
     };
-    let follower = eventually("the follower", there).await;
+    let follower = eventually("the follower", find_follower).await;
     assert!(
         follower.committed == end && !follower.serves && follower.last_ts_ms.is_some(),
         "{follower:?}"
@@ -329,24 +340,24 @@ async fn followed(harness: &Harness, core: &str, shard: ShardId, end: u64) -> Po
 
 #[tokio::test(start_paused = true)]
 async fn followers_project_exactly_the_acknowledged_rows_that_were_replicated() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r1/edge/1"));
     // Pick a user whose stream is in another shard, so that activity notes do not extend this log.
     let names = (0..).map(|n| actor("local", &format!("ann-{n}")));
-    let told_elsewhere = |who: &Actor| {
+    let has_stream_elsewhere = |who: &Actor| {
         edge.world.user_stream_id(&who.tenant, &who.user).is_some_and(|own| own.shard != shard)
     };
-    let (ann, id) = (names.into_iter().find(told_elsewhere).unwrap(), edge.group_in(shard));
+    let (ann, id) = (names.into_iter().find(has_stream_elsewhere).unwrap(), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
     for n in 1..=5 {
         edge.send(&ann, id, &format!("m-{n}"), "x").await;
     }
     let end = harness.status(&node("r1/core/1"), &shard).committed;
     for core in ["r2/core/1", "r3/core/1"] {
-        let mark = followed(&harness, core, shard, end).await;
+        let mark = wait_for_follower(&harness, core, shard, end).await;
         assert_eq!((mark.epoch.0, mark.slot.0), (1, end));
-        let there = harness.store(node(core).region);
-        assert_eq!(there.messages(id, 1, 9).await.unwrap().len(), 5);
+        let replica_store = harness.store(node(core).region);
+        assert_eq!(replica_store.messages(id, 1, 9).await.unwrap().len(), 5);
     }
     // An unacknowledged row is not processed, even though it is present.
     let unacknowledged = Position { epoch: Epoch(1), slot: Slot(end) };
@@ -360,9 +371,9 @@ async fn followers_project_exactly_the_acknowledged_rows_that_were_replicated() 
         let followers = harness.cores[&node("r2/core/1")].core.status().followers;
         followers.into_iter().find(|follower| follower.shard == shard)
     };
-    let again = eventually("the restarted follower", follower).await;
+    let restarted = eventually("the restarted follower", follower).await;
     assert_eq!(
-        (again.next, again.committed, again.last_ts_ms),
+        (restarted.next, restarted.committed, restarted.last_ts_ms),
         (end, end, None),
         "no row is processed twice"
     );
@@ -370,7 +381,7 @@ async fn followers_project_exactly_the_acknowledged_rows_that_were_replicated() 
 
 #[tokio::test(start_paused = true)]
 async fn impossible_failovers_and_failbacks_are_rejected() {
-    let (mut harness, _) = three().await;
+    let (mut harness, _) = start_three_regions().await;
     let core = harness.cores[&node("r2/core/1")].core.clone();
     let nowhere = RegionId(9);
     assert_eq!(
@@ -379,7 +390,7 @@ async fn impossible_failovers_and_failbacks_are_rejected() {
     );
     harness.kill(&node("r1/core/1"));
     wait_for_liveness(&harness, "r2/core/1", "r1/core/1", false).await;
-    assert_eq!(core.fail_back(HOME).await, Err(FailoverError::NotBack { region: HOME }));
+    assert_eq!(core.fail_back(HOME).await, Err(FailoverError::NoLiveCore { region: HOME }));
 }
 
 fn homed_in(region: RegionId, shard: ShardId) -> ShardId {
@@ -394,7 +405,7 @@ async fn kill_and_fail_over(harness: &mut Harness, lost: &str, by: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_moved_conversation_survives_the_loss_of_its_old_and_its_new_region() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r3/edge/1"));
     let ann = actor("local", "ann");
     let id = edge.group_in(shard);
@@ -406,18 +417,18 @@ async fn a_moved_conversation_survives_the_loss_of_its_old_and_its_new_region() 
     let to = Home { generation: 1, shard: homed_in(AWAY, shard) };
     assert_eq!(far.move_conversation(id, AWAY).await, Ok(to));
     assert_eq!(vers(&watching.deliveries(3).await)[&id], [1, 2, 3]);
-    assert_eq!(moved(&mut watching).await, (None, to), "the watch ends");
-    let say = async |name: &str| {
-        let mut there = edge.open(to.shard).await;
-        ack(there.command(&ann, id, send(name, "x")).await.unwrap())
+    assert_eq!(recv_redirect(&mut watching).await, (None, to), "the watch ends");
+    let send_moved = async |name: &str| {
+        let mut new_owner = edge.open(to.shard).await;
+        ack(new_owner.command(&ann, id, send(name, "x")).await.unwrap())
     };
-    let again = say("m-1").await;
+    let retried = send_moved("m-1").await;
     assert_eq!(
-        (again.seq, again.duplicate, again.epoch),
+        (retried.seq, retried.duplicate, retried.epoch),
         (1, true, first.epoch),
         "a retry across the move"
     );
-    let next = say("m-2").await;
+    let next = send_moved("m-2").await;
     assert!(next.seq == 2 && !next.duplicate && next.epoch > first.epoch, "{next:?}");
     // The move finishes once the arrival has been replicated to every region.
     let cursor = async || {
@@ -428,32 +439,32 @@ async fn a_moved_conversation_survives_the_loss_of_its_old_and_its_new_region() 
             .unwrap()
             .unwrap_or_default()
     };
-    let left = harness.status(&node("r1/core/1"), &shard).committed;
-    let over = async {
-        while cursor().await.slot.0 < left {
+    let moved_slot = harness.status(&node("r1/core/1"), &shard).committed;
+    let finished = async {
+        while cursor().await.slot.0 < moved_slot {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, over).await.expect("the move is finished");
+    tokio::time::timeout(DEADLINE, finished).await.expect("the move is finished");
     // Lose the old region. The new owner of the old shard still redirects, and the new shard is
     // unaffected.
     kill_and_fail_over(&mut harness, "r1/core/1", "r3/core/1").await;
     assert_eq!(redirect_for(&ann, &edge, shard, id).await, to);
-    assert_eq!(say("m-3").await.seq, 3);
+    assert_eq!(send_moved("m-3").await.seq, 3);
     wait_replicated(&harness, "r2/core/1", to.shard, FAR).await;
     // Lose the new region. The conversation continues from its replicated state.
     add(&mut harness, &node("r1/core/1"));
     wait_for_liveness(&harness, "r3/core/1", "r1/core/1", true).await;
     kill_and_fail_over(&mut harness, "r2/core/1", "r3/core/1").await;
-    assert_eq!(say("m-2").await.seq, 2, "the new owner detects the duplicate");
-    let last = say("m-4").await;
+    assert_eq!(send_moved("m-2").await.seq, 2, "the new owner detects the duplicate");
+    let last = send_moved("m-4").await;
     assert!(last.seq == 4 && last.epoch > next.epoch, "{last:?}");
     assert_eq!(redirect_for(&ann, &edge, shard, id).await, to);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_conversation_does_not_move_while_a_region_is_not_replicating() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("local", "ann");
     let id = edge.group_in(shard);
@@ -474,7 +485,7 @@ async fn a_conversation_does_not_move_while_a_region_is_not_replicating() {
 
 #[tokio::test(start_paused = true)]
 async fn a_conversation_does_not_move_while_a_caught_up_region_is_down() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
@@ -491,10 +502,10 @@ async fn a_conversation_does_not_move_while_a_caught_up_region_is_down() {
     tokio::time::timeout(DEADLINE, followed).await.unwrap();
     harness.kill(&node("r3/core/1"));
     let core = harness.cores[&node("r2/core/1")].core.clone();
-    let answered = tokio::time::timeout(DEADLINE, core.move_conversation(id, AWAY))
+    let result = tokio::time::timeout(DEADLINE, core.move_conversation(id, AWAY))
         .await
         .expect("nothing has begun");
-    assert_eq!(answered.unwrap_err().code, ErrorCode::HomeUnavailable);
+    assert_eq!(result.unwrap_err().code, ErrorCode::HomeUnavailable);
     assert_eq!(
         edge.send(&ann, id, "m-2", "x").await.seq,
         2,
@@ -504,7 +515,7 @@ async fn a_conversation_does_not_move_while_a_caught_up_region_is_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_move_lost_with_its_region_has_no_effect() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r2/edge/1"));
     let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
@@ -515,9 +526,9 @@ async fn a_move_lost_with_its_region_has_no_effect() {
     }
     let to = Home { generation: 1, shard: homed_in(AWAY, shard) };
     let starts = harness.store(AWAY).lease(shard).await.unwrap().starts.iter().collect();
-    let stay = Tenure { shard, after: Epoch(0), until: Epoch(1), ended_ts_ms: 9, starts };
-    let left = Event::MovedOut(MovedOut { to, head_seq: 1, tenures: vec![stay] });
-    replicate_projections_only(&harness, id, 3, [left]).await;
+    let tenure = Tenure { shard, after: Epoch(0), until: Epoch(1), ended_ts_ms: 9, starts };
+    let moved_out = Event::MovedOut(MovedOut { to, head_seq: 1, tenures: vec![tenure] });
+    replicate_projections_only(&harness, id, 3, [moved_out]).await;
     kill_and_fail_over(&mut harness, "r1/core/1", "r2/core/1").await;
     let home = Home { generation: 0, shard };
     assert_eq!(
@@ -531,7 +542,7 @@ async fn a_move_lost_with_its_region_has_no_effect() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn projected_rows_of_lost_changes_are_ignored() {
-    let (mut harness, shard) = three().await;
+    let (mut harness, shard) = start_three_regions().await;
     let edge = harness.edge(&node("r2/edge/1"));
     let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
@@ -576,7 +587,7 @@ async fn projected_rows_of_lost_changes_are_ignored() {
     wait_for_liveness(&harness, "r2/core/1", "r1/core/1", false).await;
     away.fail_over(HOME, true).await.unwrap();
     assert_eq!(summaries(&messages(&edge, id).await), [(1, "m-1".to_owned(), false)]);
-    let eve = edge.ask(&actor("local", "eve"), id, send("e-1", "x")).await;
+    let eve = edge.request(&actor("local", "eve"), id, send("e-1", "x")).await;
     assert_eq!(
         eve.unwrap_err().code,
         ErrorCode::NotAMember,

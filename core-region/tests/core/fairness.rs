@@ -14,7 +14,7 @@ use super::store_shim::StoreShim;
 const FLOOD: usize = 500;
 
 /// A core that commits nothing until the gate opens, with pending requests from two users.
-struct Jam {
+struct StalledCore {
     _harness: Harness,
     edge: Edge,
     stream: Stream,
@@ -26,37 +26,37 @@ struct Jam {
 }
 
 /// One user sends far more than the owner can accept, and then another user sends one message.
-async fn jam(limits: Limits) -> Jam {
+async fn stall_core(limits: Limits) -> StalledCore {
     let mut harness = Harness::empty(ONE);
     let (gate, open) = watch::channel(true);
     let core = node("r1/core/1");
     let store = StoreShim::gated(harness.store(core.region), open, Arc::default());
     harness.add_with(&core, store, Limits { frames_in_flight: 1, ..limits });
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let (mallory, ann) = (actor("demo", "mallory"), actor("demo", "ann"));
-    let (of_mallory, of_ann) =
+    let (mallory_group, ann_group) =
         (edge.group_in(harness.shard(1, 0)), edge.group_in(harness.shard(1, 0)));
-    edge.create(&mallory, of_mallory, &[]).await;
-    edge.create(&ann, of_ann, &[]).await;
-    let mut stream = edge.open(of_ann.shard).await;
+    edge.create(&mallory, mallory_group, &[]).await;
+    edge.create(&ann, ann_group, &[]).await;
+    let mut stream = edge.open(ann_group.shard).await;
     gate.send_replace(false);
     let body = "x".repeat(15_000);
     let mut flood = Vec::new();
     for n in 0..FLOOD {
-        flood.push(stream.start(&mallory, of_mallory, send(&format!("m-{n}"), &body)).await);
+        flood.push(stream.start(&mallory, mallory_group, send(&format!("m-{n}"), &body)).await);
     }
-    let other = stream.start(&ann, of_ann, send("a-1", "tea?")).await;
+    let other = stream.start(&ann, ann_group, send("a-1", "tea?")).await;
     stream.flush().await;
-    Jam { _harness: harness, edge, stream, gate, conversation: of_ann, flood, other }
+    StalledCore { _harness: harness, edge, stream, gate, conversation: ann_group, flood, other }
 }
 
-/// See "retry of a send across takeover" in docs/internals/design-rules.md: requests are reordered before they
-/// are assigned a seq, and the requests of one user keep their order.
+/// See "retry of a send across takeover" in docs/internals/design-rules.md: requests are reordered
+/// before they are assigned a seq, and the requests of one user keep their order.
 #[tokio::test(start_paused = true)]
 async fn a_message_does_not_wait_for_the_flood_of_another_user() {
-    let jam = jam(Limits::default()).await;
-    let Jam { _harness, edge, mut stream, gate, conversation, flood, other } = jam;
+    let stalled = stall_core(Limits::default()).await;
+    let StalledCore { _harness, edge, mut stream, gate, conversation, flood, other } = stalled;
     // The intake rejects this request only after it has forwarded all earlier ones.
     let refused = stream.command(&actor("nobody", "eve"), conversation, send("e-1", "me?")).await;
     refused.unwrap().unwrap_err();
@@ -68,9 +68,9 @@ async fn a_message_does_not_wait_for_the_flood_of_another_user() {
             answer => panic!("{answer:?} after {} answers", order.len()),
         }
     }
-    let place = order.iter().position(|rid| *rid == other).unwrap();
-    assert!(place < FLOOD / 4, "the reply came after {place} messages of the flood");
-    order.remove(place);
+    let position = order.iter().position(|rid| *rid == other).unwrap();
+    assert!(position < FLOOD / 4, "the reply came after {position} messages of the flood");
+    order.remove(position);
     assert_eq!(order, flood, "the flood keeps its own order");
     drop(edge);
 }
@@ -78,7 +78,8 @@ async fn a_message_does_not_wait_for_the_flood_of_another_user() {
 #[tokio::test(start_paused = true)]
 async fn a_full_shard_rejects_only_the_user_who_floods_it() {
     let limits = Limits { backlog_per_shard: 100, ..Limits::default() };
-    let Jam { _harness, edge, mut stream, gate, flood, other, .. } = jam(limits).await;
+    let StalledCore { _harness, edge, mut stream, gate, flood, other, .. } =
+        stall_core(limits).await;
     let mut refused = 0;
     while refused < FLOOD / 2 {
         match stream.next().await {
@@ -92,7 +93,7 @@ async fn a_full_shard_rejects_only_the_user_who_floods_it() {
         }
     }
     gate.send_replace(true);
-    let answers = stream.answers(FLOOD + 1 - refused).await;
+    let answers = stream.recv_replies(FLOOD + 1 - refused).await;
     answers[&other].as_ref().unwrap();
     drop(edge);
 }

@@ -28,7 +28,7 @@ async fn a_replayed_watch_continues_live_without_gaps_or_duplicates() {
                 }
             }
             writer.flush().await;
-            writer.answers(600).await.len()
+            writer.recv_replies(600).await.len()
         }
     });
     // Start watches at different past versions while messages are being sent.
@@ -59,7 +59,7 @@ async fn a_slow_reader_receives_lagged_and_loses_nothing() {
         let store = harness.store(node(core).region);
         harness.add_with(&node(core), store, limits.clone());
     }
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let id = edge.group_in(harness.shard(1, 0));
@@ -73,7 +73,7 @@ async fn a_slow_reader_receives_lagged_and_loses_nothing() {
         writer.start(&ann, id, send(&format!("m-{n}"), &body)).await;
         if n % 50 == 49 {
             writer.flush().await;
-            writer.answers(50).await;
+            writer.recv_replies(50).await;
         }
     }
     let mut last_ver = 1;

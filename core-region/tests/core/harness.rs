@@ -1,6 +1,7 @@
 //! A world of cores over one store.
 //!
-//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback sockets.
+//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback
+//! sockets.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,7 +29,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Returns the consumers that every core runs by default.
 pub(crate) fn consumers() -> Consumers {
-    Consumers::new().with(InboxNotifier::of_core())
+    Consumers::new().with(InboxNotifier::factory())
 }
 
 /// One region with two cores.
@@ -171,7 +172,7 @@ impl Harness {
                 ..FaultProfile::calm()
             },
         });
-        Self::over(world, Stores::Simulated(Arc::new(simulated)))
+        Self::with_stores(world, Stores::Simulated(Arc::new(simulated)))
     }
 
     /// Creates a harness on the embedded store in `dir`, without any core.
@@ -181,10 +182,10 @@ impl Harness {
         let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
         let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
         let (embedded, _) = Embedded::open(EmbeddedOptions::new(dir, regions, zones)).unwrap();
-        Self::over(world, Stores::Embedded(embedded))
+        Self::with_stores(world, Stores::Embedded(embedded))
     }
 
-    fn over(world: Arc<World>, stores: Stores) -> Self {
+    fn with_stores(world: Arc<World>, stores: Stores) -> Self {
         let (ca, features) = (MeshCa::create().unwrap(), Features::all());
         Self {
             world,
@@ -226,7 +227,7 @@ impl Harness {
     pub(crate) async fn start(world: &str) -> Self {
         let mut harness = Self::empty(world);
         harness.add_all();
-        harness.settled().await;
+        harness.wait_for_owners().await;
         harness
     }
 
@@ -266,9 +267,9 @@ impl Harness {
 
     /// Starts an edge with these features.
     pub(crate) fn edge_with(&mut self, node: &NodeId, features: Features) -> Edge {
-        let own = std::mem::replace(&mut self.features, features);
+        let saved = std::mem::replace(&mut self.features, features);
         let edge = self.edge(node);
-        self.features = own;
+        self.features = saved;
         edge
     }
 
@@ -354,7 +355,7 @@ impl Harness {
     }
 
     /// Waits until every shard that a live core may serve has exactly one owner.
-    pub(crate) async fn settled(&self) {
+    pub(crate) async fn wait_for_owners(&self) {
         eventually("an owner of every shard", || {
             let served = self.world.all_shards().iter().all(|shard| {
                 let orphan = shard.durability == wire::Durability::Region
@@ -380,14 +381,14 @@ impl Harness {
     }
 }
 
-/// Polls `look` until it returns a value. Panics at the deadline.
-pub(crate) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
+/// Polls `check` until it returns a value. Panics at the deadline.
+pub(crate) async fn eventually<T>(description: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let started_at = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
-        assert!(began.elapsed() < DEADLINE, "waited too long for {what}");
+        assert!(started_at.elapsed() < DEADLINE, "waited too long for {description}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

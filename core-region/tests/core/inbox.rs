@@ -16,14 +16,14 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, Slot};
 
 use super::edge::{Edge, actor};
 use super::harness::{DEADLINE, Harness, ONE, node};
-use super::notes::until_in;
+use super::notes::wait_for_inbox;
 use super::store_shim::StoreShim;
 
 type Page = (Vec<InboxItem>, Option<InboxCursor>);
 
-async fn recent(edge: &Edge, who: &Actor, after: Option<InboxCursor>, limit: u16) -> Page {
-    let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
-    match edge.query(who, stream, Query::Recent { after, limit }).await.unwrap() {
+async fn recent(edge: &Edge, actor: &Actor, after: Option<InboxCursor>, limit: u16) -> Page {
+    let stream = edge.world.user_stream_id(&actor.tenant, &actor.user).unwrap();
+    match edge.query(actor, stream, Query::Recent { after, limit }).await.unwrap() {
         Answer::Recent { lines, next } => (lines, next),
         other => panic!("{other:?}"),
     }
@@ -35,14 +35,14 @@ fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
 
 /// Waits until the inbox starts with these conversations. Notes and heads are written shortly after
 /// the ack.
-async fn until_first(edge: &Edge, who: &Actor, limit: u16, first: &[ConversationId]) -> Page {
-    let began = Instant::now();
+async fn wait_for_first(edge: &Edge, actor: &Actor, limit: u16, first: &[ConversationId]) -> Page {
+    let started_at = Instant::now();
     loop {
-        let page = recent(edge, who, None, limit).await;
+        let page = recent(edge, actor, None, limit).await;
         if ids(&page.0).starts_with(first) {
             return page;
         }
-        assert!(began.elapsed() < DEADLINE, "{:?} and not {first:?}", ids(&page.0));
+        assert!(started_at.elapsed() < DEADLINE, "{:?} and not {first:?}", ids(&page.0));
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
@@ -56,7 +56,7 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     for n in 0..9 {
         let id = edge.group_in(harness.shard(1, n % 2));
         edge.create(&ann, id, &["bob"]).await;
-        until_in(&edge, "demo", "bob", id, true).await;
+        wait_for_inbox(&edge, "demo", "bob", id, true).await;
         groups.push(id);
     }
     // Send more messages than are individually notified, so that the last ones are found only
@@ -66,7 +66,7 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
         edge.send(&ann, groups[5], &format!("m-{n}"), "hello").await;
     }
     let order = [5, 2, 8, 7, 6, 4, 3, 1, 0].map(|n| groups[n]);
-    let (first, next) = until_first(&edge, &bob, 3, &order[..3]).await;
+    let (first, next) = wait_for_first(&edge, &bob, 3, &order[..3]).await;
     assert_eq!((first[0].head_seq, first[0].read_seq), (7, 0));
 
     // Activate a conversation from the first page, one from a later page, and a new one.
@@ -74,10 +74,10 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     edge.send(&ann, groups[1], "late", "hello").await;
     let new = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, new, &["bob"]).await;
-    until_first(&edge, &bob, 3, &[new, groups[1], groups[2]]).await;
+    wait_for_first(&edge, &bob, 3, &[new, groups[1], groups[2]]).await;
     let (mut seen, mut after) = (ids(&first), next);
-    while let Some(place) = after {
-        let (lines, next) = recent(&edge, &bob, Some(place), 3).await;
+    while let Some(cursor) = after {
+        let (lines, next) = recent(&edge, &bob, Some(cursor), 3).await;
         seen.extend(ids(&lines));
         after = next;
     }
@@ -96,7 +96,7 @@ async fn a_message_is_not_written_to_the_streams_of_all_members() {
     }
     let other = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, other, &["bob"]).await;
-    until_in(&edge, "demo", "bob", other, true).await;
+    wait_for_inbox(&edge, "demo", "bob", other, true).await;
     let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
     let changes = Query::Changes { after_ver: 0, limit: 100 };
     let Answer::Changes { changes, .. } = edge.query(&bob, stream, changes).await.unwrap() else {
@@ -118,7 +118,7 @@ async fn the_last_member_of_a_large_new_group_is_notified_of_its_first_messages(
     let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &members).await;
     edge.send(&ann, id, "first", "hello").await;
-    let (stream, began) =
+    let (stream, started_at) =
         (edge.world.user_stream_id(&zoe.tenant, &zoe.user).unwrap(), Instant::now());
     loop {
         let answer = edge.query(&zoe, stream, Query::Changes { after_ver: 0, limit: 9 }).await;
@@ -127,34 +127,34 @@ async fn the_last_member_of_a_large_new_group_is_notified_of_its_first_messages(
         {
             return;
         }
-        assert!(began.elapsed() < DEADLINE, "the activity note overtook the join note");
+        assert!(started_at.elapsed() < DEADLINE, "the activity note overtook the join note");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 
 /// Writes the rows that the owners would have written for a user in many conversations, each with
 /// one message.
-async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[ConversationId]) {
-    let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
+async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[ConversationId]) {
+    let stream = edge.world.user_stream_id(&actor.tenant, &actor.user).unwrap();
     let created = |name: Option<&str>| {
         Event::Created(Created {
-            tenant: who.tenant.clone(),
+            tenant: actor.tenant.clone(),
             name: name.map(Into::into),
-            by: who.user.clone(),
-            members: vec![(who.user.clone(), Role::Owner)],
+            by: actor.user.clone(),
+            members: vec![(actor.user.clone(), Role::Owner)],
         })
     };
     let mut ver = 0;
-    let mut own = |ts_ms, event| {
+    let mut stream_change = |ts_ms, event| {
         ver += 1;
         Change { conversation: stream, ver, epoch: Epoch(0), ts_ms, event }
     };
-    let mut changes = vec![own(1, created(None))];
+    let mut changes = vec![stream_change(1, created(None))];
     for (&conversation, ts_ms) in groups.iter().zip((1_700_000_000_000..).step_by(10)) {
         let draft = Draft::text(ClientMsgId::new("m-1").unwrap(), "hello");
         let message = Message {
             seq: 1,
-            sender: who.user.clone(),
+            sender: actor.user.clone(),
             device: None,
             draft,
             recovered: false,
@@ -165,9 +165,9 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[Co
         let change = |ver, event| Change { conversation, ver, epoch: Epoch(0), ts_ms, event };
         changes.extend([change(1, created(Some("g"))), change(2, Event::Message(message))]);
         let joined = Joined { conversation, name: None, joined_seq: 1, at_ver: 1 };
-        changes.push(own(ts_ms, Event::Joined(joined)));
-        let told = Active { conversations: vec![activity::note_for(conversation, 1, ts_ms)] };
-        changes.push(own(ts_ms, Event::Active(told)));
+        changes.push(stream_change(ts_ms, Event::Joined(joined)));
+        let active = Active { conversations: vec![activity::note_for(conversation, 1, ts_ms)] };
+        changes.push(stream_change(ts_ms, Event::Active(active)));
     }
     let changes = changes.into_iter().map(Recorded::from).collect();
     let frame = LogFrame { epoch: Epoch(0), slot: Slot(0), ts_ms: 1, changes, receipts: vec![] };
@@ -199,7 +199,7 @@ async fn a_page_of_a_large_inbox_reads_only_the_heads_of_its_lines() {
     assert_eq!((ids(&second), read()), (groups[50..100].to_vec(), 50));
 
     edge.send(&ann, groups[7_000], "m-2", "hello").await;
-    let (first, _) = until_first(&edge, &ann, 50, &[groups[7_000], groups[0]]).await;
+    let (first, _) = wait_for_first(&edge, &ann, 50, &[groups[7_000], groups[0]]).await;
     assert_eq!(first[0].head_seq, 2);
     read();
     recent(&edge, &ann, None, 50).await;

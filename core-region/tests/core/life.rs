@@ -22,14 +22,20 @@ async fn a_message_is_committed_acknowledged_delivered_and_readable() {
     let mut stream = edge.open(id.shard).await;
     let watching = stream.watch(id, None, &["ann", "bob", "eve"]).await.unwrap().unwrap();
     let members = vec![user("ann"), user("bob")];
-    let is_told = |answer: &Answer| matches!(answer, Answer::Watching { head_ver: 1, head_seq: 0, members: told, head_epoch: Some(_), .. } if *told == members);
-    assert!(is_told(&watching), "{watching:?}");
+    let is_expected = |answer: &Answer| matches!(answer, Answer::Watching { head_ver: 1, head_seq: 0, members: reported, head_epoch: Some(_), .. } if *reported == members);
+    assert!(is_expected(&watching), "{watching:?}");
 
     let first = ack(stream.command(&ann, id, send("m-1", "hello")).await.unwrap());
     assert_eq!((first.seq, first.duplicate), (1, false));
-    let fed = stream.deliveries(1).await;
-    assert_eq!((fed[0].change.ver, seq_and_id(&fed[0].change)), (2, (1, "m-1".into())));
-    assert_eq!((fed[0].change.epoch, fed[0].change.ts_ms), (first.epoch, first.ts_ms));
+    let deliveries = stream.deliveries(1).await;
+    assert_eq!(
+        (deliveries[0].change.ver, seq_and_id(&deliveries[0].change)),
+        (2, (1, "m-1".into()))
+    );
+    assert_eq!(
+        (deliveries[0].change.epoch, deliveries[0].change.ts_ms),
+        (first.epoch, first.ts_ms)
+    );
 
     let bob = actor("demo", "bob");
     let history = stream.query(Some(&bob), id, newest(10)).await.unwrap().unwrap();
@@ -38,14 +44,14 @@ async fn a_message_is_committed_acknowledged_delivered_and_readable() {
     };
     assert_eq!(
         (messages, head_seq, head_ver, has_more),
-        (vec![fed[0].change.clone()], 1, 2, false)
+        (vec![deliveries[0].change.clone()], 1, 2, false)
     );
 
     let command =
         UserCommand::ChangeMembers { add: vec![user("cem")], remove: vec![], roles: vec![] };
     let answer = stream.command(&ann, id, command).await.unwrap().unwrap();
-    let fed = stream.deliveries(1).await;
-    let outline = fed[0].view.clone().expect("a membership change includes the view");
+    let deliveries = stream.deliveries(1).await;
+    let outline = deliveries[0].view.clone().expect("a membership change includes the view");
     assert_eq!(
         (outline.members.len(), outline.member_count),
         (0, 3),
@@ -80,7 +86,7 @@ async fn a_retried_send_is_deduplicated_and_a_different_body_is_rejected() {
     }
     stream.start(&ann, id, send("m-1", "something else")).await;
     stream.flush().await;
-    let answers: Vec<_> = stream.answers(6).await.into_values().collect();
+    let answers: Vec<_> = stream.recv_replies(6).await.into_values().collect();
     let acks: Vec<_> = answers[..5].iter().cloned().map(ack).collect();
     assert!(acks.iter().all(|ack| ack.seq == 1), "{acks:?}");
     assert_eq!(acks.iter().filter(|ack| !ack.duplicate).count(), 1);
@@ -110,7 +116,7 @@ async fn a_burst_across_conversations_gets_consecutive_seqs_in_each() {
         }
         stream.flush().await;
     }
-    let answers = stream.answers(sent.len()).await;
+    let answers = stream.recv_replies(sent.len()).await;
     for (rid, seq) in sent {
         assert_eq!(ack(answers[&rid].clone()).seq, seq);
     }
@@ -129,9 +135,9 @@ async fn unauthorized_requests_are_rejected_and_garbage_closes_the_stream() {
     let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob"]).await;
     let mut stream = edge.open(id.shard).await;
-    let mut code = async |who: &str, tenant: &str, query| {
+    let mut code = async |name: &str, tenant: &str, query| {
         stream
-            .query(Some(&actor(tenant, who)), id, query)
+            .query(Some(&actor(tenant, name)), id, query)
             .await
             .unwrap()
             .map_err(|refusal| refusal.code)
@@ -153,17 +159,17 @@ async fn unauthorized_requests_are_rejected_and_garbage_closes_the_stream() {
     assert_eq!(refused.code, ErrorCode::NotAMember);
 
     // An edge may not send membership notes.
-    let stream_of_ann = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+    let ann_stream_id = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
     let note = MeshCommand::NoteLeft { conversation: id, at_ver: 9 };
-    let mut own = edge.open(stream_of_ann.shard).await;
+    let mut user_link = edge.open(ann_stream_id.shard).await;
     assert_eq!(
-        own.command(&ann, stream_of_ann, note).await.unwrap().unwrap_err().code,
+        user_link.command(&ann, ann_stream_id, note).await.unwrap().unwrap_err().code,
         ErrorCode::Forbidden
     );
     // A user cannot read another user's stream.
     let inbox = Query::Inbox { after: None, limit: 0 };
     assert_eq!(
-        own.query(Some(&eve), stream_of_ann, inbox).await.unwrap().unwrap_err().code,
+        user_link.query(Some(&eve), ann_stream_id, inbox).await.unwrap().unwrap_err().code,
         ErrorCode::NotFound
     );
     // Derived IDs are verified.
@@ -183,9 +189,9 @@ async fn unauthorized_requests_are_rejected_and_garbage_closes_the_stream() {
 
     // An unknown frame gets `Unsupported`. A malformed frame closes the stream, and a new stream is
     // served.
-    stream.raw(ToOwner::Unknown(Unknown::new(4711, Bytes::new())).to_bytes()).await;
+    stream.send_raw(ToOwner::Unknown(Unknown::new(4711, Bytes::new())).to_bytes()).await;
     assert_eq!(stream.next().await, Some(FromOwner::Unsupported { kind: 4711 }));
-    stream.raw(Bytes::from_static(&[0, 1, 0, 255, 255])).await;
+    stream.send_raw(Bytes::from_static(&[0, 1, 0, 255, 255])).await;
     assert_eq!(stream.next().await, None);
     assert_eq!(edge.send(&ann, id, "m-1", "still here").await.seq, 1);
     assert!(harness.cores.values().all(|running| running.core.status().panicked.is_empty()));
@@ -204,7 +210,7 @@ async fn a_page_never_exceeds_the_frame_size() {
         stream.start(&ann, id, send(&format!("m-{n}"), &body)).await;
     }
     stream.flush().await;
-    stream.answers(100).await;
+    stream.recv_replies(100).await;
     let page = async |stream: &mut Stream, before, after| {
         let query = Query::History { before, after, limit: 200, notes: false };
         match stream.query(Some(&ann), id, query).await.unwrap().unwrap() {

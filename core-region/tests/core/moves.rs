@@ -11,15 +11,15 @@ use wire::{ConversationId, ErrorCode, RegionId, ShardId};
 use super::edge::{Edge, Stream, ack, actor, send, vers};
 use super::harness::{Harness, THREE, eventually, node};
 
-pub(crate) async fn moved(stream: &mut Stream) -> (Option<u64>, Home) {
+pub(crate) async fn recv_redirect(stream: &mut Stream) -> (Option<u64>, Home) {
     loop {
-        match stream.fed.pop_front() {
+        match stream.buffered.pop_front() {
             Some(FromOwner::Feed { .. }) => {}
             Some(FromOwner::Moved { rid, placement, .. }) => return (rid, placement),
             Some(other) => panic!("{other:?}"),
             None => {
                 let next = stream.next().await.expect("the stream is open");
-                stream.fed.push_back(next);
+                stream.buffered.push_back(next);
             }
         }
     }
@@ -39,8 +39,8 @@ pub(crate) async fn redirect_for(
     let mut stream = edge.open(shard).await;
     let rid = stream.start(ann, id, send("somewhere", "x")).await;
     stream.flush().await;
-    let (answered, placement) = moved(&mut stream).await;
-    assert_eq!(answered, Some(rid));
+    let (reply_rid, placement) = recv_redirect(&mut stream).await;
+    assert_eq!(reply_rid, Some(rid));
     placement
 }
 
@@ -55,30 +55,32 @@ async fn watchers_and_requests_are_redirected_and_the_new_shard_has_all_data() {
     let mut watching = edge.open(id.shard).await;
     watching.watch(id, Some(0), &[]).await.unwrap().unwrap();
     let to = Home { generation: 1, shard: harness.shard(2, 0) };
-    let any = harness.cores[&node("r3/core/1")].core.clone();
-    assert_eq!(any.move_conversation(id, RegionId(2)).await, Ok(to));
-    let fed = watching.deliveries(3).await;
-    assert_eq!(vers(&fed)[&id], [1, 2, 3]);
-    assert!(matches!(&fed[2].change.event, Event::MovedOut(out) if out.to == to));
-    assert_eq!(moved(&mut watching).await, (None, to), "the watch ends");
+    let core = harness.cores[&node("r3/core/1")].core.clone();
+    assert_eq!(core.move_conversation(id, RegionId(2)).await, Ok(to));
+    let deliveries = watching.deliveries(3).await;
+    assert_eq!(vers(&deliveries)[&id], [1, 2, 3]);
+    assert!(matches!(&deliveries[2].change.event, Event::MovedOut(out) if out.to == to));
+    assert_eq!(recv_redirect(&mut watching).await, (None, to), "the watch ends");
     assert_eq!(redirect(&edge, id.shard, id).await, to);
-    let mut there = edge.open(to.shard).await;
-    let again = ack(there.command(&ann, id, send("m-1", "x")).await.unwrap());
+    let mut new_owner = edge.open(to.shard).await;
+    let retried = ack(new_owner.command(&ann, id, send("m-1", "x")).await.unwrap());
     assert_eq!(
-        (again.seq, again.duplicate, again.epoch),
+        (retried.seq, retried.duplicate, retried.epoch),
         (1, true, first.epoch),
         "a retry across the move"
     );
-    let next = ack(there.command(&ann, id, send("m-2", "x")).await.unwrap());
+    let next = ack(new_owner.command(&ann, id, send("m-2", "x")).await.unwrap());
     assert!(next.seq == 2 && !next.duplicate && next.epoch > first.epoch, "{next:?}");
-    there.watch(id, Some(3), &[]).await.unwrap().unwrap();
-    let fed = there.deliveries(2).await;
-    assert_eq!(vers(&fed)[&id], [4, 5]);
-    assert!(matches!(fed[0].change.event, Event::MovedIn(_)) && fed[0].view.is_some());
-    assert_eq!(any.move_conversation(id, RegionId(2)).await, Ok(to), "it is there already");
+    new_owner.watch(id, Some(3), &[]).await.unwrap().unwrap();
+    let deliveries = new_owner.deliveries(2).await;
+    assert_eq!(vers(&deliveries)[&id], [4, 5]);
+    assert!(
+        matches!(deliveries[0].change.event, Event::MovedIn(_)) && deliveries[0].view.is_some()
+    );
+    assert_eq!(core.move_conversation(id, RegionId(2)).await, Ok(to), "it is there already");
     let home = Home { generation: 2, shard: id.shard };
-    assert_eq!(any.move_conversation(id, RegionId(1)).await, Ok(home));
-    assert_eq!(ack(edge.ask(&ann, id, send("m-3", "x")).await).seq, 3, "and back");
+    assert_eq!(core.move_conversation(id, RegionId(1)).await, Ok(home));
+    assert_eq!(ack(edge.request(&ann, id, send("m-3", "x")).await).seq, 3, "and back");
     assert_eq!(redirect(&edge, to.shard, id).await, home);
 }
 
@@ -99,15 +101,15 @@ async fn later_owners_of_both_shards_know_about_the_move() {
             to,
             "the old shard redirects after the loss of {dead}"
         );
-        let mut there = edge.open(to.shard).await;
+        let mut new_owner = edge.open(to.shard).await;
         assert_eq!(
-            ack(there.command(&ann, id, send("m-1", "x")).await.unwrap()).seq,
+            ack(new_owner.command(&ann, id, send("m-1", "x")).await.unwrap()).seq,
             1,
             "the new shard still deduplicates"
         );
         if dead == "r1/core/1" {
             harness.add(&node(dead));
-            harness.settled().await;
+            harness.wait_for_owners().await;
         }
     }
 }
@@ -121,11 +123,11 @@ async fn invalid_moves_are_rejected() {
     let unknown = edge.group_in(harness.shard(1, 0));
     assert_eq!(refused(unknown, 2).await, ErrorCode::NotFound);
     assert_eq!(refused(unknown, 9).await, ErrorCode::ResidencyDenied);
-    let own = harness
+    let user_stream = harness
         .world
         .user_stream_id(&actor("demo", "ann").tenant, &actor("demo", "ann").user)
         .unwrap();
-    assert_eq!(refused(own, 2).await, ErrorCode::BadRequest);
+    assert_eq!(refused(user_stream, 2).await, ErrorCode::BadRequest);
     let mut stream = edge.open(harness.shard(1, 0)).await;
     let by_an_edge = wire::command::MeshCommand::Move { to: harness.shard(2, 0) };
     let refusal =

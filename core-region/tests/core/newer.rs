@@ -24,13 +24,13 @@ use super::harness::{Harness, ONE, THREE, eventually, node};
 const NEW_KIND: u16 = 900;
 
 /// Appends the fields that the next version writes after those of this version.
-fn later(out: &mut Vec<u8>) {
+fn append_new_fields(out: &mut Vec<u8>) {
     codec::write(&("a field of the next version", 42u64), out);
 }
 
-fn with_later(bytes: &[u8]) -> Bytes {
+fn with_new_fields(bytes: &[u8]) -> Bytes {
     let mut bytes = bytes.to_vec();
-    later(&mut bytes);
+    append_new_fields(&mut bytes);
     bytes.into()
 }
 
@@ -54,8 +54,8 @@ async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
     let mut stream = edge.open(id.shard).await;
     let core = harness.owner(&id.shard).await;
     let links = harness.cores[&core].mesh.links();
-    let told = links.iter().find(|link| link.peer == *edge.mesh.node()).unwrap();
-    assert_eq!(told.features, Some(newer_features()), "features of a newer node are kept");
+    let edge_link = links.iter().find(|link| link.peer == *edge.mesh.node()).unwrap();
+    assert_eq!(edge_link.features, Some(newer_features()), "features of a newer node are kept");
 
     let refused = stream.command(&ann, id, Command::Unknown(unknown())).await.unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownType);
@@ -63,16 +63,16 @@ async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
     assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownType);
 
     let skippable = Unknown { flags: SKIPPABLE, ..unknown() };
-    stream.raw(ToOwner::Unknown(skippable).to_bytes()).await;
-    stream.raw(ToOwner::Unknown(unknown()).to_bytes()).await;
+    stream.send_raw(ToOwner::Unknown(skippable).to_bytes()).await;
+    stream.send_raw(ToOwner::Unknown(unknown()).to_bytes()).await;
     assert_eq!(stream.next().await, Some(FromOwner::Unsupported { kind: NEW_KIND }));
 
     // A channel with a purpose from the next version is rejected, but the link and its other
     // streams stay open.
     let unknown_purpose = Purpose::Unknown(unknown());
     let mut channel = edge.mesh.open(&core, unknown_purpose).await.unwrap();
-    let why = channel.recv().await.unwrap_err().to_string();
-    assert!(why.contains("purpose"), "{why}");
+    let error = channel.recv().await.unwrap_err().to_string();
+    assert!(error.contains("purpose"), "{error}");
 
     let frame = ToOwner::Command {
         rid: 77,
@@ -80,8 +80,8 @@ async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
         conversation: id,
         command: send("m-1", "x").into(),
     };
-    stream.raw(with_later(&frame.to_bytes())).await;
-    assert_eq!(ack(stream.answer(77).await.unwrap()).seq, 1, "additional fields are skipped");
+    stream.send_raw(with_new_fields(&frame.to_bytes())).await;
+    assert_eq!(ack(stream.recv_reply(77).await.unwrap()).seq, 1, "additional fields are skipped");
     assert_eq!(ack(stream.command(&ann, id, send("m-2", "x")).await.unwrap()).seq, 2);
 }
 
@@ -101,8 +101,8 @@ impl Layer for NewerLog {
 
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
         // A takeover rewrites rows, and a position must always hold the same bytes.
-        let there = self.0.read_log(shard, at.slot, 10).await?;
-        let frame = match there.into_iter().find(|row| row.at == at) {
+        let existing = self.0.read_log(shard, at.slot, 10).await?;
+        let frame = match existing.into_iter().find(|row| row.at == at) {
             Some(row) => row.frame,
             None => newer_frame(&frame),
         };
@@ -115,7 +115,7 @@ fn newer_frame(frame: &Bytes) -> Bytes {
     let changes: Vec<Vec<u8>> = changes.iter().map(|change| newer_change(change)).collect();
     let mut newer = vec![frame[0]];
     codec::write(&(epoch, slot, ts_ms, changes, receipts), &mut newer);
-    with_later(&newer)
+    with_new_fields(&newer)
 }
 
 fn newer_change(change: &Change) -> Vec<u8> {
@@ -126,7 +126,7 @@ fn newer_change(change: &Change) -> Vec<u8> {
         Event::Unknown(_) => {}
         Event::MembersChanged(_) => {
             head.kind = NEW_KIND;
-            later(&mut fields);
+            append_new_fields(&mut fields);
         }
         Event::Created(_)
         | Event::Message(_)
@@ -144,31 +144,31 @@ fn newer_change(change: &Change) -> Vec<u8> {
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
-        | Event::Stored(_) => later(&mut fields),
+        | Event::Stored(_) => append_new_fields(&mut fields),
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;
     let mut record = Vec::new();
     let event = (head.kind, head.flags, fields);
     codec::write(&(conversation, ver, epoch, ts_ms, event), &mut record);
-    later(&mut record);
+    append_new_fields(&mut record);
     record
 }
 
 /// Decodes a frame as the next version would, and checks that every change and event has its
 /// additional fields. Returns the number of changes.
-fn changes_with_later_fields(frame: &[u8]) -> usize {
+fn count_extended_changes(frame: &[u8]) -> usize {
     type Record = (ConversationId, u64, Epoch, u64, (u16, u8, Vec<u8>));
     let mut reader = Reader::new(&frame[1..]);
     type Frame = (Epoch, Slot, u64, Vec<Vec<u8>>, Vec<Receipt>);
     let (_, _, _, changes, _): Frame = reader.fields().unwrap();
-    let of_next = ("a field of the next version", 42u64);
-    assert_eq!(reader.fields(), Ok(of_next));
+    let new_fields = ("a field of the next version", 42u64);
+    assert_eq!(reader.fields(), Ok(new_fields));
     for change in &changes {
         let mut reader = Reader::new(change);
         let (_, _, _, _, (_, _, event)): Record = reader.fields().unwrap();
-        assert_eq!(reader.fields(), Ok(of_next));
+        assert_eq!(reader.fields(), Ok(new_fields));
         let mut end = Vec::new();
-        later(&mut end);
+        append_new_fields(&mut end);
         assert!(event.ends_with(&end));
     }
     changes.len()
@@ -190,7 +190,7 @@ async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
     add_newer(&mut harness);
     harness.add(&node("r2/core/1"));
     harness.add(&node("r3/core/1"));
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let id = edge.group_in(harness.shard(1, 0));
@@ -199,7 +199,7 @@ async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
     edge.send(&ann, id, "m-1", "x").await;
     let roles = vec![(user("bob"), Role::Admin)];
     let promoted = UserCommand::ChangeMembers { add: vec![], remove: vec![], roles };
-    edge.ask(&ann, id, promoted).await.unwrap();
+    edge.request(&ann, id, promoted).await.unwrap();
     edge.send(&ann, id, "m-2", "x").await;
     harness.kill(&newer);
 
@@ -207,18 +207,17 @@ async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
     let mut stream = edge.open(id.shard).await;
     let mut written = log(&harness, id.shard).await;
     // The new owner may already have appended frames of its own.
-    let of_newer = written[0].0.epoch;
-    written.retain(|(at, _)| at.epoch == of_newer);
-    let newer_changes: usize =
-        written.iter().map(|(_, frame)| changes_with_later_fields(frame)).sum();
+    let newer_epoch = written[0].0.epoch;
+    written.retain(|(at, _)| at.epoch == newer_epoch);
+    let newer_changes: usize = written.iter().map(|(_, frame)| count_extended_changes(frame)).sum();
     assert!(newer_changes >= 4, "{newer_changes}");
     stream.watch(id, Some(0), &[]).await.unwrap().unwrap();
-    let fed = stream.deliveries(4).await;
-    assert_eq!(vers(&fed)[&id], [1, 2, 3, 4]);
-    let known = fed[2].change.event.clone();
-    assert!(matches!(&known, Event::Unknown(unknown) if unknown.kind == NEW_KIND), "{known:?}");
-    let again = ack(stream.command(&ann, id, send("m-2", "x")).await.unwrap());
-    assert_eq!((again.seq, again.duplicate), (2, true), "a retry across the takeover");
+    let deliveries = stream.deliveries(4).await;
+    assert_eq!(vers(&deliveries)[&id], [1, 2, 3, 4]);
+    let event = deliveries[2].change.event.clone();
+    assert!(matches!(&event, Event::Unknown(unknown) if unknown.kind == NEW_KIND), "{event:?}");
+    let retried = ack(stream.command(&ann, id, send("m-2", "x")).await.unwrap());
+    assert_eq!((retried.seq, retried.duplicate), (2, true), "a retry across the takeover");
     assert_eq!(ack(stream.command(&ann, id, send("m-3", "x")).await.unwrap()).seq, 3);
     let history = [(1, "m-1".to_owned()), (2, "m-2".to_owned()), (3, "m-3".to_owned())];
     assert_eq!(edge.history(&ann, id).await, history);
@@ -237,6 +236,6 @@ async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
     assert_eq!(ack(stream.command(&ann, id, send("m-4", "x")).await.unwrap()).seq, 4);
     stream.watch(id, Some(0), &[]).await.unwrap().unwrap();
     assert_eq!(vers(&stream.deliveries(6).await)[&id], [1, 2, 3, 4, 5, 6]);
-    let given_back = log(&harness, id.shard).await;
-    assert_eq!(given_back[..written.len()], written);
+    let final_log = log(&harness, id.shard).await;
+    assert_eq!(final_log[..written.len()], written);
 }

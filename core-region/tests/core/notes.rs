@@ -7,24 +7,25 @@ use super::edge::{Edge, actor, user};
 use super::harness::{Harness, ONE, THREE, node};
 
 async fn inbox(edge: &Edge, tenant: &str, name: &str, limit: u16) -> Vec<InboxItem> {
-    let who = actor(tenant, name);
-    let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
-    match edge.query(&who, stream, Query::Inbox { after: None, limit }).await.unwrap() {
+    let member = actor(tenant, name);
+    let stream = edge.world.user_stream_id(&member.tenant, &member.user).unwrap();
+    match edge.query(&member, stream, Query::Inbox { after: None, limit }).await.unwrap() {
         Answer::Inbox { lines, .. } => lines,
         other => panic!("{other:?}"),
     }
 }
 
-pub(crate) async fn until_in(
+pub(crate) async fn wait_for_inbox(
     edge: &Edge,
     tenant: &str,
     name: &str,
     id: ConversationId,
-    is_in: bool,
+    is_listed: bool,
 ) {
-    let began = tokio::time::Instant::now();
-    while inbox(edge, tenant, name, 0).await.iter().any(|line| line.conversation == id) != is_in {
-        assert!(began.elapsed() < super::harness::DEADLINE, "{name} was not notified");
+    let started_at = tokio::time::Instant::now();
+    while inbox(edge, tenant, name, 0).await.iter().any(|line| line.conversation == id) != is_listed
+    {
+        assert!(started_at.elapsed() < super::harness::DEADLINE, "{name} was not notified");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
@@ -38,12 +39,12 @@ async fn members_find_their_conversations_in_their_inbox() {
     edge.create(&ann, id, &["bob", "cem"]).await;
     edge.send(&ann, id, "m-1", "hello").await;
     for name in ["ann", "bob", "cem"] {
-        until_in(&edge, "demo", name, id, true).await;
+        wait_for_inbox(&edge, "demo", name, id, true).await;
     }
     // The head of a conversation in another shard appears in an inbox shortly after the ack.
-    let began = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let mut lines = inbox(&edge, "demo", "bob", 50).await;
-    while lines[0].head_seq < 1 && began.elapsed() < super::harness::DEADLINE {
+    while lines[0].head_seq < 1 && started_at.elapsed() < super::harness::DEADLINE {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         lines = inbox(&edge, "demo", "bob", 50).await;
     }
@@ -60,16 +61,16 @@ async fn members_find_their_conversations_in_their_inbox() {
         remove: vec![user("bob")],
         roles: vec![],
     };
-    edge.ask(&ann, id, command).await.unwrap();
-    until_in(&edge, "demo", "bob", id, false).await;
-    until_in(&edge, "demo", "dan", id, true).await;
+    edge.request(&ann, id, command).await.unwrap();
+    wait_for_inbox(&edge, "demo", "bob", id, false).await;
+    wait_for_inbox(&edge, "demo", "dan", id, true).await;
 
     // Both users open the same direct conversation concurrently.
     let (a, b) = (actor("demo", "ann"), actor("demo", "bob"));
     let direct = harness.world.direct_id(&a.tenant, &a.user, &b.user).unwrap();
     let (from_a, from_b) = tokio::join!(
-        edge.ask(&a, direct, UserCommand::OpenDirect { with: b.user.clone() }),
-        edge.ask(&b, direct, UserCommand::OpenDirect { with: a.user.clone() }),
+        edge.request(&a, direct, UserCommand::OpenDirect { with: b.user.clone() }),
+        edge.request(&b, direct, UserCommand::OpenDirect { with: a.user.clone() }),
     );
     let created = |answer| match answer {
         Ok(Answer::View { view, created }) => (view.conversation, created),
@@ -78,7 +79,7 @@ async fn members_find_their_conversations_in_their_inbox() {
     let (from_a, from_b) = (created(from_a), created(from_b));
     assert_eq!((from_a.0, from_b.0), (direct, direct));
     assert!(from_a.1 ^ from_b.1, "created once");
-    until_in(&edge, "demo", "bob", direct, true).await;
+    wait_for_inbox(&edge, "demo", "bob", direct, true).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,7 +90,7 @@ async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns()
     let edge = harness.edge(&node("r1/edge/1"));
     // Pick one single-region user whose stream is homed in region 2, which is down, and one in
     // region 1.
-    let at_home_in = |region: u16| {
+    let user_homed_in = |region: u16| {
         let mut names = (0..).map(|n| format!("user-{n}"));
         let home = |name: &String| {
             harness
@@ -103,7 +104,7 @@ async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns()
         };
         names.find(home).unwrap()
     };
-    let (far, near) = (at_home_in(2), at_home_in(1));
+    let (far, near) = (user_homed_in(2), user_homed_in(1));
     let shard = *harness
         .world
         .shards_homed_in(wire::RegionId(1))
@@ -112,13 +113,13 @@ async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns()
         .unwrap();
     let id = edge.group_in(shard);
     edge.create(&actor("local", "ann"), id, &[&far, &near]).await;
-    until_in(&edge, "local", &near, id, true).await;
+    wait_for_inbox(&edge, "local", &near, id, true).await;
 
     harness.kill(&one);
     harness.add(&one);
     harness.add(&two);
     harness.add(&three);
     let edge = harness.edge(&node("r2/edge/1"));
-    until_in(&edge, "local", &far, id, true).await;
-    until_in(&edge, "local", &near, id, true).await;
+    wait_for_inbox(&edge, "local", &far, id, true).await;
+    wait_for_inbox(&edge, "local", &near, id, true).await;
 }

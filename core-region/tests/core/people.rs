@@ -13,35 +13,36 @@ async fn a_block_reaches_the_direct_conversation_and_survives_a_takeover() {
     let mut harness = Harness::start(ONE).await;
     let edge = harness.edge(&node("r1/edge/1"));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
-    let own = edge.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+    let ann_stream = edge.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
     let direct = edge.world.direct_id(&ann.tenant, &ann.user, &bob.user).unwrap();
     let open = || UserCommand::OpenDirect { with: user("ann") };
-    edge.ask(&bob, direct, open()).await.unwrap();
+    edge.request(&bob, direct, open()).await.unwrap();
     let display_name = Some("Ann".into());
     let name = ProfileChange { display_name, ..ProfileChange::default() };
-    edge.ask(&ann, own, UserCommand::ChangeProfile(name)).await.unwrap();
+    edge.request(&ann, ann_stream, UserCommand::ChangeProfile(name)).await.unwrap();
     let block = |active| UserCommand::Block { user: user("bob"), active, since: None };
-    let answer = edge.ask(&ann, own, block(true)).await.unwrap();
+    let answer = edge.request(&ann, ann_stream, block(true)).await.unwrap();
     assert!(matches!(answer, Answer::Blocked { since: Some(_) }), "{answer:?}");
 
-    let began = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let mut n = 0;
-    while edge.ask(&bob, direct, send(&format!("m-{n}"), "x")).await.is_ok() {
-        assert!(began.elapsed() < DEADLINE, "the direct conversation was not notified");
+    while edge.request(&bob, direct, send(&format!("m-{n}"), "x")).await.is_ok() {
+        assert!(started_at.elapsed() < DEADLINE, "the direct conversation was not notified");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         n += 1;
     }
     let owner = harness.owner(&direct.shard).await;
     harness.kill(&owner);
-    let refused = edge.ask(&bob, direct, send("late", "x")).await.unwrap_err();
+    let refused = edge.request(&bob, direct, send("late", "x")).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::Blocked);
 
-    let Answer::Person(seen) =
-        edge.query(&bob, own, Query::Person { user: user("ann") }).await.unwrap()
+    let Answer::Person(person) =
+        edge.query(&bob, ann_stream, Query::Person { user: user("ann") }).await.unwrap()
     else {
         panic!("a person")
     };
-    assert_eq!((seen.profile.display_name.as_str(), seen.private), ("Ann", None));
-    let other = edge.query(&bob, own, Query::Person { user: user("cem") }).await.unwrap_err();
+    assert_eq!((person.profile.display_name.as_str(), person.private), ("Ann", None));
+    let other =
+        edge.query(&bob, ann_stream, Query::Person { user: user("cem") }).await.unwrap_err();
     assert_eq!(other.code, ErrorCode::BadRequest, "the query must target the named user's stream");
 }

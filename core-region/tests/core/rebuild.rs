@@ -11,7 +11,7 @@ use wire::{Durability, Position, RegionId, ShardId};
 use super::edge::{Edge, ack, actor, send, user};
 use super::harness::{DEADLINE, Harness, THREE, eventually, node};
 use super::moves::redirect;
-use super::notes::until_in;
+use super::notes::wait_for_inbox;
 use super::receipts::send_receipt;
 use super::store_shim::StoreShim;
 
@@ -49,13 +49,13 @@ async fn cursor(harness: &Harness, shard: ShardId, name: &str) -> Position {
 }
 
 /// Waits until the stored cursor of a consumer has reached `end`.
-async fn until_taken(harness: &Harness, shard: ShardId, name: &str, end: Position) {
-    let taken = async {
+async fn wait_for_cursor(harness: &Harness, shard: ShardId, name: &str, end: Position) {
+    let reached = async {
         while cursor(harness, shard, name).await.slot < end.slot {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, taken).await.unwrap();
+    tokio::time::timeout(DEADLINE, reached).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,13 +101,13 @@ async fn notes_for_an_unavailable_region_survive_a_log_trim() {
     harness.add(&three);
     let edge = harness.edge(&node("r2/edge/1"));
     for id in [first, last] {
-        until_in(&edge, "local", &far, id, true).await;
+        wait_for_inbox(&edge, "local", &far, id, true).await;
     }
-    until_taken(&harness, shard, "notes", end).await;
+    wait_for_cursor(&harness, shard, "notes", end).await;
     // After the gap, the consumer reads the log again.
     let new = edge.group_in(shard);
     edge.create(&ann, new, &[&far]).await;
-    until_in(&edge, "local", &far, new, true).await;
+    wait_for_inbox(&edge, "local", &far, new, true).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,14 +118,14 @@ async fn moves_are_still_known_after_a_log_trim() {
         let store = harness.store(core.region);
         harness.add_with(&core, store, limits());
     }
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r2/edge/1"));
     let ann = actor("demo", "ann");
     let shard = harness.shard(1, 0);
     let mover = harness.cores[&node("r2/core/1")].core.clone();
     let send_to = async |edge: &Edge, id, to, name: &str| {
-        let mut there = edge.open(to).await;
-        ack(there.command(&ann, id, send(name, "x")).await.unwrap()).seq
+        let mut stream = edge.open(to).await;
+        ack(stream.command(&ann, id, send(name, "x")).await.unwrap()).seq
     };
     // One conversation moves away, one moves away and back, and one never moves.
     let [left, back, stayed] = [(); 3].map(|()| edge.group_in(shard));
@@ -134,8 +134,8 @@ async fn moves_are_still_known_after_a_log_trim() {
         edge.send(&ann, id, "m-1", "x").await;
     }
     let to = mover.move_conversation(left, RegionId(3)).await.unwrap();
-    let meanwhile = mover.move_conversation(back, RegionId(2)).await.unwrap();
-    assert_eq!(send_to(&edge, back, meanwhile.shard, "m-2").await, 2);
+    let interim = mover.move_conversation(back, RegionId(2)).await.unwrap();
+    assert_eq!(send_to(&edge, back, interim.shard, "m-2").await, 2);
     let home = mover.move_conversation(back, HOME).await.unwrap();
     assert_eq!((home.generation, home.shard), (2, shard));
     assert_eq!(send_to(&edge, back, shard, "m-3").await, 3);
@@ -157,7 +157,7 @@ async fn moves_are_still_known_after_a_log_trim() {
     assert_eq!(send_to(&edge, left, to.shard, "m-2").await, 2);
     assert_eq!(send_to(&edge, back, shard, "m-4").await, 4);
     assert_eq!(send_to(&edge, stayed, shard, "m-2").await, 2);
-    until_taken(&harness, shard, "moves", end).await;
+    wait_for_cursor(&harness, shard, "moves", end).await;
     let next = mover.move_conversation(stayed, RegionId(2)).await.unwrap();
     assert_eq!(send_to(&edge, stayed, next.shard, "m-3").await, 3, "new moves still work");
 }
@@ -192,15 +192,15 @@ async fn a_region_that_was_down_beyond_the_log_retention_catches_up_completely()
     );
     edge.send(&ann, id, "m-301", "x").await;
 
-    let there = harness.store(three.region);
-    harness.add_with(&three, there.clone(), limits());
-    let followed = || {
+    let replica = harness.store(three.region);
+    harness.add_with(&three, replica.clone(), limits());
+    let find_follower = || {
         let followers = harness.cores[&three].core.status().followers;
         followers.into_iter().find(|follower| follower.shard == shard && follower.next > end.slot.0)
     };
-    eventually("the follower to catch up", followed).await;
-    assert_eq!(there.messages(id, 1, 1_000).await.unwrap().len(), 301);
-    assert_eq!(there.changes(id, 0, 1_000).await.unwrap().len(), 302);
-    assert_eq!(there.conversation(id).await, harness.store(HOME).conversation(id).await);
-    assert_eq!(there.read_cursors(&bob.user, &[id]).await, Ok(vec![200]));
+    eventually("the follower to catch up", find_follower).await;
+    assert_eq!(replica.messages(id, 1, 1_000).await.unwrap().len(), 301);
+    assert_eq!(replica.changes(id, 0, 1_000).await.unwrap().len(), 302);
+    assert_eq!(replica.conversation(id).await, harness.store(HOME).conversation(id).await);
+    assert_eq!(replica.read_cursors(&bob.user, &[id]).await, Ok(vec![200]));
 }

@@ -20,7 +20,7 @@ pub(crate) async fn send_receipt(
 ) {
     let signal = Signal::Receipt { read, seq, private: false };
     let frame = ToOwner::Signal { actor: actor.clone(), conversation: id, signal };
-    stream.raw(frame.to_bytes()).await;
+    stream.send_raw(frame.to_bytes()).await;
 }
 
 /// Returns the read seq and the delivered seq of each member.
@@ -28,8 +28,8 @@ async fn read(stream: &mut Stream, id: ConversationId) -> BTreeMap<String, (u64,
     let ann = actor("demo", "ann");
     let answer = stream.query(Some(&ann), id, Query::Receipts { seq: Some(3) }).await;
     let Some(Ok(Answer::Receipts { members, read_count })) = answer else { panic!("{answer:?}") };
-    let far = members.iter().filter(|member| member.read_seq >= Some(3)).count();
-    assert_eq!(read_count, u32::try_from(far).ok());
+    let readers = members.iter().filter(|member| member.read_seq >= Some(3)).count();
+    assert_eq!(read_count, u32::try_from(readers).ok());
     let cursors = |member: wire::receipt::MemberReceipts| {
         (member.user_id.to_string(), (member.read_seq.unwrap(), member.delivered_seq))
     };
@@ -62,16 +62,19 @@ async fn read_receipts_survive_a_takeover_and_a_move() {
             .map(|(name, cursors)| (name.to_owned(), cursors))
             .into();
     assert_eq!(read(&mut stream, id).await, expected);
-    let told: Vec<_> = stream
-        .fed
+    let announced: Vec<_> = stream
+        .buffered
         .drain(..)
         .map(|frame| match frame {
-            FromOwner::Signal(signalled) => (signalled.user.to_string(), signalled.signal),
+            FromOwner::Signal(delivery) => (delivery.user.to_string(), delivery.signal),
             other => panic!("{other:?}"),
         })
         .collect();
     let signal = |read, seq| Signal::Receipt { read, seq, private: false };
-    assert_eq!(told, [("bob".to_owned(), signal(true, 3)), ("cem".to_owned(), signal(false, 5))]);
+    assert_eq!(
+        announced,
+        [("bob".to_owned(), signal(true, 3)), ("cem".to_owned(), signal(false, 5))]
+    );
 
     // Receipts that a query has returned are committed.
     harness.kill(&node("r1/core/1"));
@@ -84,9 +87,9 @@ async fn read_receipts_survive_a_takeover_and_a_move() {
     send_receipt(&mut stream, &bob_on("desk"), id, true, 4).await;
     let core = harness.cores[&node("r2/core/1")].core.clone();
     harness.add(&node("r1/core/1"));
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let to = core.move_conversation(id, RegionId(3)).await.unwrap();
-    let mut there = edge.open(to.shard).await;
-    let moved = read(&mut there, id).await;
+    let mut new_owner = edge.open(to.shard).await;
+    let moved = read(&mut new_owner, id).await;
     assert_eq!(moved["bob"], (4, 4), "the last receipt before the move is preserved");
 }

@@ -17,7 +17,10 @@ const FAR: RegionId = RegionId(3);
 
 /// Creates a group of ann and bob in which ann has sent "1" to "3". The returned edge is in a
 /// region that does not serve the group.
-async fn talk(tenant: &str, durability: Durability) -> (Harness, Edge, Actor, ConversationId) {
+async fn setup_group(
+    tenant: &str,
+    durability: Durability,
+) -> (Harness, Edge, Actor, ConversationId) {
     let mut harness = Harness::start(THREE).await;
     let edge = harness.edge(&node("r2/edge/1"));
     let shards = harness.world.shards_homed_in(HOME);
@@ -40,7 +43,7 @@ async fn head(edge: &Edge, actor: &Actor, id: ConversationId) -> AsOf {
     }
 }
 
-async fn ask(
+async fn read_replica(
     edge: &Edge,
     core: &NodeId,
     reader: &Actor,
@@ -58,27 +61,32 @@ async fn ask(
 }
 
 /// Retries a replica read until the region has the required rows, and returns the response.
-async fn answered(
+async fn read_with_retry(
     edge: &Edge,
     reader: &Actor,
     id: ConversationId,
     (query, as_of): (Query, AsOf),
 ) -> Answer {
-    let asking = async {
+    let retrying = async {
         loop {
-            let asked = (query.clone(), as_of);
-            if let Ok(answer) = ask(edge, &node("r2/core/1"), reader, id, asked).await {
+            let request = (query.clone(), as_of);
+            if let Ok(answer) = read_replica(edge, &node("r2/core/1"), reader, id, request).await {
                 return answer;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, asking).await.expect("the rows were not replicated in time")
+    tokio::time::timeout(DEADLINE, retrying).await.expect("the rows were not replicated in time")
 }
 
 /// Returns the `client_msg_id`s of the newest messages, read from the replica.
-async fn shown(edge: &Edge, reader: &Actor, id: ConversationId, as_of: AsOf) -> Vec<String> {
-    match answered(edge, reader, id, (newest(200), as_of)).await {
+async fn replica_history(
+    edge: &Edge,
+    reader: &Actor,
+    id: ConversationId,
+    as_of: AsOf,
+) -> Vec<String> {
+    match read_with_retry(edge, reader, id, (newest(200), as_of)).await {
         Answer::History { messages, head_seq, head_ver, .. } => {
             assert_eq!((head_seq, head_ver), (as_of.seq, as_of.ver));
             messages.iter().map(|change| seq_and_id(change).1).collect()
@@ -89,19 +97,19 @@ async fn shown(edge: &Edge, reader: &Actor, id: ConversationId, as_of: AsOf) -> 
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_serves_pages_locally_and_only_up_to_the_version_of_the_edge() {
-    let (harness, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
-    let known = head(&edge, &ann, id).await;
+    let (harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
+    let earlier = head(&edge, &ann, id).await;
     edge.send(&ann, id, "m-4", "4").await;
     let later = head(&edge, &ann, id).await;
-    assert_eq!(shown(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
+    assert_eq!(replica_history(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
 
     // From here on, no read can leave the region.
     harness.simulated().cut(AWAY, HOME);
     harness.simulated().cut(AWAY, FAR);
-    assert_eq!(shown(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
-    assert_eq!(shown(&edge, &ann, id, known).await, ["m-1", "m-2", "m-3"]);
-    let changes = Query::Changes { after_ver: known.ver, limit: 9 };
-    match ask(&edge, &node("r2/core/1"), &ann, id, (changes, later)).await {
+    assert_eq!(replica_history(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
+    assert_eq!(replica_history(&edge, &ann, id, earlier).await, ["m-1", "m-2", "m-3"]);
+    let changes = Query::Changes { after_ver: earlier.ver, limit: 9 };
+    match read_replica(&edge, &node("r2/core/1"), &ann, id, (changes, later)).await {
         Ok(Answer::Changes { changes, head_ver }) => {
             assert_eq!((changes.len(), head_ver), (1, later.ver));
         }
@@ -111,15 +119,15 @@ async fn a_replica_serves_pages_locally_and_only_up_to_the_version_of_the_edge()
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_misses_a_change_rejects_pages_that_it_may_affect() {
-    let (harness, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
-    let known = head(&edge, &ann, id).await;
-    shown(&edge, &ann, id, known).await;
+    let (harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
+    let earlier = head(&edge, &ann, id).await;
+    replica_history(&edge, &ann, id, earlier).await;
 
-    let deaf = ReplicaFaults { lost: 1.0, ..ReplicaFaults::default() };
-    harness.simulated().set_replica_faults(AWAY, deaf);
+    let drop_all = ReplicaFaults { loss_rate: 1.0, ..ReplicaFaults::default() };
+    harness.simulated().set_replica_faults(AWAY, drop_all);
     let (client_msg_id, seq) = (ClientMsgId::new("d-1").unwrap(), 2);
     let deleted = UserCommand::Amend { client_msg_id, seq, amendment: Amendment::Delete };
-    edge.ask(&ann, id, deleted).await.unwrap();
+    edge.request(&ann, id, deleted).await.unwrap();
     let now = head(&edge, &ann, id).await;
     // Reading history forces the owner to project.
     edge.history(&ann, id).await;
@@ -129,13 +137,13 @@ async fn a_replica_that_misses_a_change_rejects_pages_that_it_may_affect() {
     edge.history(&ann, id).await;
     let old = Query::History { before: Some(3), after: None, limit: 9, notes: true };
     for (query, as_of) in [(newest(9), now), (old.clone(), now), (old.clone(), later)] {
-        let answer = ask(&edge, &node("r2/core/1"), &ann, id, (query, as_of)).await;
+        let answer = read_replica(&edge, &node("r2/core/1"), &ann, id, (query, as_of)).await;
         assert!(answer.is_err(), "{answer:?}");
     }
-    answered(&edge, &ann, id, (newest(1), later)).await;
+    read_with_retry(&edge, &ann, id, (newest(1), later)).await;
 
     harness.simulated().repair(AWAY);
-    match ask(&edge, &node("r2/core/1"), &ann, id, (old, later)).await {
+    match read_replica(&edge, &node("r2/core/1"), &ann, id, (old, later)).await {
         Ok(Answer::History { messages, .. }) => {
             let is_deleted = |event: &Event| event.message().is_some_and(|it| it.is_deleted());
             let deleted: Vec<_> = messages.iter().map(|change| is_deleted(&change.event)).collect();
@@ -147,15 +155,15 @@ async fn a_replica_that_misses_a_change_rejects_pages_that_it_may_affect() {
 
 #[tokio::test(start_paused = true)]
 async fn a_conversation_of_a_lost_region_can_be_read_in_the_others() {
-    let (mut harness, edge, ann, id) = talk("local", Durability::Region).await;
-    let known = head(&edge, &ann, id).await;
-    shown(&edge, &ann, id, known).await;
+    let (mut harness, edge, ann, id) = setup_group("local", Durability::Region).await;
+    let earlier = head(&edge, &ann, id).await;
+    replica_history(&edge, &ann, id, earlier).await;
     harness.kill(&node("r1/core/1"));
     for other in [AWAY, FAR] {
         harness.simulated().cut(HOME, other);
     }
-    assert_eq!(shown(&edge, &ann, id, known).await, ["m-1", "m-2", "m-3"]);
-    let of_another_term = AsOf { epoch: known.epoch.next(), ..known };
-    let answer = ask(&edge, &node("r2/core/1"), &ann, id, (newest(9), of_another_term)).await;
+    assert_eq!(replica_history(&edge, &ann, id, earlier).await, ["m-1", "m-2", "m-3"]);
+    let other_term = AsOf { epoch: earlier.epoch.next(), ..earlier };
+    let answer = read_replica(&edge, &node("r2/core/1"), &ann, id, (newest(9), other_term)).await;
     assert!(answer.is_err(), "the replica does not have the changes of another term: {answer:?}");
 }

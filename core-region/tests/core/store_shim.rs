@@ -13,7 +13,7 @@ use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 pub(crate) struct StoreShim {
     store: Arc<dyn Store>,
     gate: Option<Gate>,
-    forgets_cursors: bool,
+    hides_cursors: bool,
     /// The number of heads read.
     heads: Arc<AtomicUsize>,
     /// The number of individual deduplication lookups.
@@ -40,7 +40,7 @@ impl StoreShim {
 
     /// Hides all consumer cursors, so that every consumer starts at the beginning of the log.
     pub(crate) fn without_cursors(store: Arc<dyn Store>) -> Arc<dyn Store> {
-        Arc::new(Layered(Self { forgets_cursors: true, ..Self::new(store) }))
+        Arc::new(Layered(Self { hides_cursors: true, ..Self::new(store) }))
     }
 
     /// Counts the heads that are read.
@@ -58,7 +58,7 @@ impl StoreShim {
 
     fn new(store: Arc<dyn Store>) -> Self {
         let (heads, lookups) = (Arc::default(), Arc::default());
-        Self { store, gate: None, forgets_cursors: false, heads, lookups }
+        Self { store, gate: None, hides_cursors: false, heads, lookups }
     }
 }
 
@@ -96,7 +96,7 @@ impl Layer for StoreShim {
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
-        if self.forgets_cursors && matches!(mark, Mark::Consumer(_)) {
+        if self.hides_cursors && matches!(mark, Mark::Consumer(_)) {
             return Ok(None);
         }
         self.store.mark(shard, mark).await

@@ -61,8 +61,8 @@ async fn another_core_takes_over_after_a_crash_and_a_retry_keeps_its_seq() {
     assert_eq!(seqs, (1..=80).collect::<Vec<_>>());
     assert!(after.last().unwrap().1 > before[0].1, "the epoch is higher");
     for n in [0, 19, 20, 59] {
-        let again = edge.send(&ann, id, &format!("m-{n}"), "x").await;
-        assert_eq!((again.seq, again.duplicate), (n + 1, true));
+        let retried = edge.send(&ann, id, &format!("m-{n}"), "x").await;
+        assert_eq!((retried.seq, retried.duplicate), (n + 1, true));
     }
     assert_eq!(edge.history(&ann, id).await, all_ids(80));
 }
@@ -86,8 +86,8 @@ async fn a_new_owner_stops_dedupe_lookups_for_new_sends_and_still_detects_retrie
     send_all(&edge, id, 220, 100).await;
     assert_eq!(lookups.load(Ordering::SeqCst), before);
     for n in (0..20).chain([20, 319]) {
-        let again = edge.send(&ann, id, &format!("m-{n}"), "x").await;
-        assert_eq!((again.seq, again.duplicate), (n + 1, true));
+        let retried = edge.send(&ann, id, &format!("m-{n}"), "x").await;
+        assert_eq!((retried.seq, retried.duplicate), (n + 1, true));
     }
 }
 
@@ -96,7 +96,7 @@ async fn a_shard_is_handed_over_and_back_without_errors() {
     let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
     harness.add(&first);
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let shards = [harness.shard(1, 0), harness.shard(1, 1)];
@@ -116,16 +116,16 @@ async fn a_shard_is_handed_over_and_back_without_errors() {
     let shares =
         |harness: &Harness, node: &NodeId| harness.cores[node].core.status().serving().count();
     eventually("the new core to get its share", || {
-        (shares(&harness, &second) == expected(&harness, &second)).then_some(())
+        (shares(&harness, &second) == expected_share(&harness, &second)).then_some(())
     })
     .await;
     let draining = harness.cores[&first].core.clone();
     draining.drain().await;
-    harness.settled().await;
+    harness.wait_for_owners().await;
     assert_eq!((shares(&harness, &first), shares(&harness, &second)), (0, 2));
     draining.undrain();
     eventually("the first core to get its share back", || {
-        (shares(&harness, &first) == expected(&harness, &first)).then_some(())
+        (shares(&harness, &first) == expected_share(&harness, &first)).then_some(())
     })
     .await;
     for (id, sending) in ids.into_iter().zip(sending) {
@@ -148,9 +148,9 @@ async fn a_draining_core_does_not_reclaim_a_shard_after_handing_it_over() {
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
     harness.add(&first);
     harness.add(&second);
-    harness.settled().await;
-    let terms = |harness: &Harness, of: &NodeId| -> BTreeMap<ShardId, u64> {
-        let status = harness.cores[of].core.status();
+    harness.wait_for_owners().await;
+    let terms = |harness: &Harness, core: &NodeId| -> BTreeMap<ShardId, u64> {
+        let status = harness.cores[core].core.status();
         status.serving().map(|shard| (shard.shard, shard.epoch)).collect()
     };
     let before = terms(&harness, &first);
@@ -158,12 +158,12 @@ async fn a_draining_core_does_not_reclaim_a_shard_after_handing_it_over() {
     for shard in before.keys() {
         let channel = harness.cores[&second].mesh.open(&first, Purpose::Control).await.unwrap();
         let (mut sender, mut receiver) = channel.split();
-        let invitation = NodeRequest::Handover { rid: 1, shard: *shard };
-        sender.send(invitation.to_bytes()).await.unwrap();
+        let request = NodeRequest::Handover { rid: 1, shard: *shard };
+        sender.send(request.to_bytes()).await.unwrap();
         receiver.recv().await.unwrap().unwrap();
     }
     harness.cores[&first].core.drain().await;
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let after = terms(&harness, &second);
     for (shard, epoch) in before {
         assert_eq!(after[&shard], epoch + 1, "{shard} changed owner exactly once");
@@ -171,7 +171,7 @@ async fn a_draining_core_does_not_reclaim_a_shard_after_handing_it_over() {
 }
 
 /// Returns the number of shards that a core should own while all cores are alive.
-fn expected(harness: &Harness, node: &NodeId) -> usize {
+fn expected_share(harness: &Harness, node: &NodeId) -> usize {
     let live = topology::placement::LiveNodes::new(harness.cores.keys().cloned());
     let shards = harness.world.all_shards();
     shards
@@ -187,7 +187,7 @@ async fn a_stopping_owner_replies_to_accepted_requests_and_closes_its_streams() 
     let mut harness = Harness::empty(ONE);
     let first = node("r1/core/1");
     let core = harness.add(&first);
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let id = edge.group_in(harness.shard(1, 0));
@@ -195,10 +195,10 @@ async fn a_stopping_owner_replies_to_accepted_requests_and_closes_its_streams() 
     let mut stream = edge.open(id.shard).await;
     let first_send = stream.start(&ann, id, send("m-0", "x")).await;
     stream.flush().await;
-    stream.answer(first_send).await.unwrap().unwrap();
-    let began = tokio::time::Instant::now();
+    stream.recv_reply(first_send).await.unwrap().unwrap();
+    let started_at = tokio::time::Instant::now();
     core.stop(Duration::from_secs(20)).await;
-    assert!(began.elapsed() < Duration::from_secs(15), "every task stops before the deadline");
+    assert!(started_at.elapsed() < Duration::from_secs(15), "every task stops before the deadline");
     assert!(stream.next().await.is_none());
     assert_eq!(stream.ended, Some(StreamEnd::Stopping));
     let status = harness.status(&first, &id.shard);
@@ -213,7 +213,7 @@ async fn a_superseded_owner_acknowledges_nothing_and_closes_its_streams() {
     let waiting = Arc::new(AtomicUsize::new(0));
     let store = harness.store(first.region);
     harness.add_with(&first, StoreShim::gated(store, open, waiting.clone()), Limits::default());
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge_to(&node("r1/edge/1"), &[&first]);
     let ann = actor("demo", "ann");
     let id = edge.group_in(harness.shard(1, 0));
@@ -241,7 +241,7 @@ async fn a_superseded_owner_acknowledges_nothing_and_closes_its_streams() {
     assert_eq!(other.send(&ann, id, "m-4", "x").await.seq, 5);
 
     open_gate.send_replace(true);
-    assert_eq!(stream.answer(unanswered).await, None, "the old owner must not acknowledge");
+    assert_eq!(stream.recv_reply(unanswered).await, None, "the old owner must not acknowledge");
     assert!(matches!(stream.ended, Some(StreamEnd::NotOwner { .. })), "{:?}", stream.ended);
     assert_eq!(harness.status(&first, &id.shard).committed, committed);
     assert_eq!(other.history(&ann, id).await, all_ids(5));
@@ -275,10 +275,10 @@ async fn two_competing_owners_neither_lose_nor_duplicate_messages() {
     let mut acked = Vec::new();
     let mut edge = None;
     for sending in sending {
-        let (of, acks) = sending.await.unwrap();
+        let (task_edge, acks) = sending.await.unwrap();
         assert!(acks.is_sorted(), "in the order in which they were sent");
         acked.extend(acks);
-        edge = Some(of);
+        edge = Some(task_edge);
     }
     // An idle owner that was superseded serves stale reads. A write forces it to check the fence.
     let edge = edge.unwrap();
@@ -332,7 +332,7 @@ async fn a_successor_region_serves_a_lost_home_region_and_hands_back() {
         remove: vec![super::edge::user("bob")],
         roles: vec![],
     };
-    edge.ask(&ann, id, kick).await.unwrap();
+    edge.request(&ann, id, kick).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

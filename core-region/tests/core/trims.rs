@@ -9,7 +9,7 @@ use wire::{ConversationId, Durability, RegionId, ShardId, Slot};
 
 use super::edge::{Edge, ack, actor, send, user};
 use super::harness::{DEADLINE, Harness, THREE, eventually, node};
-use super::notes::until_in;
+use super::notes::wait_for_inbox;
 
 const HOME: RegionId = RegionId(1);
 
@@ -32,7 +32,7 @@ async fn trimmed(store: &Arc<dyn Store>, shard: ShardId) -> Slot {
     store.trimmed(shard).await.unwrap().unwrap()
 }
 
-async fn until_trimmed(store: &Arc<dyn Store>, shard: ShardId, up_to: Slot) {
+async fn wait_for_trim(store: &Arc<dyn Store>, shard: ShardId, up_to: Slot) {
     let trim = async {
         while trimmed(store, shard).await < up_to {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -58,7 +58,7 @@ async fn send_messages(
 async fn takeovers_after_a_trim(mut harness: Harness) {
     let one = node("r1/core/1");
     harness.add_all();
-    harness.settled().await;
+    harness.wait_for_owners().await;
     let edge = harness.edge(&node("r2/edge/1"));
     let mut ids = Vec::new();
     for (shard, tenant) in shards(&harness) {
@@ -66,7 +66,7 @@ async fn takeovers_after_a_trim(mut harness: Harness) {
         edge.create(&actor(tenant, "ann"), id, &["bob"]).await;
         let end = send_messages(&harness, &edge, tenant, id, 1..=40).await;
         // The last row is never trimmed.
-        until_trimmed(&harness.store(RegionId(2)), shard, Slot(end.0 - 1)).await;
+        wait_for_trim(&harness.store(RegionId(2)), shard, Slot(end.0 - 1)).await;
         ids.push((id, tenant));
     }
     harness.kill(&one);
@@ -74,8 +74,8 @@ async fn takeovers_after_a_trim(mut harness: Harness) {
     for (id, tenant) in ids {
         let ann = actor(tenant, "ann");
         let mut stream = edge.open(id.shard).await;
-        let again = ack(stream.command(&ann, id, send("m-7", "x")).await.unwrap());
-        assert_eq!(again.seq, 7, "{tenant}: a retried send is deduplicated");
+        let retried = ack(stream.command(&ann, id, send("m-7", "x")).await.unwrap());
+        assert_eq!(retried.seq, 7, "{tenant}: a retried send is deduplicated");
         let next = ack(stream.command(&ann, id, send("m-41", "x")).await.unwrap());
         assert_eq!(next.seq, 41, "{tenant}");
         assert_eq!(edge.history(&ann, id).await.len(), 41, "{tenant}");
@@ -99,7 +99,7 @@ async fn rows_that_a_follower_or_consumer_has_not_read_are_not_trimmed() {
     let [one, two, three] = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);
     harness.add(&one);
     let edge = harness.edge(&node("r1/edge/1"));
-    let [(wide, demo), (local, tenant)] = shards(&harness);
+    let [(multi_region, demo), (local, tenant)] = shards(&harness);
     let store = harness.store(HOME);
     // A member whose user stream is homed in region 2, which is not running.
     let stream = |name: &str| {
@@ -109,15 +109,15 @@ async fn rows_that_a_follower_or_consumer_has_not_read_are_not_trimmed() {
         .map(|n| format!("user-{n}"))
         .find(|name| stream(name).shard.home == two.region)
         .unwrap();
-    let held = edge.group_in(local);
-    edge.create(&actor(tenant, "ann"), held, &[&far]).await;
-    let held_end = send_messages(&harness, &edge, tenant, held, 1..=20).await;
+    let blocked_group = edge.group_in(local);
+    edge.create(&actor(tenant, "ann"), blocked_group, &[&far]).await;
+    let blocked_end = send_messages(&harness, &edge, tenant, blocked_group, 1..=20).await;
     // Newer rows in another log are trimmed.
-    let id = edge.group_in(wide);
+    let id = edge.group_in(multi_region);
     edge.create(&actor(demo, "ann"), id, &[]).await;
     for numbers in [1..=20, 21..=40] {
         let end = send_messages(&harness, &edge, demo, id, numbers).await;
-        until_trimmed(&store, wide, Slot(end.0 - 1)).await;
+        wait_for_trim(&store, multi_region, Slot(end.0 - 1)).await;
     }
     assert_eq!(
         trimmed(&store, local).await,
@@ -128,15 +128,15 @@ async fn rows_that_a_follower_or_consumer_has_not_read_are_not_trimmed() {
     // Start the followers, region 3 first. The note waits for region 2.
     harness.add(&three);
     harness.add(&two);
-    until_in(&harness.edge(&node("r2/edge/1")), tenant, &far, held, true).await;
-    until_trimmed(&store, local, Slot(held_end.0 - 1)).await;
-    let followed = || {
+    wait_for_inbox(&harness.edge(&node("r2/edge/1")), tenant, &far, blocked_group, true).await;
+    wait_for_trim(&store, local, Slot(blocked_end.0 - 1)).await;
+    let find_follower = || {
         let followers = harness.cores[&three].core.status().followers;
         followers
             .into_iter()
-            .find(|follower| follower.shard == local && follower.next >= held_end.0)
+            .find(|follower| follower.shard == local && follower.next >= blocked_end.0)
     };
-    eventually("the follower to catch up", followed).await;
-    let there = harness.store(three.region).messages(held, 1, 100).await.unwrap();
-    assert_eq!(there.len(), 20);
+    eventually("the follower to catch up", find_follower).await;
+    let replicated = harness.store(three.region).messages(blocked_group, 1, 100).await.unwrap();
+    assert_eq!(replicated.len(), 20);
 }

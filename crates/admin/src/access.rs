@@ -23,11 +23,11 @@ where
     S: Clone + Send + Sync + 'static,
 {
     let token = secret.map(Sha256::digest);
-    routes.route_layer(middleware::from_fn(move |request, next| admit(token, request, next)))
+    routes.route_layer(middleware::from_fn(move |request, next| check_token(token, request, next)))
 }
 
 /// Checks the bearer token. Compares digests, so that timing reveals nothing about the token.
-async fn admit(
+async fn check_token(
     token: Option<sha2::digest::Output<Sha256>>,
     request: Request,
     next: Next,
@@ -37,9 +37,10 @@ async fn admit(
          or use signals";
         return problem(StatusCode::FORBIDDEN, hint);
     };
-    let shown = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    match shown.and_then(|shown| shown.strip_prefix("Bearer ")) {
-        Some(shown) if Sha256::digest(shown) == token => next.run(request).await,
+    let presented =
+        request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    match presented.and_then(|presented| presented.strip_prefix("Bearer ")) {
+        Some(presented) if Sha256::digest(presented) == token => next.run(request).await,
         _ => problem(
             StatusCode::UNAUTHORIZED,
             "missing or invalid token: send the secret from [admin] token_file as \
@@ -59,9 +60,9 @@ pub(super) fn with_hosts(routes: Router, hosts: Vec<String>) -> Router {
     let hosts: Arc<[String]> = hosts.into();
     routes.route_layer(middleware::from_fn(move |request: Request, next: Next| {
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-        let is_own = host.is_some_and(|host| is_own(host, &hosts));
+        let is_allowed = host.is_some_and(|host| is_allowed_host(host, &hosts));
         async move {
-            if is_own {
+            if is_allowed {
                 return next.run(request).await;
             }
             let hint = "unknown Host: use this node's address, or add the name to [admin] hosts";
@@ -70,7 +71,7 @@ pub(super) fn with_hosts(routes: Router, hosts: Vec<String>) -> Router {
     }))
 }
 
-fn is_own(host: &str, hosts: &[String]) -> bool {
+fn is_allowed_host(host: &str, hosts: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
     let name = authority.host();
     let mut known = hosts.iter().map(String::as_str).chain(["localhost"]);
@@ -85,11 +86,11 @@ mod tests {
     #[test]
     fn ip_addresses_and_configured_host_names_are_allowed() {
         let hosts = ["core-1.internal".to_owned()];
-        for own in ["10.0.0.7:9400", "[::1]:9400", "localhost", "Core-1.internal:80"] {
-            assert!(is_own(own, &hosts), "{own}");
+        for allowed in ["10.0.0.7:9400", "[::1]:9400", "localhost", "Core-1.internal:80"] {
+            assert!(is_allowed_host(allowed, &hosts), "{allowed}");
         }
         for foreign in ["", "evil.example", "127.0.0.1.evil.example", "x.core-1.internal"] {
-            assert!(!is_own(foreign, &hosts), "{foreign}");
+            assert!(!is_allowed_host(foreign, &hosts), "{foreign}");
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::telemetry;
 
 /// Interval at which histogram samples are folded into their buckets, so that they do not
 /// accumulate without scrapes.
-const UPKEEP: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after a failed accept, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
@@ -42,7 +42,7 @@ pub struct Readiness {
 impl Readiness {
     /// Returns a readiness that is ready only if `reasons` is empty.
     #[must_use]
-    pub fn unless(reasons: Vec<String>) -> Self {
+    pub fn from_reasons(reasons: Vec<String>) -> Self {
         Self { ready: reasons.is_empty(), reasons }
     }
 }
@@ -55,7 +55,7 @@ pub struct AdminOptions {
     /// Called for each request to `/status`. Must not block.
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
     /// Enables the routes for admin commands, drain and reload.
-    pub steering: Option<NodeControl>,
+    pub control: Option<NodeControl>,
     /// Enables the console.
     pub console: Option<Arc<Console>>,
     /// Host names allowed for `/status` and the console, in addition to IP addresses and
@@ -144,7 +144,7 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
             }),
         )
         .merge(access::with_hosts(views, options.hosts.clone()))
-        .merge(options.steering.clone().map(operator::router).unwrap_or_default())
+        .merge(options.control.clone().map(operator::router).unwrap_or_default())
 }
 
 fn ready(readiness: Readiness) -> impl IntoResponse {
@@ -153,7 +153,7 @@ fn ready(readiness: Readiness) -> impl IntoResponse {
 }
 
 async fn upkeep() {
-    let mut tick = tokio::time::interval(UPKEEP);
+    let mut tick = tokio::time::interval(UPKEEP_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;

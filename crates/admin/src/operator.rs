@@ -57,8 +57,8 @@ pub struct NodeControl {
 }
 
 /// Builds the authenticated routes.
-pub(super) fn router(steering: NodeControl) -> Router {
-    let NodeControl { operator, world, token } = steering;
+pub(super) fn router(control: NodeControl) -> Router {
+    let NodeControl { operator, world, token } = control;
     let commands =
         CommandRoutes { handler: operator.clone(), world, unknown_region: StatusCode::CONFLICT };
     let routes = Router::new()
@@ -85,14 +85,14 @@ async fn drain(State(operator): State<Arc<dyn Operator>>) -> Response {
         Ok(()) => {
             (StatusCode::ACCEPTED, Json(serde_json::json!({ "draining": true }))).into_response()
         }
-        Err(why) => problem(StatusCode::CONFLICT, &why),
+        Err(reason) => problem(StatusCode::CONFLICT, &reason),
     }
 }
 
 async fn undrain(State(operator): State<Arc<dyn Operator>>) -> Response {
     match operator.undrain() {
         Ok(()) => Json(serde_json::json!({ "draining": false })).into_response(),
-        Err(why) => problem(StatusCode::CONFLICT, &why),
+        Err(reason) => problem(StatusCode::CONFLICT, &reason),
     }
 }
 

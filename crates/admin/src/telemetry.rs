@@ -16,7 +16,7 @@ pub const FILTER_VARIABLE: &str = "HEARTH_LOG";
 
 /// Upper bucket bounds for every metric whose name ends in `_seconds`. They range from a local disk
 /// write to a takeover.
-const SECONDS: [f64; 16] = [
+const SECONDS_BUCKETS: [f64; 16] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
     30.0,
 ];
@@ -34,18 +34,19 @@ pub enum LogFormat {
 
 /// Keeps handshake data from unauthenticated clients out of the log, unless the filter enables it
 /// explicitly.
-const QUIET: &str = "rustls=off";
+const QUIET_DIRECTIVE: &str = "rustls=off";
 
 /// Admin commands are logged regardless of the log level.
-const AUDIT: &str = "audit=info";
+const AUDIT_DIRECTIVE: &str = "audit=info";
 
 /// Initializes logging to stderr. `default_filter` applies if [`FILTER_VARIABLE`] is not set.
 /// Invalid filter directives are reported and ignored.
 ///
 /// Only the first call in a process has an effect. Returns whether this call was the first.
 pub fn init(format: LogFormat, default_filter: &str) -> bool {
-    let wanted = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
-    let filter = EnvFilter::builder().parse_lossy(format!("{QUIET},{AUDIT},{wanted}"));
+    let directives = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
+    let filter = EnvFilter::builder()
+        .parse_lossy(format!("{QUIET_DIRECTIVE},{AUDIT_DIRECTIVE},{directives}"));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let installed = match format {
         LogFormat::Text => {
@@ -62,7 +63,7 @@ pub fn metrics() -> &'static PrometheusHandle {
     static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
     HANDLE.get_or_init(|| {
         let recorder = PrometheusBuilder::new()
-            .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)
+            .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS_BUCKETS)
             .expect("the bucket list is not empty")
             .build_recorder();
         let handle = recorder.handle();

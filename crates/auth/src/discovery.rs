@@ -53,18 +53,20 @@ impl Metadata {
     /// Fails if the document is malformed, belongs to another issuer, or has a `jwks_uri` that
     /// would allow keys to be forged in transit.
     pub fn parse(issuer: &str, json: &str) -> Result<Self, KeyError> {
-        let wrong = KeyError::Discovery;
-        let read: Self = serde_json::from_str(json).map_err(|error| wrong(error.to_string()))?;
-        if read.issuer != issuer {
-            return Err(wrong(format!(
+        let invalid = KeyError::Discovery;
+        let metadata: Self =
+            serde_json::from_str(json).map_err(|error| invalid(error.to_string()))?;
+        if metadata.issuer != issuer {
+            return Err(invalid(format!(
                 "the provider reports its issuer as {:?}; configure exactly that value",
-                read.issuer
+                metadata.issuer
             )));
         }
-        if !(is_https(&read.jwks_uri) || is_loopback(issuer) && is_loopback(&read.jwks_uri)) {
-            return Err(wrong(format!("jwks_uri {:?} is not an https URL", read.jwks_uri)));
+        if !(is_https(&metadata.jwks_uri) || is_loopback(issuer) && is_loopback(&metadata.jwks_uri))
+        {
+            return Err(invalid(format!("jwks_uri {:?} is not an https URL", metadata.jwks_uri)));
         }
-        Ok(read)
+        Ok(metadata)
     }
 }
 
@@ -90,25 +92,25 @@ fn is_loopback(url: &str) -> bool {
 /// instant.
 #[derive(Debug, Default)]
 pub struct Schedule {
-    fetched: Option<Duration>,
-    demanded: Option<Duration>,
+    fetched_at: Option<Duration>,
+    requested_at: Option<Duration>,
     failures: u32,
 }
 
 impl Schedule {
     /// Records that a token referred to an unknown key. Returns whether to fetch the keys now.
-    pub fn demand(&mut self, now: Duration) -> bool {
-        let may = self.demanded.is_none_or(|at| now >= at + COOLDOWN);
-        if may {
-            self.demanded = Some(now);
+    pub fn on_unknown_key(&mut self, now: Duration) -> bool {
+        let is_allowed = self.requested_at.is_none_or(|at| now >= at + COOLDOWN);
+        if is_allowed {
+            self.requested_at = Some(now);
         }
-        may
+        is_allowed
     }
 
     /// Records a successful fetch with this `Cache-Control` header. Returns the delay until the
     /// next fetch.
     pub fn succeeded(&mut self, now: Duration, cache_control: &str) -> Duration {
-        (self.fetched, self.failures) = (Some(now), 0);
+        (self.fetched_at, self.failures) = (Some(now), 0);
         let mut directives = cache_control.split(',');
         let seconds = directives.find_map(|it| it.trim().strip_prefix("max-age=")?.parse().ok());
         seconds.map_or(AGE_DEFAULT, Duration::from_secs).clamp(AGE_MIN, DAY) * 4 / 5
@@ -131,7 +133,7 @@ impl Schedule {
     /// Returns whether the most recently fetched keys are too old to be trusted.
     #[must_use]
     pub fn is_expired(&self, now: Duration) -> bool {
-        self.fetched.is_some_and(|at| now >= at + DAY)
+        self.fetched_at.is_some_and(|at| now >= at + DAY)
     }
 }
 
@@ -146,7 +148,7 @@ mod tests {
     #[test]
     fn unknown_keys_trigger_at_most_one_fetch_per_thirty_seconds() {
         let mut schedule = Schedule::default();
-        let fetches: Vec<u64> = (5..70).filter(|now| schedule.demand(s(*now))).collect();
+        let fetches: Vec<u64> = (5..70).filter(|now| schedule.on_unknown_key(s(*now))).collect();
         assert_eq!(fetches, [5, 35, 65]);
     }
 
@@ -169,16 +171,21 @@ mod tests {
 
     #[test]
     fn discovery_requires_a_matching_issuer_and_tls() {
-        let takes = |issuer: &str, claimed_issuer: &str, keys: &str| {
+        let accepts = |issuer: &str, claimed_issuer: &str, keys: &str| {
             let json = serde_json::json!({"issuer": claimed_issuer, "jwks_uri": keys}).to_string();
             Metadata::url(issuer).and(Metadata::parse(issuer, &json)).is_ok()
         };
-        let (far, here) = ("https://id.example", "http://127.0.0.1:9");
-        assert!(takes(far, far, "https://keys.example/k") && takes(here, here, here));
-        assert!(!takes(far, "https://id.example/", far));
-        assert!(!takes(far, far, "http://id.example/k") && !takes(far, far, here));
+        let (remote, loopback) = ("https://id.example", "http://127.0.0.1:9");
+        assert!(
+            accepts(remote, remote, "https://keys.example/k")
+                && accepts(loopback, loopback, loopback)
+        );
+        assert!(!accepts(remote, "https://id.example/", remote));
+        assert!(
+            !accepts(remote, remote, "http://id.example/k") && !accepts(remote, remote, loopback)
+        );
         for plain in ["http://id.example", "http://localhost@id.example", "localhost"] {
-            assert!(!takes(plain, plain, far), "{plain}");
+            assert!(!accepts(plain, plain, remote), "{plain}");
         }
     }
 }

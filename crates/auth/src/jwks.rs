@@ -77,8 +77,8 @@ impl Jwks {
             .map_err(|error| KeyError::Jwks(format!("not JWKS: {error}")))?;
         let (mut keys, mut skipped) = (Self(Vec::new()), Vec::new());
         for (n, raw) in raw.keys.into_iter().enumerate() {
-            if let Err(why) = keys.add(raw) {
-                skipped.push(KeyError::Jwks(format!("key {}: {why}", n + 1)));
+            if let Err(reason) = keys.add(raw) {
+                skipped.push(KeyError::Jwks(format!("key {}: {reason}", n + 1)));
             }
         }
         Ok((keys, skipped))
@@ -89,7 +89,7 @@ impl Jwks {
         if raw.d.is_some() {
             return Err("is a private key; publish only the public half");
         }
-        let Some((algorithm, key, fingerprint)) = usable(&raw)? else { return Ok(()) };
+        let Some((algorithm, key, fingerprint)) = decode_key(&raw)? else { return Ok(()) };
         if self.0.iter().any(|earlier| earlier.kid == raw.kid) {
             return Err("has the same kid as an earlier key");
         }
@@ -131,7 +131,7 @@ impl Jwks {
 }
 
 /// Decodes a key. Returns `None` if it is for another purpose or an unsupported algorithm.
-fn usable(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>, &'static str> {
+fn decode_key(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>, &'static str> {
     if raw.usage.as_deref().is_some_and(|usage| usage != "sig") {
         return Ok(None);
     }
@@ -141,7 +141,7 @@ fn usable(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>,
         ("RSA", _) => Algorithm::RS256,
         _ => return Ok(None),
     };
-    let own_name = match algorithm {
+    let alg_name = match algorithm {
         Algorithm::EdDSA => "EdDSA",
         Algorithm::ES256 => "ES256",
         _ => "RS256",
@@ -149,7 +149,7 @@ fn usable(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>,
     if raw
         .alg
         .as_deref()
-        .is_some_and(|alg| alg != own_name && !(alg == "Ed25519" && own_name == "EdDSA"))
+        .is_some_and(|alg| alg != alg_name && !(alg == "Ed25519" && alg_name == "EdDSA"))
     {
         return Ok(None);
     }

@@ -34,11 +34,8 @@ impl Keys {
     ///
     /// # Errors
     /// Fails if a file cannot be read, written or parsed, or is readable by other users.
-    pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
-        Ok(Self {
-            dev: DevIssuer::load_or_create(folder)?,
-            stream: StreamKey::load_or_create(folder)?,
-        })
+    pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
+        Ok(Self { dev: DevIssuer::load_or_create(dir)?, stream: StreamKey::load_or_create(dir)? })
     }
 }
 
@@ -64,16 +61,16 @@ impl DevIssuer {
     ///
     /// # Errors
     /// See [`Keys::load_or_create`].
-    pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
-        Signer::load_or_create(&folder.join(DEV_FILE)).map(Self)
+    pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
+        Signer::load_or_create(&dir.join(DEV_FILE)).map(Self)
     }
 
     /// Loads an existing key from a directory.
     ///
     /// # Errors
     /// Fails if the key is missing, cannot be read or parsed, or is readable by other users.
-    pub fn load(folder: &Path) -> Result<Self, KeyError> {
-        Signer::load(&folder.join(DEV_FILE)).map(Self)
+    pub fn load(dir: &Path) -> Result<Self, KeyError> {
+        Signer::load(&dir.join(DEV_FILE)).map(Self)
     }
 
     /// Derives an in-memory key from 32 random bytes.
@@ -142,8 +139,8 @@ impl StreamKey {
     ///
     /// # Errors
     /// See [`Keys::load_or_create`].
-    pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
-        Signer::load_or_create(&folder.join(STREAM_FILE)).map(Self)
+    pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
+        Signer::load_or_create(&dir.join(STREAM_FILE)).map(Self)
     }
 
     /// Loads an existing key from a directory. Never creates one, because edges with different keys
@@ -151,8 +148,8 @@ impl StreamKey {
     ///
     /// # Errors
     /// Fails if the key is missing, cannot be read or parsed, or is readable by other users.
-    pub fn load(folder: &Path) -> Result<Self, KeyError> {
-        Signer::load(&folder.join(STREAM_FILE)).map(Self)
+    pub fn load(dir: &Path) -> Result<Self, KeyError> {
+        Signer::load(&dir.join(STREAM_FILE)).map(Self)
     }
 
     /// Derives an in-memory key from 32 random bytes.

@@ -35,12 +35,12 @@ pub struct ClaimMapping {
 
 impl Default for ClaimMapping {
     fn default() -> Self {
-        Self::of_audience(AUDIENCE)
+        Self::for_audience(AUDIENCE)
     }
 }
 
 impl ClaimMapping {
-    pub(crate) fn of_audience(audience: &str) -> Self {
+    pub(crate) fn for_audience(audience: &str) -> Self {
         Self {
             recipient: [("aud".to_owned(), vec![audience.to_owned()])].into(),
             require: ClaimValues::new(),

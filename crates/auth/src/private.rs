@@ -44,8 +44,8 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// Returns any I/O error. A missing directory is not an error.
-pub fn remove_temp_files(folder: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(folder) {
+pub fn remove_temp_files(dir: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
@@ -73,11 +73,11 @@ struct TempFile {
 
 impl TempFile {
     fn write(path: &Path, content: &[u8]) -> io::Result<Self> {
-        let folder = folder_of(path);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let dir = parent_dir(path);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         let mut name = [0; 8];
         getrandom::fill(&mut name).map_err(|error| io::Error::other(error.to_string()))?;
-        let temp = Self { path: folder.join(format!("{TEMP_PREFIX}{}", HEXLOWER.encode(&name))) };
+        let temp = Self { path: dir.join(format!("{TEMP_PREFIX}{}", HEXLOWER.encode(&name))) };
         let mut file =
             fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp.path)?;
         file.write_all(content)?;
@@ -98,13 +98,13 @@ impl Drop for TempFile {
     }
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Syncs the parent directory, which makes the name of a new file durable.
 fn sync(path: &Path) -> io::Result<()> {
-    fs::File::open(folder_of(path))?.sync_all()
+    fs::File::open(parent_dir(path))?.sync_all()
 }
 
 #[cfg(test)]

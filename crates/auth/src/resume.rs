@@ -29,9 +29,9 @@ pub struct ResumeTicket {
     /// The session's number at that edge.
     pub session: u64,
     /// Unique ID of the ticket.
-    pub number: u128,
+    pub id: u128,
     /// Time of issue, in milliseconds since the Unix epoch.
-    pub made_ms: u64,
+    pub issued_ms: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,15 +49,15 @@ impl Verifier {
     /// Signs a ticket.
     #[must_use]
     pub fn issue_resume(&self, ticket: &ResumeTicket) -> String {
-        let ResumeTicket { tenant, user, edge, session, number, made_ms } = ticket.clone();
+        let ResumeTicket { tenant, user, edge, session, id, issued_ms } = ticket.clone();
         let payload = Payload {
             iss: MESH_ISSUER.to_owned(),
             sub: user,
             tenant,
             edge,
             session,
-            jti: HEXLOWER.encode(&number.to_be_bytes()),
-            iat_ms: made_ms,
+            jti: HEXLOWER.encode(&id.to_be_bytes()),
+            iat_ms: issued_ms,
         };
         self.stream_key().sign(RESUME_TYPE, &payload)
     }
@@ -79,18 +79,18 @@ impl Verifier {
         if header.alg != key.algorithm {
             return Err(AuthError::Algorithm);
         }
-        let read =
+        let decoded =
             jsonwebtoken::decode::<Payload>(ticket, &key.key, &signature_only(key.algorithm));
-        let Payload { sub: user, tenant, edge, session, jti, iat_ms: made_ms, .. } =
-            read.map_err(|_| AuthError::Signature)?.claims;
-        if made_ms > now_ms.saturating_add(SKEW_S * 1_000) {
+        let Payload { sub: user, tenant, edge, session, jti, iat_ms: issued_ms, .. } =
+            decoded.map_err(|_| AuthError::Signature)?.claims;
+        if issued_ms > now_ms.saturating_add(SKEW_S * 1_000) {
             return Err(AuthError::NotYetValid);
         }
-        if now_ms.saturating_sub(made_ms) >= RESUME_TTL_S * 1_000 {
+        if now_ms.saturating_sub(issued_ms) >= RESUME_TTL_S * 1_000 {
             return Err(AuthError::Expired);
         }
-        let number = u128::from_str_radix(&jti, 16).map_err(|_| AuthError::Claim("jti"))?;
-        Ok(ResumeTicket { tenant, user, edge, session, number, made_ms })
+        let id = u128::from_str_radix(&jti, 16).map_err(|_| AuthError::Claim("jti"))?;
+        Ok(ResumeTicket { tenant, user, edge, session, id, issued_ms })
     }
 }
 
@@ -119,8 +119,8 @@ mod tests {
             user: UserId::new("ann").unwrap(),
             edge: "r1/edge/1".parse().unwrap(),
             session: 7,
-            number: 1 << 99,
-            made_ms: NOW_MS,
+            id: 1 << 99,
+            issued_ms: NOW_MS,
         }
     }
 

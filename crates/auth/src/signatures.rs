@@ -36,10 +36,11 @@ impl Default for SignatureCache {
 impl SignatureCache {
     /// Verifies that `token` was signed with `key`.
     pub(crate) fn check(&self, token: &str, key: &Key) -> Result<(), Error> {
-        let signed = Sha256::new_with_prefix(key.fingerprint).chain_update(token).finalize().into();
-        if self.0.lock().get::<CacheKey>(&signed).is_none() {
+        let cache_key =
+            Sha256::new_with_prefix(key.fingerprint).chain_update(token).finalize().into();
+        if self.0.lock().get::<CacheKey>(&cache_key).is_none() {
             jsonwebtoken::decode::<IgnoredAny>(token, &key.key, &signature_only(key.algorithm))?;
-            self.0.lock().put(signed, ());
+            self.0.lock().put(cache_key, ());
         }
         Ok(())
     }
@@ -63,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_cached_signature_applies_only_to_the_same_token_and_key() {
-        let [ours, theirs] = [1, 2].map(|seed| DevIssuer::from_seed([seed; 32]));
+        let [signer, other] = [1, 2].map(|seed| DevIssuer::from_seed([seed; 32]));
         let check = {
             let signatures = SignatureCache::default();
             move |token: &str, issuer: &DevIssuer| {
@@ -74,11 +75,11 @@ mod tests {
         };
         let tenant = "demo".parse().unwrap();
         let [ann, bob] =
-            ["ann", "bob"].map(|user| ours.issue(&tenant, &user.parse().unwrap(), None, 60, 0));
-        assert_eq!([check(&ann, &ours), check(&ann, &ours)], [(true, 1); 2]);
-        assert_eq!(check(&ann, &theirs), (false, 1));
+            ["ann", "bob"].map(|user| signer.issue(&tenant, &user.parse().unwrap(), None, 60, 0));
+        assert_eq!([check(&ann, &signer), check(&ann, &signer)], [(true, 1); 2]);
+        assert_eq!(check(&ann, &other), (false, 1));
         let (claims, signature) =
             (bob.rsplit_once('.').unwrap().0, ann.rsplit_once('.').unwrap().1);
-        assert_eq!(check(&format!("{claims}.{signature}"), &ours), (false, 1));
+        assert_eq!(check(&format!("{claims}.{signature}"), &signer), (false, 1));
     }
 }

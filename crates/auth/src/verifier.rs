@@ -35,7 +35,7 @@ const MALFORMED_CLAIM: AuthError = AuthError::Claim("(one of exp, iat, nbf, devi
 
 static DEV_MAPPING: LazyLock<ClaimMapping> = LazyLock::new(ClaimMapping::default);
 static STREAM_MAPPING: LazyLock<ClaimMapping> =
-    LazyLock::new(|| ClaimMapping::of_audience(STREAM_AUDIENCE));
+    LazyLock::new(|| ClaimMapping::for_audience(STREAM_AUDIENCE));
 
 /// Configuration of a [`Verifier`]: the issuers that it trusts.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ pub struct Claims {
     /// identity token that it was exchanged for.
     pub signed_by: SignedBy,
     /// Unique ID (`jti`) of a stream token. `None` for identity tokens.
-    pub number: Option<u128>,
+    pub token_id: Option<u128>,
     pub kind: TokenKind,
 }
 
@@ -169,16 +169,18 @@ impl Verifier {
     pub fn new(options: VerifierOptions) -> Result<Self, KeyError> {
         let mut issuers: HashMap<String, Vec<TenantIssuer>> = HashMap::new();
         for provider in options.issuers {
-            let same = issuers.entry(provider.issuer.clone()).or_default();
-            let is_twice = same.iter().any(|it| it.mapping.require == provider.mapping.require);
-            let is_ours = [BOT_ISSUER, DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str());
-            if is_twice || is_ours {
+            let providers = issuers.entry(provider.issuer.clone()).or_default();
+            let is_duplicate =
+                providers.iter().any(|it| it.mapping.require == provider.mapping.require);
+            let is_reserved =
+                [BOT_ISSUER, DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str());
+            if is_duplicate || is_reserved {
                 return Err(KeyError::Issuer(provider.issuer));
             }
             if provider.jwks.is_none() {
                 Metadata::url(&provider.issuer)?;
             }
-            same.push(provider);
+            providers.push(provider);
         }
         let mut verifier = Self {
             tenants: options.tenants.into_iter().collect(),
@@ -196,7 +198,7 @@ impl Verifier {
 
     /// Returns the issuers whose keys must be fetched.
     #[must_use]
-    pub fn discovered(&self) -> BTreeSet<String> {
+    pub fn issuers_to_discover(&self) -> BTreeSet<String> {
         let providers = self.issuers.values().flatten();
         providers.filter(|it| it.jwks.is_none()).map(|it| it.issuer.clone()).collect()
     }
@@ -212,9 +214,9 @@ impl Verifier {
     }
 
     /// Copies the fetched keys from the verifier that was in use before a configuration reload.
-    pub fn inherit_fetched(&mut self, earlier: &Self) {
-        let keys = |issuer: String| earlier.fetched.get(&issuer).map(|it| (issuer, it.clone()));
-        self.fetched = self.discovered().into_iter().filter_map(keys).collect();
+    pub fn inherit_fetched(&mut self, previous: &Self) {
+        let keys = |issuer: String| previous.fetched.get(&issuer).map(|it| (issuer, it.clone()));
+        self.fetched = self.issuers_to_discover().into_iter().filter_map(keys).collect();
         self.trusted = self.signers();
     }
 
@@ -349,9 +351,9 @@ impl Verifier {
             return Err(AuthError::StreamOnly);
         }
         let device = match (&claims.device, device) {
-            (Some(bound), Some(asked)) if *bound != asked => return Err(AuthError::Device),
+            (Some(bound), Some(requested)) if *bound != requested => return Err(AuthError::Device),
             (Some(bound), _) => Some(bound.clone()),
-            (None, asked) => asked,
+            (None, requested) => requested,
         };
         let iat = now_ms / 1000;
         let session_exp = claims.session_exp_ms / 1000;
@@ -360,8 +362,8 @@ impl Verifier {
             return Err(AuthError::Expired);
         }
         let (iss, aud) = (MESH_ISSUER, STREAM_AUDIENCE);
-        let mut number = [0; 16];
-        getrandom::fill(&mut number).map_err(|_| AuthError::Random)?;
+        let mut token_id = [0; 16];
+        getrandom::fill(&mut token_id).map_err(|_| AuthError::Random)?;
         let payload = Payload {
             iss,
             aud,
@@ -371,7 +373,7 @@ impl Verifier {
             exp,
             session_exp,
             signed_by: claims.signed_by.0,
-            jti: HEXLOWER.encode(&number),
+            jti: HEXLOWER.encode(&token_id),
             device,
         };
         Ok(StreamToken {
@@ -389,8 +391,8 @@ impl Verifier {
         now_ms: u64,
     ) -> Result<Claims, AuthError> {
         let user = mapping.user(claims)?;
-        let is_of_bot = claims["iss"] == BOT_ISSUER;
-        if user.is_hook() || (kind == TokenKind::Identity && user.is_bot() != is_of_bot) {
+        let is_bot_issuer = claims["iss"] == BOT_ISSUER;
+        if user.is_hook() || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
             return Err(AuthError::Claim("sub"));
         }
         let roles = if user.is_bot() { Vec::new() } else { mapping::roles(claims) };
@@ -400,12 +402,12 @@ impl Verifier {
             .map(DeviceId::new)
             .transpose()
             .map_err(|_| AuthError::Claim("device"))?;
-        let exp_ms = time("exp", payload.exp)?;
+        let exp_ms = to_millis("exp", payload.exp)?;
         let session_exp_ms =
-            payload.session_exp.map_or(Ok(exp_ms), |at| time("session_exp", at))?;
+            payload.session_exp.map_or(Ok(exp_ms), |at| to_millis("session_exp", at))?;
         let latest = now_ms.saturating_add(SKEW_S * 1000);
-        let nbf_ms = payload.nbf.map_or(Ok(0), |at| time("nbf", at))?;
-        if time("iat", payload.iat)? > latest || nbf_ms > latest {
+        let nbf_ms = payload.nbf.map_or(Ok(0), |at| to_millis("nbf", at))?;
+        if to_millis("iat", payload.iat)? > latest || nbf_ms > latest {
             return Err(AuthError::NotYetValid);
         }
         if exp_ms <= now_ms {
@@ -414,20 +416,30 @@ impl Verifier {
         if !self.tenants.contains(&tenant) {
             return Err(AuthError::Tenant);
         }
-        let (session_exp_ms, signed_by, number) = match kind {
+        let (session_exp_ms, signed_by, token_id) = match kind {
             TokenKind::Identity => (exp_ms, signed_by, None),
             TokenKind::Stream => {
                 let signed_by = payload.signed_by.ok_or(AuthError::Claim("signed_by"))?;
-                let number = payload.jti.and_then(|text| u128::from_str_radix(&text, 16).ok());
-                let number = number.ok_or(AuthError::Claim("jti"))?;
-                (session_exp_ms, SignedBy(signed_by), Some(number))
+                let token_id = payload.jti.and_then(|text| u128::from_str_radix(&text, 16).ok());
+                let token_id = token_id.ok_or(AuthError::Claim("jti"))?;
+                (session_exp_ms, SignedBy(signed_by), Some(token_id))
             }
         };
         // The key that signed the identity token may have been withdrawn since.
         if !self.trusts(signed_by) {
             return Err(AuthError::Key);
         }
-        Ok(Claims { tenant, user, device, roles, exp_ms, session_exp_ms, signed_by, number, kind })
+        Ok(Claims {
+            tenant,
+            user,
+            device,
+            roles,
+            exp_ms,
+            session_exp_ms,
+            signed_by,
+            token_id,
+            kind,
+        })
     }
 }
 
@@ -465,7 +477,7 @@ fn to_auth_error(error: jsonwebtoken::errors::Error) -> AuthError {
 }
 
 /// Converts a NumericDate (RFC 7519, section 2) to milliseconds.
-fn time(claim: &'static str, seconds: f64) -> Result<u64, AuthError> {
+fn to_millis(claim: &'static str, seconds: f64) -> Result<u64, AuthError> {
     if !(0.0..=TIME_MAX_S).contains(&seconds) {
         return Err(AuthError::Claim(claim));
     }

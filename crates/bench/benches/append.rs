@@ -117,33 +117,33 @@ async fn measure<F>(
 where
     F: Future<Output = ()> + Send,
 {
-    let (begun, cpu) = (Instant::now(), own_cpu_s());
+    let (started_at, cpu) = (Instant::now(), own_cpu_s());
     let length = Duration::from_secs_f64(arguments.seconds);
     let appenders = (0..arguments.appenders).map(|n| {
         let append = append.clone();
         tokio::spawn(async move {
-            let mut took = Samples::default();
+            let mut latencies = Samples::default();
             for slot in 0.. {
                 let before = Instant::now();
-                if before - begun >= length {
+                if before - started_at >= length {
                     break;
                 }
                 append(n, slot).await;
-                took.record(before.elapsed());
+                latencies.record(before.elapsed());
             }
-            took
+            latencies
         })
     });
-    let mut took = Samples::default();
+    let mut latencies = Samples::default();
     for appender in appenders.collect::<Vec<_>>() {
-        took.add(&appender.await.expect("an appender does not panic"));
+        latencies.add(&appender.await.expect("an appender does not panic"));
     }
-    let elapsed = begun.elapsed();
+    let elapsed = started_at.elapsed();
     Round {
-        appends_per_s: took.len() as f64 / elapsed.as_secs_f64(),
-        p50_us: took.p50().unwrap() * 1e3,
-        p99_us: took.p99().unwrap() * 1e3,
-        cpu_us_per_append: (own_cpu_s() - cpu) * 1e6 / took.len() as f64,
+        appends_per_s: latencies.len() as f64 / elapsed.as_secs_f64(),
+        p50_us: latencies.p50().unwrap() * 1e3,
+        p99_us: latencies.p99().unwrap() * 1e3,
+        cpu_us_per_append: (own_cpu_s() - cpu) * 1e6 / latencies.len() as f64,
     }
 }
 
@@ -193,16 +193,16 @@ async fn bare_round(
     let mut file = File::create(path)?;
     let committer = std::thread::spawn(move || -> std::io::Result<()> {
         let mut bytes = Vec::new();
-        let mut woken = Vec::new();
+        let mut waiters = Vec::new();
         while let Ok(first) = waiting.recv() {
             for (record, done) in std::iter::once(first).chain(waiting.try_iter()) {
                 bytes.extend_from_slice(&record);
-                woken.push(done);
+                waiters.push(done);
             }
             file.write_all(&bytes)?;
             file.sync_data()?;
             bytes.clear();
-            for done in woken.drain(..) {
+            for done in waiters.drain(..) {
                 let _ = done.send(());
             }
         }

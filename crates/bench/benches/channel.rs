@@ -7,7 +7,7 @@ use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::{eventually_within, http};
 use serde_json::{Value, json};
 
-use crate::wires::Wire;
+use crate::wires::WsClient;
 use crate::{median, people};
 
 const READERS: usize = 100_000;
@@ -33,22 +33,22 @@ pub(crate) async fn run() {
 
     let edges = http::get(&home, "/v1/config", &owner).await.body["edges"].take();
     let edges = edges.as_array().unwrap().iter().map(|edge| edge["url"].as_str().unwrap());
-    let open = |(n, edge)| Wire::open(edge, &people::token(mesh.dir(), &format!("reader-{n}")));
-    let mut wires = Vec::new();
+    let open = |(n, edge)| WsClient::open(edge, &people::token(mesh.dir(), &format!("reader-{n}")));
+    let mut sockets = Vec::new();
     for reader in (0..CONNECTED).zip(edges.cycle()) {
-        wires.push(open(reader));
-        if wires.len() % 1_000 == 0 {
-            wires.iter_mut().for_each(ping);
+        sockets.push(open(reader));
+        if sockets.len() % 1_000 == 0 {
+            sockets.iter_mut().for_each(ping);
         }
     }
     for (name, channel) in [("control", &small), ("channel", &large)] {
-        wires.iter_mut().for_each(ping);
+        sockets.iter_mut().for_each(ping);
         let (before, mut times_ms) = (http::counter(&admin, CROSSINGS).await, Vec::new());
         for n in 0..MESSAGES {
-            let begun = Instant::now();
-            say(&home, &owner, channel, n).await;
-            wires.iter_mut().for_each(hear);
-            times_ms.push(begun.elapsed().as_secs_f64() * 1_000.0);
+            let started_at = Instant::now();
+            send_message(&home, &owner, channel, n).await;
+            sockets.iter_mut().for_each(wait_for_message);
+            times_ms.push(started_at.elapsed().as_secs_f64() * 1_000.0);
         }
         let crossings = http::counter(&admin, CROSSINGS).await - before;
         println!(
@@ -58,13 +58,13 @@ pub(crate) async fn run() {
             crossings as f64 / f64::from(MESSAGES)
         );
     }
-    drop(wires);
+    drop(sockets);
 
-    mesh.must(&["region", "kill", &regions[0]]);
-    let (begun, away) = (Instant::now(), mesh.edge(&regions[1]));
+    mesh.run_ok(&["region", "kill", &regions[0]]);
+    let (started_at, away) = (Instant::now(), mesh.edge(&regions[1]));
     let pause = async |channel| {
-        say(&away, &owner, channel, MESSAGES).await;
-        begun.elapsed()
+        send_message(&away, &owner, channel, MESSAGES).await;
+        started_at.elapsed()
     };
     let (control, channel) = tokio::join!(pause(&small), pause(&large));
     println!("  home region killed: next ack after {channel:.1?} (control: {control:.1?})");
@@ -72,55 +72,56 @@ pub(crate) async fn run() {
 
 /// Creates a channel with `readers` members, and waits until it appears in the last member's inbox.
 async fn fill(mesh: &Mesh, owner: &str, readers: usize) -> String {
-    let (begun, home) = (Instant::now(), mesh.edge(&mesh.regions()[0]));
-    let made = post(&home, "/v1/groups", owner, json!({"name": "news", "kind": "channel"})).await;
-    let id = made["conversation_id"].as_str().unwrap();
+    let (started_at, home) = (Instant::now(), mesh.edge(&mesh.regions()[0]));
+    let created =
+        post(&home, "/v1/groups", owner, json!({"name": "news", "kind": "channel"})).await;
+    let id = created["conversation_id"].as_str().unwrap();
     let members = format!("/v1/groups/{id}/members");
     let names: Vec<_> = (0..readers).map(|n| format!("reader-{n}")).collect();
     for (n, share) in (1..).zip(names.chunks(PER_ADMIN)) {
         let admin = format!("admin-{n}");
         post(&home, &members, owner, json!({"add": [admin], "roles": {&admin: "admin"}})).await;
         let admin = mesh.token(&admin);
-        for some in share.chunks(1_000) {
-            post(&home, &members, &admin, json!({"add": some})).await;
+        for chunk in share.chunks(1_000) {
+            post(&home, &members, &admin, json!({"add": chunk})).await;
         }
     }
-    let (added, last) = (begun.elapsed(), mesh.token(&names[readers - 1]));
+    let (added, last) = (started_at.elapsed(), mesh.token(&names[readers - 1]));
     eventually_within(Duration::from_secs(900), "the last reader's inbox", || async {
         http::get(&home, "/v1/inbox", &last).await.body.to_string().contains(id).then_some(())
     })
     .await;
     println!(
         "  {readers} added in {added:.1?}, in all inboxes after {:.1?}; the mesh uses {} MiB",
-        begun.elapsed(),
+        started_at.elapsed(),
         mesh.memory_bytes() >> 20
     );
     id.to_owned()
 }
 
 async fn post(edge: &str, path: &str, token: &str, body: Value) -> Value {
-    let answer = http::post(edge, path, token, body).await;
-    assert!(answer.status < 300, "{}", answer.body);
-    answer.body
+    let response = http::post(edge, path, token, body).await;
+    assert!(response.status < 300, "{}", response.body);
+    response.body
 }
 
-async fn say(edge: &str, token: &str, channel: &str, n: u32) {
+async fn send_message(edge: &str, token: &str, channel: &str, n: u32) {
     let send = json!({"conversation_id": channel, "client_msg_id": format!("m{n}"), "body": "hi"});
     post(edge, "/v1/messages", token, send).await;
 }
 
 /// Keeps the session alive. These clients do not respond to the edge's pings, so the edge would
 /// otherwise disconnect them.
-fn ping(wire: &mut Wire) {
-    wire.send(r#"{"type":"ping"}"#);
+fn ping(socket: &mut WsClient) {
+    socket.send(r#"{"type":"ping"}"#);
 }
 
 /// Waits for the next message.
-fn hear(wire: &mut Wire) {
-    let mut has_heard = false;
+fn wait_for_message(socket: &mut WsClient) {
+    let mut received = false;
     loop {
-        wire.drain(|text| has_heard |= text.windows(11).any(|window| window == b"message.new"));
-        if has_heard {
+        socket.drain(|text| received |= text.windows(11).any(|window| window == b"message.new"));
+        if received {
             return;
         }
         std::thread::sleep(Duration::from_millis(1));

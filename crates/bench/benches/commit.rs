@@ -32,7 +32,10 @@ use crate::own_cpu_s;
 /// A small memtable size, because only rows that were flushed to disk are measured.
 const MEMTABLE_BYTES: u64 = 512 * 1024;
 
-fn world(regions: usize, log_kept: Option<Duration>) -> Result<World, Box<dyn std::error::Error>> {
+fn world(
+    regions: usize,
+    log_retention: Option<Duration>,
+) -> Result<World, Box<dyn std::error::Error>> {
     let mut text = "name = \"bench\"\n".to_owned();
     let mut names = Vec::new();
     for n in 1..=regions {
@@ -47,7 +50,7 @@ fn world(regions: usize, log_kept: Option<Duration>) -> Result<World, Box<dyn st
     );
     let mut world = World::parse(&text)?;
     for zone in &mut world.zones {
-        zone.log_kept = log_kept.unwrap_or(zone.log_kept);
+        zone.log_kept = log_retention.unwrap_or(zone.log_kept);
     }
     Ok(world)
 }
@@ -70,9 +73,9 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
         body: next(120)?,
     };
     let (region_count, log_seconds) = (next(1)?, next(0)? as u64);
-    let log_kept = (log_seconds > 0).then(|| Duration::from_secs(log_seconds));
+    let log_retention = (log_seconds > 0).then(|| Duration::from_secs(log_seconds));
     let dir = tempfile::tempdir()?;
-    let world = Arc::new(world(region_count, log_kept)?);
+    let world = Arc::new(world(region_count, log_retention)?);
     let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     let options = EmbeddedOptions::new(dir.path(), regions, zones);
@@ -96,16 +99,16 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
         world.clone(),
         core_mesh,
         embedded.store(node.region),
-        Consumers::new().with(InboxNotifier::of_core()),
+        Consumers::new().with(InboxNotifier::factory()),
     ));
     let durability = world.tenants[0].durability;
     let mut shards = world.shards_homed_in(node.region);
     shards.retain(|shard| shard.durability == durability);
-    while !shards.iter().all(|shard| core.status().serving().any(|its| its.shard == *shard)) {
+    while !shards.iter().all(|shard| core.status().serving().any(|it| it.shard == *shard)) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let cpu = own_cpu_s();
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut senders = Vec::new();
     for &shard in &shards {
         let conversations = settings.conversations.div_ceil(shards.len());
@@ -118,24 +121,25 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
         latencies.add(&sender.await?);
     }
     let acked = latencies.len();
-    let took = began.elapsed().as_secs_f64();
+    let elapsed_s = started_at.elapsed().as_secs_f64();
     let cpu_us = (own_cpu_s() - cpu) * 1e6 / acked as f64;
     println!(
         "{:.0} acks/s, {cpu_us:.1} us of CPU a message (edge's side included), ack p50 {:.3} ms, p99 {:.3} ms",
-        acked as f64 / took,
+        acked as f64 / elapsed_s,
         latencies.p50().unwrap(),
         latencies.p99().unwrap()
     );
     core.stop(Duration::from_secs(5)).await;
     for region in &world.regions {
         let bytes = embedded.table_bytes(region.id).unwrap_or_default();
-        let each = |table: &str| bytes.get(table).copied().unwrap_or(0) as f64 / acked as f64;
+        let per_message =
+            |table: &str| bytes.get(table).copied().unwrap_or(0) as f64 / acked as f64;
         println!(
             "region {}: {acked} messages, {:.0} bytes of log and {:.0} bytes of history on \
              disk per message",
             region.name,
-            each("log"),
-            each("projection")
+            per_message("log"),
+            per_message("projection")
         );
     }
     Ok(())
@@ -156,10 +160,10 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
     let actor = Actor { tenant, user: UserId::new("ann").expect("a name"), device: None };
     let body = "x".repeat(settings.body);
     let mut rid = 0;
-    let mut open: HashMap<u64, (ConversationId, Instant)> = HashMap::new();
-    let mut frame = |id: ConversationId, command: UserCommand, open: &mut HashMap<_, _>| {
+    let mut pending: HashMap<u64, (ConversationId, Instant)> = HashMap::new();
+    let mut frame = |id: ConversationId, command: UserCommand, pending: &mut HashMap<_, _>| {
         rid += 1;
-        open.insert(rid, (id, Instant::now()));
+        pending.insert(rid, (id, Instant::now()));
         ToOwner::Command { rid, actor: actor.clone(), conversation: id, command: command.into() }
             .to_bytes()
     };
@@ -172,16 +176,16 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
     let mut n = 0;
     for id in &ids {
         let create = UserCommand::CreateGroup { name: "bench".into(), members: vec![] };
-        sender.feed(frame(*id, create, &mut open)).await.expect("the core is running");
+        sender.feed(frame(*id, create, &mut pending)).await.expect("the core is running");
         for _ in 0..settings.in_flight {
             n += 1;
-            sender.feed(frame(*id, draft(n), &mut open)).await.expect("the core is running");
+            sender.feed(frame(*id, draft(n), &mut pending)).await.expect("the core is running");
         }
     }
     sender.flush().await.expect("the core is running");
     let until = Instant::now() + Duration::from_secs(settings.seconds);
     let mut latencies = Samples::default();
-    while !open.is_empty() {
+    while !pending.is_empty() {
         let mut bytes =
             receiver.recv().await.expect("the core is running").expect("the core is running");
         loop {
@@ -189,11 +193,11 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
                 panic!("not an answer")
             };
             result.expect("a send is acknowledged");
-            let (id, sent) = open.remove(&rid).expect("asked");
+            let (id, sent) = pending.remove(&rid).expect("the request is pending");
             latencies.record(sent.elapsed());
             if Instant::now() < until {
                 n += 1;
-                sender.feed(frame(id, draft(n), &mut open)).await.expect("the core is running");
+                sender.feed(frame(id, draft(n), &mut pending)).await.expect("the core is running");
             }
             match receiver.try_recv() {
                 Some(more) => bytes = more,

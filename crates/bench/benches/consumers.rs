@@ -19,9 +19,9 @@ pub(crate) fn run() {
     println!("consumers: {SENDERS} senders, one region; {}", crate::machine());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let meshes = [&["--no-services"][..], &[]].map(|args| Mesh::for_load_with("one-region", args));
-    runtime.block_on(give_work(&meshes[1]));
+    runtime.block_on(enable_consumers(&meshes[1]));
     let mut senders = meshes.each_ref().map(|mesh| {
-        Senders::new(mesh.dir(), &mesh.edge(&mesh.regions()[0]), SENDERS).saying(sentence)
+        Senders::new(mesh.dir(), &mesh.edge(&mesh.regions()[0]), SENDERS).with_body(sentence)
     });
     let mut rows = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
@@ -45,13 +45,13 @@ pub(crate) fn run() {
 /// Returns ten words from a vocabulary of 4,096, which is about the mean length of a real chat
 /// message.
 fn sentence(number: u64) -> String {
-    let word = |place: u64| format!("w{:03x}", number.wrapping_mul(place * 2 + 31) % 4_096);
+    let word = |position: u64| format!("w{:03x}", number.wrapping_mul(position * 2 + 31) % 4_096);
     (0..10).map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// Adds a moderation rule and a push registration. Without them, two of the consumers would skip
 /// the tenant.
-async fn give_work(mesh: &Mesh) {
+async fn enable_consumers(mesh: &Mesh) {
     let (edge, admin) = (mesh.edge(&mesh.regions()[0]), admin_token(mesh));
     let rule =
         json!({"name": "r", "action": "flag", "when": {"kind": "words", "words": ["scam*"]}});
@@ -59,9 +59,9 @@ async fn give_work(mesh: &Mesh) {
         ("/v1/moderation/rules", json!({"rules": [rule]})),
         ("/v1/devices/phone/push", json!({"provider": "fcm", "token": "unused"})),
     ] {
-        let answer =
+        let response =
             http::request("PUT", &edge, path, Some(&admin), body.to_string()).await.unwrap();
-        assert!(answer.status < 300, "{}", answer.body);
+        assert!(response.status < 300, "{}", response.body);
     }
 }
 

@@ -23,13 +23,13 @@ use crate::{machine, median};
 
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(6);
-const MANY: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Size in bytes of a log frame that contains one benchmark message.
 const FRAME: usize = 400;
 const KEYSPACE: &str = "bench_control";
 
 /// Pause between messages that is long enough for the previous message's background work to finish.
-const REST: Duration = Duration::from_millis(150);
+const PAUSE: Duration = Duration::from_millis(150);
 
 /// Measures one sender, 64 concurrent senders, and the duration of takeovers.
 pub(crate) fn run() {
@@ -39,51 +39,51 @@ pub(crate) fn run() {
     println!("deployed: {ROUNDS} rounds of {ROUND:?}; {}", machine());
     let bare = runtime.block_on(Bare::prepare(&deployment));
     one_sender(&deployment, &runtime, &bare, Duration::ZERO);
-    one_sender(&deployment, &runtime, &bare, REST);
+    one_sender(&deployment, &runtime, &bare, PAUSE);
     many_senders(&deployment, &runtime, &bare);
     takeovers(&deployment, &runtime, &bare);
-    runtime.block_on(bare.clear_away());
+    runtime.block_on(bare.drop_keyspace());
 }
 
 /// Compares a core's append, fence read and acknowledgement with the two raw statements. Sends one
-/// message at a time, with a pause of `rest` in between.
+/// message at a time, with a pause of `pause` in between.
 fn one_sender(
     deployment: &Deployment,
     runtime: &tokio::runtime::Runtime,
     bare: &Arc<Bare>,
-    rest: Duration,
+    pause: Duration,
 ) {
     let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], 1);
     let (mut control, mut commits, mut acks) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        control.push(runtime.block_on(bare.round(1, rest)).mean_ms);
-        let before = runtime.block_on(Sum::of(deployment, "hearth_commit_seconds"));
-        let acked = senders.round_with_rests(rest, || f64::NAN);
-        let after = runtime.block_on(Sum::of(deployment, "hearth_commit_seconds"));
+        control.push(runtime.block_on(bare.round(1, pause)).mean_ms);
+        let before = runtime.block_on(Sum::scrape(deployment, "hearth_commit_seconds"));
+        let acked = senders.round_with_pauses(pause, || f64::NAN);
+        let after = runtime.block_on(Sum::scrape(deployment, "hearth_commit_seconds"));
         commits.push((after - before).mean() * 1_000.0);
         acks.push(acked.mean_ms);
     }
     let (control, commit, ack) = (median(control), median(commits), median(acks));
-    println!("  sequential, {rest:?} apart: two raw statements {control:.2} ms");
+    println!("  sequential, {pause:?} apart: two raw statements {control:.2} ms");
     println!("    append + fence + ack, in the core   {commit:>8.2} ms ({:.2}x)", commit / control);
     println!("    send + ack, at the client           {ack:>8.2} ms ({:.2}x)", ack / control);
 }
 
 /// Measures acknowledged messages per second, and the CPU time that the nodes spend on them.
 fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &Arc<Bare>) {
-    let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], MANY);
+    let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], CONCURRENCY);
     let cpu = || deployment.nodes.iter().map(|node| node.cpu_seconds()).sum::<f64>();
     let (mut control, mut rates, mut costs, mut p99s) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        control.push(runtime.block_on(bare.round(MANY, Duration::ZERO)).per_s);
+        control.push(runtime.block_on(bare.round(CONCURRENCY, Duration::ZERO)).per_s);
         let acked = senders.round(cpu);
         rates.push(acked.acks_per_s);
         p99s.push(acked.p99_ms);
         costs.push(acked.cpu_ms_per_1000);
     }
     let (control, rate) = (median(control), median(rates));
-    println!("  {MANY} concurrent: {control:.0} pairs of raw statements per second");
+    println!("  {CONCURRENCY} concurrent: {control:.0} pairs of raw statements per second");
     println!(
         "    acknowledged messages per second    {rate:>8.0} ({:.2}x)  p99 {:.1} ms  CPU of \
          all nodes {:.0} ms per 1,000",
@@ -98,11 +98,11 @@ fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare
 fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &Arc<Bare>) {
     let round_trip = runtime.block_on(bare.round(1, Duration::ZERO)).mean_ms / 2.0;
     for core in deployment.nodes_with(NodeRole::Core) {
-        core.end();
+        core.stop();
         core.start();
         runtime.block_on(deployment.until_healthy());
     }
-    let all = runtime.block_on(Sum::of(deployment, "hearth_takeover_seconds"));
+    let all = runtime.block_on(Sum::scrape(deployment, "hearth_takeover_seconds"));
     let mean = all.mean() * 1_000.0;
     println!(
         "  mean of {:.0} takeovers: {mean:.1} ms, {:.1} raw statements",
@@ -110,16 +110,16 @@ fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &
         mean / round_trip
     );
     for step in ["read_lease", "claim", "fence", "marks", "tail", "rewrite", "seal", "project"] {
-        let of = runtime.block_on(Sum::of(
+        let step_sum = runtime.block_on(Sum::scrape(
             deployment,
             &format!("hearth_takeover_step_seconds{{step=\"{step}\"}}"),
         ));
-        if of.count > 0.0 {
-            let mean = of.mean() * 1_000.0;
+        if step_sum.count > 0.0 {
+            let mean = step_sum.mean() * 1_000.0;
             println!(
                 "    {step:<12} {mean:>8.1} ms  {:>5.1} raw statements  {:>4.0} times",
                 mean / round_trip,
-                of.count
+                step_sum.count
             );
         }
     }
@@ -134,16 +134,16 @@ struct Sum {
 
 impl Sum {
     /// Reads the metric `name`, which may include labels: `name{labels}`.
-    async fn of(deployment: &Deployment, name: &str) -> Self {
+    async fn scrape(deployment: &Deployment, name: &str) -> Self {
         let (base, labels) = name
             .split_once('{')
             .map_or((name, String::new()), |(base, labels)| (base, format!("{{{labels}")));
         let mut all = Self { sum: 0.0, count: 0.0 };
         for core in deployment.nodes_with(NodeRole::Core) {
-            let answer = http::request("GET", &core.admin(), "/metrics", None, "").await.unwrap();
-            let text = answer.body.as_str().unwrap_or_default().to_owned();
-            let value = |what: &str| {
-                let start = format!("{base}_{what}{labels} ");
+            let response = http::request("GET", &core.admin(), "/metrics", None, "").await.unwrap();
+            let text = response.body.as_str().unwrap_or_default().to_owned();
+            let value = |suffix: &str| {
+                let start = format!("{base}_{suffix}{labels} ");
                 text.lines()
                     .find_map(|line| line.strip_prefix(&start))
                     .map_or(0.0, |value| value.parse::<f64>().unwrap())
@@ -197,7 +197,7 @@ impl Bare {
             .build()
             .await
             .unwrap();
-        let copies: Vec<String> = deployment
+        let replicas: Vec<String> = deployment
             .cluster
             .nodes
             .iter()
@@ -207,7 +207,7 @@ impl Bare {
             format!("DROP KEYSPACE IF EXISTS {KEYSPACE}"),
             format!(
                 "CREATE KEYSPACE {KEYSPACE} WITH replication = {{'class': 'NetworkTopologyStrategy', {}}}",
-                copies.join(", ")
+                replicas.join(", ")
             ),
             format!(
                 "CREATE TABLE {KEYSPACE}.log (shard int, chunk bigint, slot bigint, frame blob, PRIMARY KEY ((shard, chunk), slot))"
@@ -229,35 +229,36 @@ impl Bare {
         Arc::new(Self { session, append, fence, slot: AtomicI64::new(0) })
     }
 
-    /// Runs `at_once` concurrent loops of statement pairs, with a pause of `rest` after each pair.
-    async fn round(self: &Arc<Self>, at_once: usize, rest: Duration) -> Pairs {
-        let begun = Instant::now();
-        let loops: Vec<_> = (0..at_once)
-            .map(|_| tokio::spawn(Self::pairs(Arc::clone(self), begun, rest)))
+    /// Runs `concurrency` concurrent loops of statement pairs, with a pause of `pause` after each
+    /// pair.
+    async fn round(self: &Arc<Self>, concurrency: usize, pause: Duration) -> Pairs {
+        let started_at = Instant::now();
+        let loops: Vec<_> = (0..concurrency)
+            .map(|_| tokio::spawn(Self::pairs(Arc::clone(self), started_at, pause)))
             .collect();
         let mut latencies = Samples::default();
         for pairs in loops {
             latencies.add(&pairs.await.unwrap());
         }
-        let per_s = latencies.len() as f64 / begun.elapsed().as_secs_f64();
+        let per_s = latencies.len() as f64 / started_at.elapsed().as_secs_f64();
         Pairs { mean_ms: latencies.mean().unwrap(), per_s }
     }
 
-    async fn pairs(self: Arc<Self>, begun: Instant, rest: Duration) -> Samples {
+    async fn pairs(self: Arc<Self>, started_at: Instant, pause: Duration) -> Samples {
         let frame = vec![1u8; FRAME];
         let mut latencies = Samples::default();
-        while begun.elapsed() < ROUND {
+        while started_at.elapsed() < ROUND {
             let slot = self.slot.fetch_add(1, Relaxed);
-            let at = Instant::now();
+            let sent_at = Instant::now();
             self.session.execute_unpaged(&self.append, (&frame, slot / 4_096, slot)).await.unwrap();
             self.session.execute_unpaged(&self.fence, ()).await.unwrap();
-            latencies.record(at.elapsed());
-            tokio::time::sleep(rest).await;
+            latencies.record(sent_at.elapsed());
+            tokio::time::sleep(pause).await;
         }
         latencies
     }
 
-    async fn clear_away(&self) {
+    async fn drop_keyspace(&self) {
         self.session.query_unpaged(format!("DROP KEYSPACE {KEYSPACE}"), ()).await.unwrap();
     }
 }

@@ -28,8 +28,10 @@ pub(crate) fn run(args: &[String]) -> Result<(), Error> {
     let mut args = args.iter();
     let frame_bytes: usize = args.next().map_or(Ok(256), |text| text.parse())?;
     let seconds: f64 = args.next().map_or(Ok(3.0), |text| text.parse())?;
-    let case =
-        Case { frame: Bytes::from(vec![7; frame_bytes]), lasts: Duration::from_secs_f64(seconds) };
+    let case = Case {
+        frame: Bytes::from(vec![7; frame_bytes]),
+        duration: Duration::from_secs_f64(seconds),
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     println!("{frame_bytes}-byte frames, both ends on one thread");
     println!("{:<28} {:>12} {:>14} {:>10}", "", "frames/s", "CPU us/frame", "to TCP");
@@ -44,7 +46,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), Error> {
 
 struct Case {
     frame: Bytes,
-    lasts: Duration,
+    duration: Duration,
 }
 
 struct Outcome {
@@ -58,11 +60,11 @@ impl Outcome {
         self.frames as f64 / self.wall.as_secs_f64()
     }
 
-    fn print(&self, what: &str, control: Option<&Self>) {
+    fn print(&self, label: &str, control: Option<&Self>) {
         let cpu_us = self.cpu_s * 1e6 / self.frames as f64;
         let ratio = control
             .map_or(String::new(), |control| format!("{:.2}x", self.rate() / control.rate()));
-        println!("{what:<28} {:>12.0} {cpu_us:>14.2} {ratio:>10}", self.rate());
+        println!("{label:<28} {:>12.0} {cpu_us:>14.2} {ratio:>10}", self.rate());
     }
 }
 
@@ -71,11 +73,11 @@ async fn measure(
     sender: impl Future<Output = Result<u64, Error>> + Send + 'static,
     receiver: impl Future<Output = Result<u64, Error>> + Send + 'static,
 ) -> Result<Outcome, Error> {
-    let (began, cpu) = (Instant::now(), own_cpu_s());
+    let (started_at, cpu) = (Instant::now(), own_cpu_s());
     let sending = tokio::spawn(sender);
     let received = tokio::spawn(receiver).await??;
     assert_eq!(sending.await??, received, "every frame arrives");
-    Ok(Outcome { frames: received, wall: began.elapsed(), cpu_s: own_cpu_s() - cpu })
+    Ok(Outcome { frames: received, wall: started_at.elapsed(), cpu_s: own_cpu_s() - cpu })
 }
 
 impl Case {
@@ -91,15 +93,15 @@ impl Case {
                 Arc::new(OsNet),
             ))?)
         };
-        let (near, far) = (start("r1/edge/1")?, start("r2/core/1")?);
-        near.add_peer(far.node(), far.local_addr());
-        let (mut sender, _) = near.open(far.node(), Purpose::Control).await?.split();
-        let (_, _, channel) = far.accept().await.ok_or("stopped")?;
+        let (client, server) = (start("r1/edge/1")?, start("r2/core/1")?);
+        client.add_peer(server.node(), server.local_addr());
+        let (mut sender, _) = client.open(server.node(), Purpose::Control).await?.split();
+        let (_, _, channel) = server.accept().await.ok_or("stopped")?;
         let (_, mut receiver) = channel.split();
-        let (frame, lasts) = (self.frame.clone(), self.lasts);
+        let (frame, duration) = (self.frame.clone(), self.duration);
         let sending = async move {
-            let (began, mut sent) = (Instant::now(), 0);
-            while began.elapsed() < lasts {
+            let (started_at, mut sent) = (Instant::now(), 0);
+            while started_at.elapsed() < duration {
                 for _ in 0..batch {
                     sender.feed(frame.clone()).await?;
                 }
@@ -121,31 +123,31 @@ impl Case {
 
     async fn over_tcp(&self, batch: u64) -> Result<Outcome, Error> {
         let mut listener = OsNet.listen("127.0.0.1:0".parse()?).await?;
-        let mut near = OsNet.connect(listener.local_addr()?).await?;
-        let (far, _) = listener.accept().await?;
-        let (frame, lasts) = (self.frame.clone(), self.lasts);
+        let mut client = OsNet.connect(listener.local_addr()?).await?;
+        let (server, _) = listener.accept().await?;
+        let (frame, duration) = (self.frame.clone(), self.duration);
         let sending = async move {
-            let (began, mut sent, mut buffer) = (Instant::now(), 0, Vec::new());
-            while began.elapsed() < lasts {
+            let (started_at, mut sent, mut buffer) = (Instant::now(), 0, Vec::new());
+            while started_at.elapsed() < duration {
                 buffer.clear();
                 for _ in 0..batch {
                     buffer.extend_from_slice(&u32::try_from(frame.len())?.to_be_bytes());
                     buffer.extend_from_slice(&frame);
                 }
-                near.write_all(&buffer).await?;
+                client.write_all(&buffer).await?;
                 // Yield to the other tasks on this thread, as a server would.
                 tokio::task::yield_now().await;
                 sent += batch;
             }
-            near.shutdown().await?;
+            client.shutdown().await?;
             Ok(sent)
         };
         let receiving = async move {
-            let (mut far, mut received, mut body) =
-                (BufReader::with_capacity(64 * 1024, far), 0, Vec::new());
-            while let Ok(length) = far.read_u32().await {
+            let (mut server, mut received, mut body) =
+                (BufReader::with_capacity(64 * 1024, server), 0, Vec::new());
+            while let Ok(length) = server.read_u32().await {
                 body.resize(length as usize, 0);
-                far.read_exact(&mut body).await?;
+                server.read_exact(&mut body).await?;
                 received += 1;
             }
             Ok(received)

@@ -16,7 +16,7 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio::io::AsyncReadExt as _;
 use tokio_rustls::TlsAcceptor;
 
-use crate::tls::{self, TlsWire};
+use crate::tls::{self, TlsConnection};
 use crate::{cpu_s, median_of};
 
 const ROUNDS: usize = 5;
@@ -52,31 +52,31 @@ pub(crate) fn run() {
 /// Returns handshakes per second, and the server's CPU microseconds per handshake.
 #[allow(clippy::cast_precision_loss, reason = "far from 2^52")]
 fn round(server: &str, cpu_s: impl Fn() -> f64) -> (f64, f64) {
-    let (config, done, over) = (tls::client(), AtomicU64::new(0), AtomicBool::new(false));
-    let (begun, cpu_before) = (Instant::now(), cpu_s());
+    let (config, done, stop) = (tls::client(), AtomicU64::new(0), AtomicBool::new(false));
+    let (started_at, cpu_before) = (Instant::now(), cpu_s());
     std::thread::scope(|clients| {
         for _ in 0..CLIENTS {
             clients.spawn(|| {
-                while !over.load(Ordering::Relaxed) {
-                    shake_hands(server, &config);
+                while !stop.load(Ordering::Relaxed) {
+                    handshake(server, &config);
                     done.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
         std::thread::park_timeout(ROUND);
-        while begun.elapsed() < ROUND {
-            std::thread::park_timeout(ROUND - begun.elapsed());
+        while started_at.elapsed() < ROUND {
+            std::thread::park_timeout(ROUND - started_at.elapsed());
         }
-        over.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
     });
     let (done, cpu) = (done.load(Ordering::Relaxed) as f64, cpu_s() - cpu_before);
-    (done / begun.elapsed().as_secs_f64(), cpu * 1_000_000.0 / done)
+    (done / started_at.elapsed().as_secs_f64(), cpu * 1_000_000.0 / done)
 }
 
-fn shake_hands(server: &str, config: &Arc<ClientConfig>) {
-    let mut wire = TlsWire::connect(server, config);
-    wire.0.conn.send_close_notify();
-    let _ = wire.0.flush();
+fn handshake(server: &str, config: &Arc<ClientConfig>) {
+    let mut connection = TlsConnection::connect(server, config);
+    connection.0.conn.send_close_notify();
+    let _ = connection.0.flush();
 }
 
 /// The control: a single thread that accepts a connection, completes the handshake and waits for
@@ -100,9 +100,10 @@ impl Bare {
             .with_no_client_auth()
             .with_single_cert(vec![chain], key)
             .unwrap();
-        let (told, stat) = std::sync::mpsc::sync_channel(1);
+        let (stat_tx, stat) = std::sync::mpsc::sync_channel(1);
         std::thread::spawn(move || {
-            told.send(Path::new("/proc").join(std::fs::read_link("/proc/thread-self").unwrap()))
+            stat_tx
+                .send(Path::new("/proc").join(std::fs::read_link("/proc/thread-self").unwrap()))
                 .unwrap();
             serve(listener, Arc::new(config));
         });

@@ -19,7 +19,7 @@ use crate::{median, people};
 const SIZES: [usize; 3] = [10, 1_000, 10_000];
 const PAGE: usize = 50;
 /// Number of connections used to create the conversations.
-const MAKERS: usize = 16;
+const CONNECTIONS: usize = 16;
 /// Number of messages in a busy conversation. It exceeds the number for which the inbox is notified
 /// individually.
 const BUSY: usize = 5;
@@ -33,7 +33,7 @@ pub(crate) fn run() {
     runtime.block_on(async {
         let mut users = Vec::new();
         for size in SIZES {
-            users.push(User::with(&edge, mesh.dir(), size).await);
+            users.push(User::create(&edge, mesh.dir(), size).await);
         }
         measure("one message in each", &mut users).await;
         for user in &mut users {
@@ -43,46 +43,47 @@ pub(crate) fn run() {
     });
 }
 
-async fn measure(what: &str, users: &mut [User]) {
+async fn measure(label: &str, users: &mut [User]) {
     let mut times = [const { Vec::new() }; SIZES.len()];
     for _ in 0..ROUNDS {
         for (user, times) in users.iter_mut().zip(&mut times) {
-            let begun = Instant::now();
-            let page = user.wire.ask(Method::GET, "/v1/inbox", Value::Null).await;
-            times.push(begun.elapsed().as_secs_f64() * 1_000.0);
-            let shown = page["conversations"].as_array().unwrap().len();
-            assert_eq!(shown, PAGE.min(user.groups.len()));
+            let started_at = Instant::now();
+            let page = user.http.request(Method::GET, "/v1/inbox", Value::Null).await;
+            times.push(started_at.elapsed().as_secs_f64() * 1_000.0);
+            let listed = page["conversations"].as_array().unwrap().len();
+            assert_eq!(listed, PAGE.min(user.groups.len()));
         }
     }
     let times = times.map(median);
     for (size, ms) in SIZES.iter().zip(times) {
-        println!("  {what}, {size:>6} conversations: p50 {ms:.2} ms ({:.2}x)", ms / times[0]);
+        println!("  {label}, {size:>6} conversations: p50 {ms:.2} ms ({:.2}x)", ms / times[0]);
     }
 }
 
 struct User {
     token: String,
     groups: Vec<String>,
-    wire: Wire,
+    http: HttpConnection,
 }
 
 impl User {
     /// Creates a user who belongs to `size` groups, each with one message.
-    async fn with(edge: &str, dir: &Path, size: usize) -> Self {
+    async fn create(edge: &str, dir: &Path, size: usize) -> Self {
         let token = people::token(dir, &format!("in-{size}"));
-        let make = async |share: usize| {
-            let mut wire = Wire::open(edge, &token).await;
-            let mut made = Vec::new();
-            for _ in (share..size).step_by(MAKERS) {
+        let create = async |share: usize| {
+            let mut http = HttpConnection::open(edge, &token).await;
+            let mut created = Vec::new();
+            for _ in (share..size).step_by(CONNECTIONS) {
                 let group = json!({"name": "bench", "members": []});
-                let group = wire.ask(Method::POST, "/v1/groups", group).await;
-                made.push(group["conversation_id"].as_str().unwrap().to_owned());
+                let group = http.request(Method::POST, "/v1/groups", group).await;
+                created.push(group["conversation_id"].as_str().unwrap().to_owned());
             }
-            made
+            created
         };
-        let made = futures_util::future::join_all((0..MAKERS).map(make)).await;
-        let (groups, wire) = (made.into_iter().flatten().collect(), Wire::open(edge, &token).await);
-        let mut user = Self { token, groups, wire };
+        let created = futures_util::future::join_all((0..CONNECTIONS).map(create)).await;
+        let (groups, http) =
+            (created.into_iter().flatten().collect(), HttpConnection::open(edge, &token).await);
+        let mut user = Self { token, groups, http };
         user.send(edge, 0..1).await;
         user
     }
@@ -91,17 +92,17 @@ impl User {
     async fn send(&mut self, edge: &str, messages: std::ops::Range<usize>) {
         let (head, token) = (messages.end, &self.token);
         let send = async |groups: &[String]| {
-            let mut wire = Wire::open(edge, token).await;
+            let mut http = HttpConnection::open(edge, token).await;
             for (group, n) in groups.iter().flat_map(|id| messages.clone().map(move |n| (id, n))) {
                 let message = json!({"conversation_id": group, "client_msg_id": format!("m{n}"), "body": "hello"});
-                wire.ask(Method::POST, "/v1/messages", message).await;
+                http.request(Method::POST, "/v1/messages", message).await;
             }
         };
-        let share = self.groups.len().div_ceil(MAKERS);
+        let share = self.groups.len().div_ceil(CONNECTIONS);
         futures_util::future::join_all(self.groups.chunks(share).map(send)).await;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
-            let page = self.wire.ask(Method::GET, "/v1/inbox", Value::Null).await;
+            let page = self.http.request(Method::GET, "/v1/inbox", Value::Null).await;
             let lines = page["conversations"].as_array().unwrap();
             if lines.len() == PAGE.min(self.groups.len())
                 && lines.iter().all(|line| line["head_seq"] == json!(head))
@@ -109,7 +110,7 @@ impl User {
                 return;
             }
             assert!(
-                begun.elapsed() < Duration::from_secs(120),
+                started_at.elapsed() < Duration::from_secs(120),
                 "timed out waiting for the inbox updates"
             );
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -118,13 +119,13 @@ impl User {
 }
 
 /// A persistent HTTP connection.
-struct Wire {
+struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
     host: String,
     token: String,
 }
 
-impl Wire {
+impl HttpConnection {
     async fn open(edge: &str, token: &str) -> Self {
         let host = edge.trim_start_matches("http://").to_owned();
         let stream = tokio::net::TcpStream::connect(&host).await.unwrap();
@@ -134,7 +135,7 @@ impl Wire {
         Self { sender, host, token: token.to_owned() }
     }
 
-    async fn ask(&mut self, method: Method, path: &str, body: Value) -> Value {
+    async fn request(&mut self, method: Method, path: &str, body: Value) -> Value {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = Request::builder()
             .method(method)
@@ -145,9 +146,9 @@ impl Wire {
             .body(Full::new(Bytes::from(body)))
             .unwrap();
         self.sender.ready().await.unwrap();
-        let answer = self.sender.send_request(request).await.unwrap();
-        let status = answer.status();
-        let body = answer.into_body().collect().await.unwrap().to_bytes();
+        let response = self.sender.send_request(request).await.unwrap();
+        let status = response.status();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
         assert!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&body));
         serde_json::from_slice(&body).unwrap()
     }

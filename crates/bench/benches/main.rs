@@ -116,8 +116,8 @@ fn median(values: Vec<f64>) -> f64 {
     samples::median(values).unwrap()
 }
 
-fn median_of<T>(runs: &[T], figure: fn(&T) -> f64) -> f64 {
-    median(runs.iter().map(figure).collect())
+fn median_of<T>(runs: &[T], metric: fn(&T) -> f64) -> f64 {
+    median(runs.iter().map(metric).collect())
 }
 
 /// Describes this machine for the benchmark output.

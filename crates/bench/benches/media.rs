@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use hearth_stories::media::servers::Server;
-use hearth_stories::media::{User, declared, fetch, filler, put};
+use hearth_stories::media::{User, announcement, fetch, filler, put};
 use hearth_stories::mesh::Mesh;
 
 use crate::{machine, median_of};
@@ -27,7 +27,8 @@ async fn measure() {
     let Some(s3) = Server::s3(&["bench"]).await else { return };
     let meshes =
         [s3.bucket_config("eu", REGION, "bench"), String::new()].map(|it| Mesh::with_services(&it));
-    let [bucket, folder] = meshes.each_ref().map(|mesh| User::new(mesh, REGION, "demo-eu", "ann"));
+    let [bucket, filesystem] =
+        meshes.each_ref().map(|mesh| User::new(mesh, REGION, "demo-eu", "ann"));
     let content = filler(mib << 20);
     let names =
         ["direct S3 (control)", "presigned", "S3 through the edge", "folder through the edge"];
@@ -37,7 +38,7 @@ async fn measure() {
     for _ in 0..ROUNDS {
         let (presigned, bare) = transfer(&bucket, "", &content).await;
         let (proxied, _) = transfer(&bucket, "?proxy=true", &content).await;
-        let (local, _) = transfer(&folder, "", &content).await;
+        let (local, _) = transfer(&filesystem, "", &content).await;
         for ((_, runs), times) in rows.iter_mut().zip([bare, presigned, proxied, local]) {
             runs.push(times);
         }
@@ -58,16 +59,16 @@ async fn measure() {
 
 /// Returns the times including all calls to Hearth, and the times of the PUT and GET alone.
 async fn transfer(user: &User, query: &str, content: &[u8]) -> (Times, Times) {
-    let ((id, upload), announce_s) = timed(user.announce(query, declared(content.len()))).await;
+    let ((id, upload), announce_s) = timed(user.announce(query, announcement(content.len()))).await;
     let ((), put_s) = timed(put(&upload["url"], content)).await;
     let (_, complete_s) = timed(user.complete(&id)).await;
-    let (media, show_s) = timed(user.show(&format!("{id}{query}"))).await;
+    let (media, show_s) = timed(user.metadata(&format!("{id}{query}"))).await;
     let (response, get_s) = timed(fetch("GET", &media.body["url"], &[], b"")).await;
     assert!(response.body() == content);
     ((announce_s + put_s + complete_s, show_s + get_s), (put_s, get_s))
 }
 
 async fn timed<T>(work: impl Future<Output = T>) -> (T, f64) {
-    let begun = Instant::now();
-    (work.await, begun.elapsed().as_secs_f64())
+    let started_at = Instant::now();
+    (work.await, started_at.elapsed().as_secs_f64())
 }

@@ -9,7 +9,7 @@ use hearth_bench::usage::resident_kib;
 use hearth_stories::mesh::Mesh;
 
 use crate::people;
-use crate::wires::Wire;
+use crate::wires::WsClient;
 
 const ROUNDS: usize = 3;
 const USERS: usize = 40;
@@ -36,20 +36,20 @@ pub(crate) fn run() {
     let group = people::group(&edge, &tokens[0], &members);
     fill(&edge, &tokens[0], &group);
     let before = mib(pid);
-    let mut most: f64 = 0.0;
+    let mut peak: f64 = 0.0;
     for _ in 0..ROUNDS {
         let pages: Vec<_> =
-            (0..PAGES).map(|n| ask_for_all(&edge, &tokens[n % USERS], &group)).collect();
+            (0..PAGES).map(|n| request_history(&edge, &tokens[n % USERS], &group)).collect();
         let syncs: Vec<_> = (0..SYNCS)
             .map(|n| {
-                let mut wire = Wire::open(&edge, &tokens[n % USERS]);
-                wire.send(&format!(r#"{{"type":"sync","payload":{{"after":{{"{group}":0}}}}}}"#));
-                wire
+                let mut socket = WsClient::open(&edge, &tokens[n % USERS]);
+                socket.send(&format!(r#"{{"type":"sync","payload":{{"after":{{"{group}":0}}}}}}"#));
+                socket
             })
             .collect();
-        let begun = Instant::now();
-        while begun.elapsed() < BURST {
-            most = most.max(mib(pid));
+        let started_at = Instant::now();
+        while started_at.elapsed() < BURST {
+            peak = peak.max(mib(pid));
             std::thread::sleep(Duration::from_millis(50));
         }
         drop((pages, syncs));
@@ -61,7 +61,7 @@ pub(crate) fn run() {
     });
     println!(
         "  {before:.0} MiB before; peak increase {:.0} MiB; {}",
-        most - before,
+        peak - before,
         after.join(", ")
     );
 }
@@ -71,21 +71,21 @@ fn mib(pid: u32) -> f64 {
 }
 
 fn fill(edge: &str, token: &str, group: &str) {
-    let mut wire = Wire::open(edge, token);
+    let mut socket = WsClient::open(edge, token);
     let body = "y".repeat(BODY_BYTES);
     for n in 0..MESSAGES {
-        wire.send(&format!(
+        socket.send(&format!(
             r#"{{"type":"message.send","conversation_id":"{group}","client_msg_id":"m-{n}","payload":{{"body":"{body}"}}}}"#
         ));
         let mut acked = false;
         while !acked {
-            wire.drain(|text| acked |= text.windows(11).any(|window| window == b"message.ack"));
+            socket.drain(|text| acked |= text.windows(11).any(|window| window == b"message.ack"));
             std::thread::yield_now();
         }
     }
 }
 
-fn ask_for_all(edge: &str, token: &str, group: &str) -> TcpStream {
+fn request_history(edge: &str, token: &str, group: &str) -> TcpStream {
     let mut stream = TcpStream::connect(edge.trim_start_matches("http://")).unwrap();
     let request = format!(
         "GET /v1/conversations/{group}/messages?limit=200 HTTP/1.1\r\nhost: edge\r\nauthorization: Bearer {token}\r\n\r\n"

@@ -188,12 +188,12 @@ impl Mesh {
         let mut hub_subscriptions = BTreeMap::new();
         let node: NodeId = "r1/edge/1".parse().unwrap();
         for edge in 0..EDGES {
-            hubs[region_of(edge)].begin(stream(Receiver::Edge(edge)), node.clone(), true);
+            hubs[region_of(edge)].add_stream(stream(Receiver::Edge(edge)), node.clone(), true);
         }
         for local in 0..REGIONS {
-            hubs[local].settle(true);
+            hubs[local].set_settled(true);
             for remote in (0..REGIONS).filter(|remote| *remote != local) {
-                hubs[remote].begin(stream(Receiver::Hub(local, remote)), node.clone(), false);
+                hubs[remote].add_stream(stream(Receiver::Hub(local, remote)), node.clone(), false);
                 hub_subscriptions.insert((local, remote), Subscription::default());
             }
         }
@@ -257,15 +257,17 @@ impl Mesh {
                 let mut reports = due.into();
                 let first_frame = (!VecDeque::is_empty(&reports))
                     .then(|| devices::next_report_frame(&mut reports, false));
-                let frames = first_frame.into_iter().chain(subscription.frame()).collect();
+                let frames = first_frame.into_iter().chain(subscription.next_frame()).collect();
                 self.send_requests(hub, peer, frames);
             }
         }
         for (local, remote) in self.hub_subscriptions.keys().copied().collect::<Vec<_>>() {
             let peer = Receiver::Hub(local, remote);
             if self.is_ready(remote, peer, true) {
-                let frame =
-                    self.hub_subscriptions.get_mut(&(local, remote)).and_then(Subscription::frame);
+                let frame = self
+                    .hub_subscriptions
+                    .get_mut(&(local, remote))
+                    .and_then(Subscription::next_frame);
                 self.send_requests(remote, peer, frame.into_iter().collect());
             }
         }
@@ -368,8 +370,8 @@ pub(crate) fn run() {
     let mut mesh = Mesh::new();
     for n in 0..USERS {
         let edge = &mut mesh.edges[n % EDGES];
-        edge.devices.come(&user(n), n as u64, 0);
-        edge.devices.allow(&user(n), Arc::default(), 0);
+        edge.devices.connect(&user(n), n as u64, 0);
+        edge.devices.set_privacy(&user(n), Arc::default(), 0);
         for _ in 0..WATCHED {
             let watched = user(rng.random_range(0..USERS));
             mesh.control.watching.entry(watched.clone()).or_default().insert(n % EDGES);

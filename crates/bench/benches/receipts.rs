@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hearth_stories::mesh::Mesh;
 
 use crate::senders::Senders;
-use crate::wires::Wire;
+use crate::wires::WsClient;
 use crate::{cpu_s, median_of, people};
 
 const READERS: usize = 100;
@@ -17,33 +17,34 @@ const SENDERS: usize = 16;
 const ROUNDS: usize = 4;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between two polls of all readers' sockets.
-const REST: Duration = Duration::from_millis(10);
+const POLL_PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) fn run() {
     println!("receipts: {SENDERS} senders, {READERS} readers; {}", crate::machine());
     let mesh = Mesh::for_load("one-region");
     let (edge, dir) = (mesh.edge(&mesh.regions()[0]), mesh.dir());
-    let names = |what: &str, count| (0..count).map(|n| format!("{what}-{n}")).collect::<Vec<_>>();
+    let names =
+        |prefix: &str, count| (0..count).map(|n| format!("{prefix}-{n}")).collect::<Vec<_>>();
     let (senders, readers) = (names("sender", SENDERS), names("reader", READERS));
     let owner = people::token(dir, "owner");
     let group = people::group(&edge, &owner, &[&senders[..], &readers[..]].concat());
     let open = |name: &String| {
         let token = people::token(dir, name);
         people::wait_for_inbox(&edge, &token, 1);
-        Wire::open(&edge, &token)
+        WsClient::open(&edge, &token)
     };
-    let mut senders = Senders::together(senders.iter().map(open).collect(), &group);
-    let says = Arc::new(AtomicBool::new(false));
-    let (wires, talk) = (readers.iter().map(open).collect(), says.clone());
-    let reading = std::thread::spawn(move || read(wires, &group, &talk));
+    let mut senders = Senders::in_conversation(senders.iter().map(open).collect(), &group);
+    let send_receipts = Arc::new(AtomicBool::new(false));
+    let (sockets, flag) = (readers.iter().map(open).collect(), send_receipts.clone());
+    let reading = std::thread::spawn(move || read(sockets, &group, &flag));
 
     let mut rows = [const { Vec::new() }; 2];
     for round in 0..2 * ROUNDS {
         // The order without, with, with, without makes a gradual slowdown affect both variants
         // equally.
-        let with = usize::from(round % 4 == 1 || round % 4 == 2);
-        says.store(with == 1, Ordering::Relaxed);
-        rows[with].push(senders.round(|| cpu_s(mesh.pid())));
+        let variant = usize::from(round % 4 == 1 || round % 4 == 2);
+        send_receipts.store(variant == 1, Ordering::Relaxed);
+        rows[variant].push(senders.round(|| cpu_s(mesh.pid())));
     }
     let rates = [0, 1].map(|row| median_of(&rows[row], |outcome| outcome.acks_per_s));
     for (name, row) in ["without", "with receipts"].iter().zip(&rows) {
@@ -55,31 +56,31 @@ pub(crate) fn run() {
         );
     }
     println!("  ratio with/without: {:.3}x", rates[1] / rates[0]);
-    drop(says);
+    drop(send_receipts);
     reading.join().unwrap();
 }
 
 /// Reads messages, and sends receipts while `send_receipts` is set. Returns when all other
 /// references to the flag have been dropped.
-fn read(mut wires: Vec<Wire>, conversation: &str, says: &Arc<AtomicBool>) {
-    let mut seen = vec![(0, 0); wires.len()];
+fn read(mut sockets: Vec<WsClient>, conversation: &str, send_receipts: &Arc<AtomicBool>) {
+    let mut seen = vec![(0, 0); sockets.len()];
     let mut next = Instant::now();
-    while Arc::strong_count(says) > 1 {
-        for (wire, (last, _)) in wires.iter_mut().zip(&mut seen) {
-            wire.drain(|text| *last = seq(text).unwrap_or(0).max(*last));
+    while Arc::strong_count(send_receipts) > 1 {
+        for (socket, (last, _)) in sockets.iter_mut().zip(&mut seen) {
+            socket.drain(|text| *last = seq(text).unwrap_or(0).max(*last));
         }
         if Instant::now() >= next {
             next += INTERVAL;
-            for (wire, (last, said)) in wires.iter_mut().zip(&mut seen) {
-                if says.load(Ordering::Relaxed) && last > said {
-                    *said = *last;
-                    wire.send(&format!(
+            for (socket, (last, reported)) in sockets.iter_mut().zip(&mut seen) {
+                if send_receipts.load(Ordering::Relaxed) && last > reported {
+                    *reported = *last;
+                    socket.send(&format!(
                         r#"{{"type":"receipt.send","conversation_id":"{conversation}","payload":{{"kind":"read","seq":{last}}}}}"#
                     ));
                 }
             }
         }
-        std::thread::sleep(REST);
+        std::thread::sleep(POLL_PAUSE);
     }
 }
 

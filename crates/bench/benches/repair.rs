@@ -28,7 +28,7 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
     let (embedded, _) = Embedded::open(options.clone())?;
     embedded.kill(RegionId(3));
     let store = embedded.store(RegionId(1));
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for slot in 0..rows / u64::from(SHARDS) {
         let appends = (0..SHARDS).map(|n| {
             let shard = ShardId {
@@ -42,28 +42,28 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
         });
         try_join_all(appends).await?;
     }
-    let filled = begun.elapsed();
-    let begun = Instant::now();
+    let filled = started_at.elapsed();
+    let started_at = Instant::now();
     let missed = embedded.restore(RegionId(3)).await?;
-    let caught_up = begun.elapsed();
-    let begun = Instant::now();
+    let caught_up = started_at.elapsed();
+    let started_at = Instant::now();
     embedded.restore(RegionId(3)).await?;
-    let walked = begun.elapsed();
+    let compared = started_at.elapsed();
     embedded.close();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let (embedded, report) = Embedded::open(options)?;
-    let opened = begun.elapsed();
+    let opened = started_at.elapsed();
     drop(embedded);
     let bytes: u64 = report.regions.iter().map(|region| region.checked_bytes).sum();
     println!(
         "{missed} rows written in {filled:.2?}; caught up in {caught_up:.2?}; compared \
-         again in {walked:.2?}"
+         again in {compared:.2?}"
     );
     println!("all three opened in {opened:.2?}, {bytes} bytes of tables checked");
     println!(
         "{{\"bench\":\"repair\",\"rows\":{missed},\"caught_up_ms\":{},\"walk_ms\":{},\"open_ms\":{}}}",
         caught_up.as_millis(),
-        walked.as_millis(),
+        compared.as_millis(),
         opened.as_millis()
     );
     Ok(())

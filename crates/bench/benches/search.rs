@@ -55,11 +55,11 @@ pub(crate) async fn run(args: &[String]) -> Result<()> {
     let is_plain =
         |it: &&str| (3..20).contains(&it.len()) && it.bytes().all(|b| b.is_ascii_lowercase());
     let words: Vec<&str> = words.filter(is_plain).step_by(37).take(QUERIES).collect();
-    let ours = hearth(&documents, &groups[..FILTER], &words).await?;
+    let measured = hearth(&documents, &groups[..FILTER], &words).await?;
     let bare = control(&documents, &groups[..FILTER], &words).await?;
     println!("{:22}{:>12}{:>12}{:>8}", format!("{count} messages"), "hearth", "tantivy", "ratio");
-    for ((row, ours), bare) in ROWS.iter().zip(ours).zip(bare) {
-        println!("{row:22}{ours:12.2}{bare:12.2}{:8.2}", ours / bare);
+    for ((row, measured), bare) in ROWS.iter().zip(measured).zip(bare) {
+        println!("{row:22}{measured:12.2}{bare:12.2}{:8.2}", measured / bare);
     }
     Ok(())
 }
@@ -73,11 +73,11 @@ fn documents(groups: &[ConversationId], count: usize) -> Result<Vec<Document>> {
             logs += &String::from_utf8_lossy(&fs::read(file.path())?);
         }
     }
-    let said = logs.lines().filter_map(|line| {
+    let messages = logs.lines().filter_map(|line| {
         let (sender, text) = line.split_once("] <")?.1.split_once("> ")?;
         Some((UserId::new(sender).ok()?, text))
     });
-    let documents = said.cycle().take(count).enumerate().map(|(n, (sender, text))| {
+    let documents = messages.cycle().take(count).enumerate().map(|(n, (sender, text))| {
         let (conversation, seq) = (groups[n % groups.len()], (n / groups.len() + 1) as u64);
         let (ts_ms, text, language) = (n as u64 * 7, text.to_owned(), Language::default());
         Document { conversation, seq, version: seq, sender, ts_ms, text, language }
@@ -88,12 +88,12 @@ fn documents(groups: &[ConversationId], count: usize) -> Result<Vec<Document>> {
 async fn hearth(all: &[Document], filter: &[ConversationId], words: &[&str]) -> Result<Vec<f64>> {
     let dir = tempfile::tempdir()?;
     let mut index = Embedded::new(dir.path().to_owned()).open(0).await?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for batch in all.chunks(BATCH) {
         index.writer.commit(batch.to_vec(), String::new()).await?;
     }
     index.writer.release().await?;
-    let mut figures = indexed(all.len(), begun, &dir.path().join("0"))?;
+    let mut stats = index_stats(all.len(), started_at, &dir.path().join("0"))?;
     for order in [Order::Newest, Order::Best] {
         let search = async |word: &str| {
             let readable =
@@ -110,9 +110,9 @@ async fn hearth(all: &[Document], filter: &[ConversationId], words: &[&str]) -> 
             };
             Ok(index.reader.search(Arc::new(request)).await?.len())
         };
-        figures.extend(searched(words, search).await?);
+        stats.extend(measure_queries(words, search).await?);
     }
-    Ok(figures)
+    Ok(stats)
 }
 
 async fn control(all: &[Document], filter: &[ConversationId], words: &[&str]) -> Result<Vec<f64>> {
@@ -120,7 +120,7 @@ async fn control(all: &[Document], filter: &[ConversationId], words: &[&str]) ->
     let text = schema.add_text_field("text", TEXT);
     let (group, ts) = (schema.add_u64_field("group", INDEXED), schema.add_u64_field("ts", FAST));
     let index = Index::create_in_dir(dir.path(), schema.build())?;
-    let (begun, mut writer) = (Instant::now(), index.writer_with_num_threads(1, 15_000_000)?);
+    let (started_at, mut writer) = (Instant::now(), index.writer_with_num_threads(1, 15_000_000)?);
     for batch in all.chunks(BATCH) {
         for it in batch {
             let tag = tag(it.conversation);
@@ -129,7 +129,7 @@ async fn control(all: &[Document], filter: &[ConversationId], words: &[&str]) ->
         writer.commit()?;
     }
     writer.wait_merging_threads()?;
-    let mut figures = indexed(all.len(), begun, dir.path())?;
+    let mut stats = index_stats(all.len(), started_at, dir.path())?;
     let (searcher, parser) =
         (index.reader()?.searcher(), QueryParser::for_index(&index, vec![text]));
     for order in [Order::Newest, Order::Best] {
@@ -146,23 +146,26 @@ async fn control(all: &[Document], filter: &[ConversationId], words: &[&str]) ->
                 Order::Best => searcher.search(&query, &top.order_by_score())?.len(),
             })
         };
-        figures.extend(searched(words, search).await?);
+        stats.extend(measure_queries(words, search).await?);
     }
-    Ok(figures)
+    Ok(stats)
 }
 
-fn indexed(count: usize, begun: Instant, dir: &Path) -> Result<Vec<f64>> {
-    let rate = count as f64 / begun.elapsed().as_secs_f64();
+fn index_stats(count: usize, started_at: Instant, dir: &Path) -> Result<Vec<f64>> {
+    let rate = count as f64 / started_at.elapsed().as_secs_f64();
     let sizes = fs::read_dir(dir)?.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
     Ok(vec![rate, sizes.sum::<u64>() as f64 / count as f64])
 }
 
-async fn searched(words: &[&str], search: impl AsyncFn(&str) -> Result<usize>) -> Result<[f64; 3]> {
+async fn measure_queries(
+    words: &[&str],
+    search: impl AsyncFn(&str) -> Result<usize>,
+) -> Result<[f64; 3]> {
     let (mut times, mut hits) = (Samples::default(), 0);
     for word in words {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         hits += search(word).await?;
-        times.record(begun.elapsed());
+        times.record(started_at.elapsed());
     }
     Ok([times.p50().unwrap(), times.p99().unwrap(), hits as f64 / words.len() as f64])
 }

@@ -21,16 +21,16 @@ pub(crate) fn client() -> Arc<ClientConfig> {
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCert))
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Arc::new(config)
 }
 
 /// A connection with a completed TLS handshake.
-pub(crate) struct TlsWire(pub(crate) StreamOwned<ClientConnection, TcpStream>);
+pub(crate) struct TlsConnection(pub(crate) StreamOwned<ClientConnection, TcpStream>);
 
-impl TlsWire {
+impl TlsConnection {
     pub(crate) fn connect(server: &str, config: &Arc<ClientConfig>) -> Self {
         let mut stream = TcpStream::connect(server).unwrap();
         stream.set_nodelay(true).unwrap();
@@ -44,9 +44,9 @@ impl TlsWire {
 }
 
 #[derive(Debug)]
-struct Anybody;
+struct AcceptAnyCert;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCert {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -7,12 +7,12 @@ use mio::net::TcpStream;
 use mio::{Interest, Poll, Token};
 
 /// An upgraded WebSocket connection in non-blocking mode.
-pub(crate) struct Wire {
+pub(crate) struct WsClient {
     pub(crate) stream: TcpStream,
     buffer: Vec<u8>,
 }
 
-impl Wire {
+impl WsClient {
     /// Upgrades the connection and waits for the `hello` frame.
     pub(crate) fn open(base: &str, token: &str) -> Self {
         let host = base.trim_start_matches("http://");
@@ -31,17 +31,17 @@ impl Wire {
         assert!(head.starts_with(b"HTTP/1.1 101"), "{}", String::from_utf8_lossy(&head));
         stream.set_nodelay(true).unwrap();
         stream.set_nonblocking(true).unwrap();
-        let mut wire = Self { stream: TcpStream::from_std(stream), buffer: Vec::new() };
+        let mut client = Self { stream: TcpStream::from_std(stream), buffer: Vec::new() };
         let mut hello = false;
         while !hello {
-            wire.drain(|text| hello |= text.windows(7).any(|window| window == b"\"hello\""));
+            client.drain(|text| hello |= text.windows(7).any(|window| window == b"\"hello\""));
             std::thread::yield_now();
         }
-        wire
+        client
     }
 
     /// Registers the socket with `poll` for edge-triggered read events with token `n`.
-    pub(crate) fn watch(&mut self, poll: &Poll, n: usize) {
+    pub(crate) fn register(&mut self, poll: &Poll, n: usize) {
         poll.registry().register(&mut self.stream, Token(n), Interest::READABLE).unwrap();
     }
 
@@ -88,9 +88,9 @@ impl Wire {
     }
 
     fn frames(&mut self, mut on_text: impl FnMut(&[u8])) {
-        let mut at = 0;
+        let mut offset = 0;
         loop {
-            let rest = &self.buffer[at..];
+            let rest = &self.buffer[offset..];
             if rest.len() < 2 {
                 break;
             }
@@ -108,8 +108,8 @@ impl Wire {
                 8 => panic!("closed: {:?}", &rest[head..head + length]),
                 _ => {}
             }
-            at += head + length;
+            offset += head + length;
         }
-        self.buffer.drain(..at);
+        self.buffer.drain(..offset);
     }
 }

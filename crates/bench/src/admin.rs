@@ -30,21 +30,26 @@ pub(super) struct Event {
 /// Counters of the traffic between nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Traffic {
-    pub(super) bytes_inside: f64,
-    pub(super) bytes_across: f64,
+    pub(super) local_bytes: f64,
+    pub(super) cross_region_bytes: f64,
     /// Number of conversation changes that the feed has sent to another region.
     pub(super) crossings: f64,
 }
 
 impl Traffic {
     /// Returns the traffic per message between the readings `before` and `now`.
-    pub(super) fn each(now: Option<Self>, before: Option<Self>, messages: u64) -> Option<Self> {
+    pub(super) fn per_message(
+        now: Option<Self>,
+        before: Option<Self>,
+        messages: u64,
+    ) -> Option<Self> {
         let (now, before) = now.zip(before).filter(|_| messages > 0)?;
-        let each = |figure: fn(Self) -> f64| (figure(now) - figure(before)) / messages as f64;
+        let per_message =
+            |counter: fn(Self) -> f64| (counter(now) - counter(before)) / messages as f64;
         Some(Self {
-            bytes_inside: each(|it| it.bytes_inside),
-            bytes_across: each(|it| it.bytes_across),
-            crossings: each(|it| it.crossings),
+            local_bytes: per_message(|it| it.local_bytes),
+            cross_region_bytes: per_message(|it| it.cross_region_bytes),
+            crossings: per_message(|it| it.crossings),
         })
     }
 }
@@ -92,8 +97,8 @@ impl AdminClient {
             text += &self.get(url, "/metrics").await?;
         }
         Some(Traffic {
-            bytes_inside: sum(&text, "hearth_mesh_sent_bytes_total", "own-region"),
-            bytes_across: sum(&text, "hearth_mesh_sent_bytes_total", "other-region"),
+            local_bytes: sum(&text, "hearth_mesh_sent_bytes_total", "own-region"),
+            cross_region_bytes: sum(&text, "hearth_mesh_sent_bytes_total", "other-region"),
             crossings: sum(&text, "hearth_feed_crossings_total", "conversations"),
         })
     }
@@ -106,8 +111,8 @@ impl AdminClient {
     }
 
     async fn get(&self, url: &str, path: &str) -> Option<String> {
-        let asked = self.http.call(http::Method::GET, url, path, "");
-        let (status, body) = tokio::time::timeout(RESPONSE_TIMEOUT, asked).await.ok()?.ok()?;
+        let response = self.http.call(http::Method::GET, url, path, "");
+        let (status, body) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
         status.is_success().then(|| String::from_utf8_lossy(&body).into_owned())
     }
 }

@@ -9,7 +9,7 @@ use cli_io::out;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::within;
+use super::range_parser;
 
 const DAY_S: f64 = 86_400.0;
 /// Default value of a zone's `log_days`.
@@ -21,35 +21,35 @@ const LOG_DAYS: f64 = 14.0;
     hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 5e7 --costs mine.json")]
 pub struct Options {
     /// Total number of users in all regions
-    #[arg(long, value_name = "N", value_parser = within(1.0, 1e11))]
+    #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e11))]
     users: f64,
     /// Total number of messages sent per day
-    #[arg(long, value_name = "N", value_parser = within(1.0, 1e14))]
+    #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e14))]
     messages_per_day: f64,
     /// Ratio of the peak message rate to the average rate
-    #[arg(long, value_name = "X", default_value_t = 1.5, value_parser = within(1.0, 1e3))]
+    #[arg(long, value_name = "X", default_value_t = 1.5, value_parser = range_parser(1.0, 1e3))]
     peak: f64,
     /// Open sessions per user at peak
-    #[arg(long, value_name = "X", default_value_t = 0.2, value_parser = within(0.0, 10.0))]
+    #[arg(long, value_name = "X", default_value_t = 0.2, value_parser = range_parser(0.0, 10.0))]
     online: f64,
     /// Sessions that receive each message, excluding the sender's
-    #[arg(long, value_name = "N", default_value_t = 4.0, value_parser = within(0.0, 1e6))]
+    #[arg(long, value_name = "N", default_value_t = 4.0, value_parser = range_parser(0.0, 1e6))]
     receivers: f64,
     /// Number of regions. Each stores all data; with two or more, the estimate allows for the loss
     /// of one
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=64))]
     regions: u8,
     /// Message retention in days
-    #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = within(1.0, 36_500.0))]
+    #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = range_parser(1.0, 36_500.0))]
     history_days: f64,
     /// CPU cores per node
-    #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = within(1.0, 1_024.0))]
+    #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = range_parser(1.0, 1_024.0))]
     node_cpus: f64,
     /// Maximum sessions per edge (its `sessions` limit)
-    #[arg(long, value_name = "N", default_value_t = 200_000.0, value_parser = within(1.0, 1e8))]
+    #[arg(long, value_name = "N", default_value_t = 200_000.0, value_parser = range_parser(1.0, 1e8))]
     edge_sessions: f64,
     /// Target CPU utilisation at peak, from 0.01 to 1
-    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = within(0.01, 1.0))]
+    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = range_parser(0.01, 1.0))]
     utilisation: f64,
     /// Replace the built-in unit costs with the --json output of `hearth bench throughput`,
     /// `fanout` or `idle`
@@ -113,20 +113,22 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         let name = || file.display().to_string();
         for line in std::fs::read_to_string(file).with_context(name)?.lines() {
             let result = serde_json::from_str(line).unwrap_or_default();
-            let wrong = || {
+            let error_message = || {
                 format!("{} is not a result of the throughput, fanout or idle benchmark", name())
             };
-            costs.take(&result).with_context(wrong)?;
+            costs.update(&result).with_context(error_message)?;
             if result["trusted"] != true {
                 out::note(format_args!("warning: {} comes from an unreliable run", name()));
             }
         }
     }
-    let needs = needs(options, &costs);
+    let requirements = estimate(options, &costs);
     if options.json {
-        out::json(&serde_json::json!({"region": needs, "assumed": options, "costs": costs}))?;
+        out::json(
+            &serde_json::json!({"region": requirements, "assumed": options, "costs": costs}),
+        )?;
     } else {
-        out::line(to_text(options, &costs, &needs))?;
+        out::line(to_text(options, &costs, &requirements))?;
     }
     Ok(())
 }
@@ -134,26 +136,26 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 impl Costs {
     /// Updates the costs from the last row of a benchmark result, which is the highest load or the
     /// TLS measurement.
-    fn take(&mut self, result: &Value) -> Option<()> {
+    fn update(&mut self, result: &Value) -> Option<()> {
         let row = result["rows"].as_array()?.last()?;
-        let figure = |key: &str| row[key].as_f64().filter(|figure| *figure > 0.0);
+        let value = |key: &str| row[key].as_f64().filter(|value| *value > 0.0);
         match result["bench"].as_str()? {
             "throughput" => {
                 (self.edge_cpu_us, self.core_cpu_us) =
-                    figure("edge_cpu_us").zip(figure("core_cpu_us"))?;
+                    value("edge_cpu_us").zip(value("core_cpu_us"))?;
             }
             "fanout" => {
-                self.delivery_cpu_us = figure("cpu_us")?;
-                self.crossing_bytes = figure("bytes_per_crossing").unwrap_or(self.crossing_bytes);
+                self.delivery_cpu_us = value("cpu_us")?;
+                self.crossing_bytes = value("bytes_per_crossing").unwrap_or(self.crossing_bytes);
             }
-            "idle" => self.session_kib = figure("user_kib")? + figure("kernel_kib")?,
+            "idle" => self.session_kib = value("user_kib")? + value("kernel_kib")?,
             _ => return None,
         }
         Some(())
     }
 }
 
-fn needs(options: &Options, costs: &Costs) -> Requirements {
+fn estimate(options: &Options, costs: &Costs) -> Requirements {
     let others = f64::from(options.regions - 1);
     let share = 1.0 / others.max(1.0);
     let messages_per_s = options.messages_per_day / DAY_S * options.peak * share;
@@ -181,24 +183,25 @@ fn needs(options: &Options, costs: &Costs) -> Requirements {
     }
 }
 
-fn to_text(options: &Options, costs: &Costs, needs: &Requirements) -> String {
+fn to_text(options: &Options, costs: &Costs, requirements: &Requirements) -> String {
     let Options {
         peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
     } = options;
     let Costs { edge_cpu_us, core_cpu_us, delivery_cpu_us, session_kib, .. } = costs;
     let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
-    let Requirements { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } = needs;
+    let Requirements { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } =
+        requirements;
     let Requirements { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } =
-        needs;
+        requirements;
     let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
-    let whom = match regions {
+    let heading = match regions {
         1 => "Requirements for a single region".into(),
         _ => format!(
             "Requirements for each of {regions} regions, allowing for the loss of one region"
         ),
     };
     format!(
-        "{whom}:
+        "{heading}:
   load      {messages_per_s:.0} messages per second, {sessions:.0} sessions
   edges     {edges} nodes, {edge_cpus:.1} CPUs in use
   cores     {cores} nodes, {core_cpus:.1} CPUs in use
@@ -234,11 +237,12 @@ mod tests {
     fn two_of_three_regions_carry_the_whole_peak() {
         let costs =
             Costs { edge_cpu_us: 20.0, core_cpu_us: 100.0, delivery_cpu_us: 5.0, ..MEASURED };
-        let needs = needs(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
-        assert_eq!((needs.messages_per_s, needs.sessions), (500_000.0, 50e6));
-        assert_eq!((needs.edge_cpus, needs.core_cpus), (20.0, 50.0));
+        let requirements =
+            estimate(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
+        assert_eq!((requirements.messages_per_s, requirements.sessions), (500_000.0, 50e6));
+        assert_eq!((requirements.edge_cpus, requirements.core_cpus), (20.0, 50.0));
         assert_eq!(
-            (needs.edges, needs.cores),
+            (requirements.edges, requirements.cores),
             (250.0, 7.0),
             "the session limit determines the number of edges"
         );
@@ -246,17 +250,21 @@ mod tests {
 
     #[test]
     fn a_single_region_has_no_cross_region_traffic_and_a_spare_node_per_role() {
-        let needs = needs(&options("--users 10 --messages-per-day 100 --regions 1"), &MEASURED);
-        assert_eq!((needs.ocean_gbit_per_s, needs.edges, needs.cores), (0.0, 2.0, 2.0));
+        let requirements =
+            estimate(&options("--users 10 --messages-per-day 100 --regions 1"), &MEASURED);
+        assert_eq!(
+            (requirements.ocean_gbit_per_s, requirements.edges, requirements.cores),
+            (0.0, 2.0, 2.0)
+        );
     }
 
     #[test]
     fn a_benchmark_result_replaces_only_the_costs_it_measured() {
         let mut costs = MEASURED;
         let rows = json!([{"user_kib": 1, "kernel_kib": 1}, {"user_kib": 5, "kernel_kib": 4}]);
-        assert_eq!(costs.take(&json!({"bench": "idle", "rows": rows})), Some(()));
+        assert_eq!(costs.update(&json!({"bench": "idle", "rows": rows})), Some(()));
         assert_eq!(costs, Costs { session_kib: 9.0, ..MEASURED });
-        assert_eq!(costs.take(&json!({"bench": "latency", "rows": rows})), None);
-        assert_eq!(costs.take(&json!({"bench": "throughput", "rows": rows})), None);
+        assert_eq!(costs.update(&json!({"bench": "latency", "rows": rows})), None);
+        assert_eq!(costs.update(&json!({"bench": "throughput", "rows": rows})), None);
     }
 }

@@ -69,53 +69,56 @@ impl Baseline {
         }
     }
 
-    async fn measure(self, far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    async fn measure(self, server_runtime: &Handle, duration: Duration) -> anyhow::Result<Samples> {
         match self {
-            Self::Tcp => tcp(far, duration).await,
-            Self::Tls => tls(far, duration).await,
-            Self::Quic => quic(far, duration).await,
+            Self::Tcp => tcp(server_runtime, duration).await,
+            Self::Tls => tls(server_runtime, duration).await,
+            Self::Quic => quic(server_runtime, duration).await,
             Self::Sync => sync(duration).await,
             Self::Quorum => quorum(duration).await,
         }
     }
 }
 
-/// Measures each baseline for `duration`. The echo servers run on the `far` runtime.
+/// Measures each baseline for `duration`. The echo servers run on the `server_runtime` runtime.
 pub(super) async fn run(
-    far: &Handle,
+    server_runtime: &Handle,
     duration: Duration,
     progress: &Progress,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    report.load(json!({"seconds": duration.as_secs_f64(), "bytes": BODY.len()}));
+    report.set_load(json!({"seconds": duration.as_secs_f64(), "bytes": BODY.len()}));
     report.note(
         "Echoes use the loopback interface. The quorum statements are an append and a fence \
      read on two of three replicas of the embedded store, under TMPDIR.",
     );
     let (mut measured, mut noise) = (Vec::<(Baseline, Samples)>::new(), None::<f64>);
-    for part in Baseline::ALL {
-        progress.step(part.name());
+    for baseline in Baseline::ALL {
+        progress.step(baseline.name());
         let (mut times, mut rounds) = (Samples::default(), Vec::new());
         for _ in 0..ROUNDS {
-            let round = part.measure(far, duration / ROUNDS).await.context(part.name())?;
+            let round = baseline
+                .measure(server_runtime, duration / ROUNDS)
+                .await
+                .context(baseline.name())?;
             rounds.extend(round.p50());
             times.add(&round);
         }
         noise = noise.into_iter().chain(spread(&rounds)).reduce(f64::max);
         report.warn(warnings::check_sample_count(times.len()));
-        let earlier = measured.iter().find(|(earlier, _)| *earlier == part.control());
+        let earlier = measured.iter().find(|(earlier, _)| *earlier == baseline.control());
         let control = earlier.map_or(&times, |(_, times)| times).p50();
         let micros = |ms: Option<f64>| ms.map(|ms| ms * 1e3);
         let row = json!({
-            "what": part.name(), "over": part.control().name(), "n": times.len(),
+            "what": baseline.name(), "over": baseline.control().name(), "n": times.len(),
             "p50_us": micros(times.p50()), "p99_us": micros(times.p99()),
             "control_p50_us": micros(control), "ratio_p50": ratio(times.p50(), control),
         });
-        report.row(COLUMNS, row);
-        measured.push((part, times));
+        report.add_row(COLUMNS, row);
+        measured.push((baseline, times));
     }
     report.control_spread(noise);
-    let curves = measured.iter().map(|(part, times)| (part.name(), times));
+    let curves = measured.iter().map(|(baseline, times)| (baseline.name(), times));
     report.plots.push(Plot::of_percentiles("Latency of one operation", curves));
     Ok(())
 }
@@ -126,25 +129,26 @@ async fn repeat(
     duration: Duration,
     mut operation: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<Samples> {
-    let (mut times, began) = (Samples::default(), Instant::now());
-    while began.elapsed() < duration {
-        let asked = Instant::now();
+    let (mut times, started_at) = (Samples::default(), Instant::now());
+    while started_at.elapsed() < duration {
+        let sent_at = Instant::now();
         operation().await?;
-        times.record(asked.elapsed());
+        times.record(sent_at.elapsed());
         tokio::task::yield_now().await;
     }
     Ok(times)
 }
 
-async fn tcp(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
-    let (near, other) = sockets(far).await?;
-    far.spawn(answer(other));
-    ask(near, duration).await
+async fn tcp(server_runtime: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    let (client, server) = sockets(server_runtime).await?;
+    server_runtime.spawn(serve_echo(server));
+    measure_echo(client, duration).await
 }
 
-async fn tls(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
-    let ((near, other), (server, pem)) = (sockets(far).await?, self_signed()?);
-    far.spawn(async move { answer(TlsAcceptor::from(server).accept(other).await?).await });
+async fn tls(server_runtime: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    let ((near, other), (server, pem)) = (sockets(server_runtime).await?, self_signed()?);
+    server_runtime
+        .spawn(async move { serve_echo(TlsAcceptor::from(server).accept(other).await?).await });
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(pem.as_bytes())?)?;
     let client =
@@ -153,18 +157,19 @@ async fn tls(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
             .with_root_certificates(roots)
             .with_no_client_auth();
     let name = ServerName::from(LOOPBACK.ip());
-    ask(TlsConnector::from(Arc::new(client)).connect(name, near).await?, duration).await
+    measure_echo(TlsConnector::from(Arc::new(client)).connect(name, near).await?, duration).await
 }
 
-/// Returns both ends of a TCP connection. The second is registered with the `far` runtime.
-async fn sockets(far: &Handle) -> anyhow::Result<(Stream, Stream)> {
-    let mut listener = far.spawn(OsNet.listen(LOOPBACK)).await??;
-    let near = OsNet.connect(listener.local_addr()?).await?;
-    let (other, _) = far.spawn(async move { listener.accept().await }).await??;
-    Ok((near, other))
+/// Returns both ends of a TCP connection. The second is registered with the `server_runtime`
+/// runtime.
+async fn sockets(server_runtime: &Handle) -> anyhow::Result<(Stream, Stream)> {
+    let mut listener = server_runtime.spawn(OsNet.listen(LOOPBACK)).await??;
+    let client = OsNet.connect(listener.local_addr()?).await?;
+    let (server, _) = server_runtime.spawn(async move { listener.accept().await }).await??;
+    Ok((client, server))
 }
 
-async fn ask(
+async fn measure_echo(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     duration: Duration,
 ) -> anyhow::Result<Samples> {
@@ -179,28 +184,29 @@ async fn ask(
 }
 
 /// Echoes data until the peer disconnects.
-async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
-    let mut asked = [0; BODY.len()];
+async fn serve_echo(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
+    let mut buffer = [0; BODY.len()];
     loop {
-        stream.read_exact(&mut asked).await?;
-        stream.write_all(&asked).await?;
+        stream.read_exact(&mut buffer).await?;
+        stream.write_all(&buffer).await?;
         stream.flush().await?;
     }
 }
 
 /// Measures an echo on one QUIC stream between two otherwise idle nodes.
-async fn quic(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+async fn quic(server_runtime: &Handle, duration: Duration) -> anyhow::Result<Samples> {
     let authority = MeshCa::create()?;
     let start = |name: &str, runtime: &Handle| {
         let (node, _entered): (NodeId, _) = (name.parse()?, runtime.enter());
         let identity = authority.issue(&node)?;
         anyhow::Ok(Mesh::start(MeshOptions::new(node, identity, LOOPBACK, Arc::new(OsNet)))?)
     };
-    let (near, other) = (start("r1/edge/1", &Handle::current())?, start("r1/core/1", far)?);
-    near.add_peer(other.node(), other.local_addr());
-    let mut channel = near.open(other.node(), Purpose::Control).await?;
-    far.spawn(async move {
-        let (_, _, mut channel) = other.accept().await?;
+    let (client, server) =
+        (start("r1/edge/1", &Handle::current())?, start("r1/core/1", server_runtime)?);
+    client.add_peer(server.node(), server.local_addr());
+    let mut channel = client.open(server.node(), Purpose::Control).await?;
+    server_runtime.spawn(async move {
+        let (_, _, mut channel) = server.accept().await?;
         while let Ok(Some(frame)) = channel.recv().await {
             channel.send(frame).await.ok()?;
         }

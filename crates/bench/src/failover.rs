@@ -64,18 +64,18 @@ impl Outage {
         target: &Target,
         dir: &Path,
         region: &str,
-        how: FailureMode,
+        mode: FailureMode,
     ) -> anyhow::Result<Option<Self>> {
         let regions = Control::open(dir)?.regions().await?;
-        if let Some(out) = regions.iter().find(|it| it.state != RegionState::Up) {
+        if let Some(down) = regions.iter().find(|it| it.state != RegionState::Up) {
             bail!(
                 "{} is {}; the failover benchmark requires all regions to be up",
-                out.name,
-                out.state
+                down.name,
+                down.state
             );
         }
         let outage = || Self { dir: dir.to_owned(), region: region.to_owned() };
-        Ok((how != FailureMode::Move && !target.is_own()).then(outage))
+        Ok((mode != FailureMode::Move && !target.is_temporary()).then(outage))
     }
 
     pub(super) async fn restore(
@@ -100,12 +100,12 @@ impl Outage {
 struct Acked {
     from: usize,
     due_s: f64,
-    took: Duration,
+    latency: Duration,
 }
 
 impl Acked {
     fn at_s(&self) -> f64 {
-        self.due_s + self.took.as_secs_f64()
+        self.due_s + self.latency.as_secs_f64()
     }
 }
 
@@ -136,9 +136,9 @@ pub(super) async fn run(
     let needed = tenant.senders_for(rate).max((rate / RATE_PER_SENDER) as usize);
     let senders = run.common.senders_or(needed).next_multiple_of(others.len());
     let receivers = run.common.receivers_or(1).next_multiple_of(others.len());
-    let how = format!("{:?}", options.how).to_lowercase();
-    report.load(
-        json!({"how": how, "rate": rate, "seconds": duration.as_secs_f64(), "senders": senders}),
+    let mode = format!("{:?}", options.how).to_lowercase();
+    report.set_load(
+        json!({"how": mode, "rate": rate, "seconds": duration.as_secs_f64(), "senders": senders}),
     );
 
     let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
@@ -148,7 +148,7 @@ pub(super) async fn run(
     let region_of = |user: usize| others[user % others.len()];
     let logins: Vec<_> =
         (0..senders + receivers).map(|it| tenant.login(it, region_of(it))).collect();
-    let (ids, mut sessions, flows) = stage(tenant, home, &logins, senders).await?;
+    let (ids, mut sessions, flows) = set_up(tenant, home, &logins, senders).await?;
 
     let load = Load {
         name: "failover",
@@ -157,41 +157,41 @@ pub(super) async fn run(
         warm_up: WARM_UP,
         duration,
     };
-    let losing = async {
+    let failing = async {
         run.stop.run_until_cancelled(tokio::time::sleep(WARM_UP + duration / 4)).await?;
         *outage = planned;
-        let at = (Instant::now(), tasks::clock::unix_ms());
+        let failed_at = (Instant::now(), tasks::clock::unix_ms());
         let next = &tenant.regions[others[0]].name;
-        Some(lose(&control, options.how, name, &ids, next).await.map(|()| at))
+        Some(inject_failure(&control, options.how, name, &ids, next).await.map(|()| failed_at))
     };
     let mut samples = Vec::new();
-    let keep = |sample: Sample| samples.extend(sample.receiver.is_none().then_some(sample));
-    let (outcome, lost) = tokio::join!(load.run(run, &mut sessions, keep), losing);
+    let record = |sample: Sample| samples.extend(sample.receiver.is_none().then_some(sample));
+    let (outcome, lost) = tokio::join!(load.run(run, &mut sessions, record), failing);
     let Some((lost_at, lost_ms)) = lost.transpose()? else { return Ok(()) };
 
-    let acked = samples.iter().map(|&Sample { flow, due, took, .. }| {
+    let acked = samples.iter().map(|&Sample { flow, due, latency: took, .. }| {
         let due_s =
             (due.max(lost_at) - lost_at).as_secs_f64() - (lost_at - due.min(lost_at)).as_secs_f64();
-        Acked { from: region_of(flows[flow].session), due_s, took }
+        Acked { from: region_of(flows[flow].session), due_s, latency: took }
     });
     let acked: Vec<_> = acked.collect();
-    let parts = match options.how {
+    let phases = match options.how {
         FailureMode::Kill => Phases::wait_for(&target.admins, name, &ids, lost_ms).await,
         // A planned change proceeds shard by shard, so there are no phases common to all shards.
         FailureMode::Drain | FailureMode::Move => Phases::default(),
     };
     report.check("failover", &outcome);
     for &from in &others {
-        row(report, tenant, (from, home), &acked, parts, outcome.incomplete);
+        row(report, tenant, (from, home), &acked, phases, outcome.incomplete);
     }
     add_notes(report);
-    timeline(report, &acked, parts, &how);
+    timeline(report, &acked, phases, &mode);
     Ok(())
 }
 
 /// Creates groups in region `home` and opens the sessions. The first `senders` sessions send to
 /// every group.
-async fn stage(
+async fn set_up(
     tenant: &Tenant,
     home: usize,
     logins: &[Login],
@@ -199,7 +199,7 @@ async fn stage(
 ) -> anyhow::Result<(Vec<ConversationId>, Sessions, Vec<Flow>)> {
     let (durability, receivers) = (Durability::MultiRegion, logins.len() - senders);
     let group = |_| Group { home, durability, owner: 0, members: 0..logins.len() };
-    let ids = tenant.groups(&(0..GROUPS).map(group).collect::<Vec<_>>()).await?;
+    let ids = tenant.create_groups(&(0..GROUPS).map(group).collect::<Vec<_>>()).await?;
     let mut sessions = Sessions::new();
     sessions.open(&tenant.trust, &logins[..senders], Role::Sender).await?;
     sessions.open(&tenant.trust, &logins[senders..], Role::Receiver).await?;
@@ -212,14 +212,14 @@ async fn stage(
     Ok((ids, sessions, flows))
 }
 
-async fn lose(
+async fn inject_failure(
     control: &Control,
-    how: FailureMode,
+    mode: FailureMode,
     region: &str,
     conversations: &[ConversationId],
     next: &str,
 ) -> anyhow::Result<()> {
-    match how {
+    match mode {
         FailureMode::Kill => control.change_region(region, "kill").await.map(drop),
         FailureMode::Drain => control.change_region(region, "drain").await.map(drop),
         FailureMode::Move => {
@@ -250,15 +250,20 @@ impl Phases {
         for _ in 0..TIMELINE_POLLS_MAX {
             tokio::time::sleep(TIMELINE_LAG).await;
             let events = admins.events_since(lost_ms).await.unwrap_or_default();
-            let parts = Self::of(&events, region, conversations, lost_ms);
-            if parts.claimed.is_some() {
-                return parts;
+            let phases = Self::from_events(&events, region, conversations, lost_ms);
+            if phases.claimed.is_some() {
+                return phases;
             }
         }
         Self::default()
     }
 
-    fn of(events: &[Event], region: &str, conversations: &[ConversationId], lost_ms: u64) -> Self {
+    fn from_events(
+        events: &[Event],
+        region: &str,
+        conversations: &[ConversationId],
+        lost_ms: u64,
+    ) -> Self {
         let shards: Vec<_> = conversations.iter().map(|id| Some(id.shard.to_string())).collect();
         let mut claims =
             events.iter().filter(|it| it.kind == "shard.claimed" && shards.contains(&it.shard));
@@ -283,28 +288,28 @@ fn row(
     Phases { detected, claimed }: Phases,
     lost: usize,
 ) {
-    let theirs = || acked.iter().filter(|ack| ack.from == from);
-    let longest = theirs().filter(|ack| ack.at_s() > 0.0).max_by_key(|ack| ack.took);
+    let region_acks = || acked.iter().filter(|ack| ack.from == from);
+    let longest = region_acks().filter(|ack| ack.at_s() > 0.0).max_by_key(|ack| ack.latency);
     let resumed_s = longest.map_or(f64::INFINITY, Acked::at_s);
     let (mut before, mut after) = (Samples::default(), Samples::default());
-    theirs().filter(|ack| ack.at_s() < 0.0).for_each(|ack| before.record(ack.took));
-    theirs().filter(|ack| ack.due_s > resumed_s).for_each(|ack| after.record(ack.took));
-    let few = warnings::check_sample_count(before.len().min(after.len()));
-    report.warn(few.map(|few| format!("before or after the pause, {few}")));
-    let pause_ms = longest.map(|ack| ack.took.as_secs_f64() * 1e3);
+    region_acks().filter(|ack| ack.at_s() < 0.0).for_each(|ack| before.record(ack.latency));
+    region_acks().filter(|ack| ack.due_s > resumed_s).for_each(|ack| after.record(ack.latency));
+    let warning = warnings::check_sample_count(before.len().min(after.len()));
+    report.warn(warning.map(|warning| format!("before or after the pause, {warning}")));
+    let pause_ms = longest.map(|ack| ack.latency.as_secs_f64() * 1e3);
     // The claim is recorded up to one polling interval after it happened, which may be after the
     // ack.
     let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));
     let row = json!({
         "from": tenant.regions[from].name, "home": tenant.regions[home].name,
-        "durability": Durability::MultiRegion, "n": theirs().count(), "lost": lost,
+        "durability": Durability::MultiRegion, "n": region_acks().count(), "lost": lost,
         "pause_ms": pause_ms, "detection_ms": detected,
         "claim_ms": claimed.map(|ms| (ms - detected.unwrap_or(0.0)).max(0.0)),
         "edge_ms": claimed.filter(|_| longest.is_some()).map(|ms| resumed_s * 1e3 - ms),
         "p50_ms": after.p50(), "control_p50_ms": before.p50(),
         "ratio_p50": ratio(after.p50(), before.p50()),
     });
-    report.row(COLUMNS, row);
+    report.add_row(COLUMNS, row);
 }
 
 fn add_notes(report: &mut Report) {
@@ -319,25 +324,27 @@ fn add_notes(report: &mut Report) {
     );
 }
 
-fn timeline(report: &mut Report, acked: &[Acked], parts: Phases, how: &str) {
+fn timeline(report: &mut Report, acked: &[Acked], phases: Phases, mode: &str) {
     let bucket = |seconds: f64| (seconds / BUCKET_S).floor() as i64;
     let (mut longest, mut counts) = (BTreeMap::<i64, f64>::new(), BTreeMap::<i64, f64>::new());
     for ack in acked {
         let ms = longest.entry(bucket(ack.due_s)).or_default();
-        *ms = ms.max(ack.took.as_secs_f64() * 1e3);
+        *ms = ms.max(ack.latency.as_secs_f64() * 1e3);
         *counts.entry(bucket(ack.at_s())).or_default() += 1.0 / BUCKET_S;
     }
     let middle = |bucket: i64| (bucket as f64 + 0.5) * BUCKET_S;
     // The first bucket is only partly filled.
-    let rates =
-        longest.keys().skip(1).map(|at| (middle(*at), counts.get(at).copied().unwrap_or(0.0)));
-    let since = format!("seconds since the {how}");
+    let rates = longest
+        .keys()
+        .skip(1)
+        .map(|index| (middle(*index), counts.get(index).copied().unwrap_or(0.0)));
+    let since = format!("seconds since the {mode}");
     let plots = [
         Plot::new("Send to ack, by send time", &since, "ms")
-            .line("maximum", longest.iter().map(|(at, ms)| (middle(*at), *ms)).collect()),
+            .line("maximum", longest.iter().map(|(index, ms)| (middle(*index), *ms)).collect()),
         Plot::new("Ack rate", &since, "acks per second").line("acked", rates.collect()),
     ];
-    let marks = [(how, Some(0.0)), ("detected", parts.detected), ("claimed", parts.claimed)];
+    let marks = [(mode, Some(0.0)), ("detected", phases.detected), ("claimed", phases.claimed)];
     for mut plot in plots {
         plot.marks
             .extend(marks.iter().filter_map(|(name, ms)| Some(((*name).into(), (*ms)? / 1e3))));

@@ -57,50 +57,51 @@ pub(super) async fn run(
     let tenant = target.tenant();
     let receivers = run.common.receivers_or(RECEIVERS);
     let senders = run.common.senders_or(tenant.senders_for(run.common.rate.unwrap_or(1.0)));
-    let limit = Some(tenant.rate_of(senders)).filter(|allowed| *allowed < CLOSED_RATE_MAX);
+    let limit = Some(tenant.max_rate(senders)).filter(|allowed| *allowed < CLOSED_RATE_MAX);
     let (rate, window) = (run.common.rate.or(limit), usize::from(options.window));
     let pace = rate.map_or(Pace::Closed { window }, |rate| Pace::Open { rate });
     let duration = run.common.duration_or(SECONDS);
-    report.load(json!({
+    report.set_load(json!({
         "senders": senders, "receivers": receivers, "seconds": duration.as_secs_f64(),
         "rate": rate, "window": rate.is_none().then_some(window),
     }));
 
-    tenant.has_room_for(senders + receivers)?;
+    tenant.ensure_sessions(senders + receivers)?;
     run.progress.step("creating the group and its sessions");
     let members = 0..senders + receivers.min(MEMBERS_MAX);
     let group = Group { home: 0, durability: tenant.strongest(), owner: 0, members };
-    let id = tenant.groups(&[group]).await?[0].to_string();
-    let (mut ours, mut theirs) = (Sessions::new(), Sessions::new());
+    let id = tenant.create_groups(&[group]).await?[0].to_string();
+    let (mut measured, mut control_sessions) = (Sessions::new(), Sessions::new());
     let logins: Vec<_> = (0..senders).map(|user| tenant.login(user, 0)).collect();
-    ours.open(&tenant.trust, &logins, Role::Sender).await?;
+    measured.open(&tenant.trust, &logins, Role::Sender).await?;
     let login = |n| tenant.login(senders + n % MEMBERS_MAX, tenant.region_of(n));
-    ours.open(&tenant.trust, &(0..receivers).map(login).collect::<Vec<_>>(), Role::Receiver)
+    measured
+        .open(&tenant.trust, &(0..receivers).map(login).collect::<Vec<_>>(), Role::Receiver)
         .await?;
     let bare = BareServer::start(run, target).await?;
-    bare.open(&mut theirs, senders, Role::Sender).await?;
-    bare.open(&mut theirs, receivers, Role::Receiver).await?;
+    bare.open(&mut control_sessions, senders, Role::Sender).await?;
+    bare.open(&mut control_sessions, receivers, Role::Receiver).await?;
 
     let flows = |to: &str| -> Vec<_> {
         let flow = |session| Flow { session, sends: Sends::Messages(to.into()), receivers };
         (0..senders).map(flow).collect()
     };
-    let (our_flows, their_flows) = (flows(&id), flows(server::EVERYBODY));
+    let (hearth_flows, control_flows) = (flows(&id), flows(server::BROADCAST));
     let hearth = Load {
         name: "hearth",
-        flows: &our_flows,
+        flows: &hearth_flows,
         pace,
         warm_up: WARM_UP,
         duration: duration / ROUNDS,
     };
-    let control = Load { name: "control", flows: &their_flows, ..hearth };
+    let control = Load { name: "control", flows: &control_flows, ..hearth };
     let (mut rounds, before) = (Vec::new(), target.admins.traffic().await);
     while rounds.len() < ROUNDS as usize && !run.stop.is_cancelled() {
-        let control = round(run, &control, &mut theirs, Some(bare.pid())).await;
-        rounds.push((round(run, &hearth, &mut ours, target.pid()).await, control));
+        let control = round(run, &control, &mut control_sessions, Some(bare.pid())).await;
+        rounds.push((round(run, &hearth, &mut measured, target.pid()).await, control));
     }
-    let sent = rounds.iter().map(|(ours, _)| ours.outcome.sent).sum();
-    let traffic = Traffic::each(target.admins.traffic().await, before, sent);
+    let sent = rounds.iter().map(|(measured, _)| measured.outcome.sent).sum();
+    let traffic = Traffic::per_message(target.admins.traffic().await, before, sent);
     report.note(match rate {
         Some(_) => {
             "Messages were sent at a fixed rate. The ratio is the control's time to the last \
@@ -125,11 +126,11 @@ async fn round(run: &Run<'_>, load: &Load<'_>, sessions: &mut Sessions, pid: Opt
     let (meter, mut deliveries) = (Meter::start(pid), Samples::default());
     let outcome = load.run(run, sessions, |sample| {
         if sample.receiver.is_some() {
-            deliveries.record(sample.took);
+            deliveries.record(sample.latency);
         }
     });
     let outcome = outcome.await;
-    let [cpu_us, ..] = meter.micros_each(outcome.sent * load.flows[0].receivers as u64);
+    let [cpu_us, ..] = meter.micros_per_op(outcome.sent * load.flows[0].receivers as u64);
     Round { outcome, deliveries, cpu_us }
 }
 
@@ -142,34 +143,34 @@ fn report_median_round(
     regions: usize,
 ) {
     // In a closed loop, this equals the ratio of the rates (Little's law).
-    let speed = |(ours, control): &(Round, Round)| {
-        ratio(control.outcome.complete.mean(), ours.outcome.complete.mean())
+    let speed = |(hearth, control): &(Round, Round)| {
+        ratio(control.outcome.complete.mean(), hearth.outcome.complete.mean())
     };
     rounds
         .iter()
-        .for_each(|(ours, _)| report.warn(warnings::check_delivery("hearth", &ours.outcome)));
+        .for_each(|(hearth, _)| report.warn(warnings::check_delivery("hearth", &hearth.outcome)));
     rounds.retain(|round| speed(round).is_some());
     let controls: Vec<_> = rounds.iter().filter_map(|(_, it)| it.outcome.complete.p50()).collect();
     report.control_spread(spread(&controls));
     rounds.sort_by(|a, b| speed(a).partial_cmp(&speed(b)).expect("no ratio is NaN"));
-    let Some(median @ (ours, control)) = rounds.get(rounds.len() / 2) else { return };
-    report.warn(warnings::check_sample_count(ours.outcome.complete.len()));
-    report.check("hearth", &ours.outcome);
+    let Some(median @ (hearth, control)) = rounds.get(rounds.len() / 2) else { return };
+    report.warn(warnings::check_sample_count(hearth.outcome.complete.len()));
+    report.check("hearth", &hearth.outcome);
     report.check("the control", &control.outcome);
     let row = json!({
-        "receivers": receivers, "regions": regions, "n": ours.outcome.complete.len(),
+        "receivers": receivers, "regions": regions, "n": hearth.outcome.complete.len(),
         "ratio": speed(median),
-        "deliveries_per_s": ours.outcome.rate() * receivers as f64,
+        "deliveries_per_s": hearth.outcome.rate() * receivers as f64,
         "control_deliveries_per_s": control.outcome.rate() * receivers as f64,
-        "p50_ms": ours.outcome.complete.p50(), "p99_ms": ours.outcome.complete.p99(),
+        "p50_ms": hearth.outcome.complete.p50(), "p99_ms": hearth.outcome.complete.p99(),
         "control_p50_ms": control.outcome.complete.p50(),
-        "spread_p50_ms": ours.outcome.spread.p50(), "spread_p99_ms": ours.outcome.spread.p99(),
+        "spread_p50_ms": hearth.outcome.spread.p50(), "spread_p99_ms": hearth.outcome.spread.p99(),
         "control_spread_p50_ms": control.outcome.spread.p50(),
-        "cpu_us": ours.cpu_us, "control_cpu_us": control.cpu_us,
+        "cpu_us": hearth.cpu_us, "control_cpu_us": control.cpu_us,
         "crossings": traffic.map(|it| it.crossings),
-        "bytes_per_crossing": traffic.and_then(|it| ratio(Some(it.bytes_across), Some(it.crossings))),
+        "bytes_per_crossing": traffic.and_then(|it| ratio(Some(it.cross_region_bytes), Some(it.crossings))),
     });
-    report.row(COLUMNS, row);
-    let curves = [("hearth", &ours.deliveries), ("control", &control.deliveries)];
+    report.add_row(COLUMNS, row);
+    let curves = [("hearth", &hearth.deliveries), ("control", &control.deliveries)];
     report.plots.push(Plot::of_percentiles("Send to deliver, all receivers", curves.into_iter()));
 }

@@ -27,7 +27,7 @@ const FILL_WINDOW: usize = 32;
 const FILL_RATE_MIN: f64 = 2_000.0;
 /// Keeps page requests below the per-user rate limit.
 const PAGE_PAUSE: Duration = Duration::from_millis(25);
-const WHAT: [&str; 3] = ["send to ack", "the newest page", "the oldest page"];
+const OPERATIONS: [&str; 3] = ["send to ack", "the newest page", "the oldest page"];
 
 const COLUMNS: &[Column] = &[
     ("what", "what"),
@@ -50,16 +50,16 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let tenant = target.tenant();
     ensure!(
-        tenant.rate_of(1) >= FILL_RATE_MIN,
+        tenant.max_rate(1) >= FILL_RATE_MIN,
         "the tenant's rate limit is too low to fill a conversation; use --world to start a \
          mesh without rate limits"
     );
     let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
-    report.load(
+    report.set_load(
         json!({"messages": options.messages, "rate": rate, "seconds": duration.as_secs_f64()}),
     );
     let group = || Group { home: 0, durability: tenant.strongest(), owner: 0, members: 0..1 };
-    let ids = tenant.groups(&[group(), group()]).await?;
+    let ids = tenant.create_groups(&[group(), group()]).await?;
     let ids = [ids[0], ids[1]];
     let flows =
         ids.map(|id| Flow { session: 0, sends: Sends::Messages(id.to_string()), receivers: 0 });
@@ -68,14 +68,16 @@ pub(super) async fn run(
     let page = u64::from(HISTORY_PAGE_DEFAULT);
     fill(run, &mut sessions, &flows[1], page, report).await;
 
-    let (mut length, mut fewest, mut lines) = (0, u64::MAX, WHAT.map(|_| Vec::new()));
-    for wanted in (0..LENGTHS).rev().map(|tenths| options.messages / 10_u64.pow(tenths)) {
-        run.progress.step(&format!("filling the conversation to {wanted} messages"));
-        length += fill(run, &mut sessions, &flows[0], wanted.saturating_sub(length), report).await;
+    let (mut length, mut fewest, mut lines) = (0, u64::MAX, OPERATIONS.map(|_| Vec::new()));
+    for target_length in (0..LENGTHS).rev().map(|exponent| options.messages / 10_u64.pow(exponent))
+    {
+        run.progress.step(&format!("filling the conversation to {target_length} messages"));
+        length +=
+            fill(run, &mut sessions, &flows[0], target_length.saturating_sub(length), report).await;
         let (pace, warm_up) = (Pace::Open { rate }, duration / 4);
         let load = Load { name: "sends", flows: &flows, pace, warm_up, duration };
         let mut acks = Pair::<Samples>::default();
-        let outcome = load.run(run, &mut sessions, |it| acks[it.flow].record(it.took)).await;
+        let outcome = load.run(run, &mut sessions, |it| acks[it.flow].record(it.latency)).await;
         report.check("sends", &outcome);
         run.progress.step("pages");
         let newest = pages(run, &http, ids, None, duration).await?;
@@ -83,16 +85,17 @@ pub(super) async fn run(
         if run.stop.is_cancelled() {
             break;
         }
-        for ((what, line), [long, short]) in WHAT.iter().zip(&mut lines).zip([acks, newest, oldest])
+        for ((operation, line), [long, short]) in
+            OPERATIONS.iter().zip(&mut lines).zip([acks, newest, oldest])
         {
             fewest = fewest.min(long.len()).min(short.len());
             line.extend(long.p50().map(|ms| (length as f64, ms)));
             let row = json!({
-                "what": what, "messages": length, "n": long.len(),
-                "p50_ms": long.p50(), "p99_ms": long.p99(), "p999_ms": long.at(0.999),
+                "what": operation, "messages": length, "n": long.len(),
+                "p50_ms": long.p50(), "p99_ms": long.p99(), "p999_ms": long.quantile(0.999),
                 "control_p50_ms": short.p50(), "ratio_p50": ratio(long.p50(), short.p50()),
             });
-            report.row(COLUMNS, row);
+            report.add_row(COLUMNS, row);
         }
         length += outcome.sent.div_ceil(2);
     }
@@ -102,7 +105,10 @@ pub(super) async fn run(
      pages are read repeatedly, so they come from the store's cache.",
     );
     let plot = Plot::new("p50 by history length", "messages", "ms");
-    let plot = WHAT.iter().zip(lines).fold(plot, |plot, (what, line)| plot.line(what, line));
+    let plot = OPERATIONS
+        .iter()
+        .zip(lines)
+        .fold(plot, |plot, (operation, line)| plot.line(operation, line));
     report.plots.push(plot.logarithmic());
     Ok(())
 }
@@ -116,15 +122,15 @@ async fn fill(
     report: &mut Report,
 ) -> u64 {
     let (window, none) = (vec![flow.clone(); FILL_WINDOW], Duration::ZERO);
-    let (mut sent, mut trouble) = (0, None);
-    while sent < messages && trouble.is_none() && !run.stop.is_cancelled() {
+    let (mut sent, mut warning) = (0, None);
+    while sent < messages && warning.is_none() && !run.stop.is_cancelled() {
         let flows = &window[..FILL_WINDOW.min((messages - sent) as usize)];
         let load = Load { name: "", flows, pace: Pace::Once, warm_up: none, duration: none };
         let outcome = load.run(&run.quietly(), sessions, drop).await;
         sent += outcome.sent;
-        trouble = warnings::check_delivery("filling", &outcome);
+        warning = warnings::check_delivery("filling", &outcome);
     }
-    report.warn(trouble);
+    report.warn(warning);
     sent
 }
 
@@ -135,13 +141,13 @@ async fn pages(
     after: Option<u64>,
     duration: Duration,
 ) -> anyhow::Result<Pair<Samples>> {
-    let (mut times, began) = (Pair::<Samples>::default(), Instant::now());
-    while began.elapsed() < duration * 2 && !run.stop.is_cancelled() {
+    let (mut times, started_at) = (Pair::<Samples>::default(), Instant::now());
+    while started_at.elapsed() < duration * 2 && !run.stop.is_cancelled() {
         for (id, times) in ids.into_iter().zip(&mut times) {
             tokio::time::sleep(PAGE_PAUSE).await;
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             http.history(id, None, after, HISTORY_PAGE_DEFAULT).await?;
-            times.record(asked.elapsed());
+            times.record(sent_at.elapsed());
         }
     }
     Ok(times)

@@ -58,53 +58,53 @@ pub(super) async fn run(
     let pid = target.pid().context(
         "the idle benchmark reads the mesh's memory use, so it requires a mesh on this machine",
     )?;
-    let crowd = Population::gather(run, options, CONVERSATIONS, target, report).await?;
-    let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
+    let population = Population::create(run, options, CONVERSATIONS, target, report).await?;
+    let (count, trust) = (population.logins.len(), &target.tenant().trust);
     let bare = BareServer::start(run, target).await?;
-    let (mut sessions, mut theirs) = (Sessions::new(), Sessions::new());
-    let (mut ours, mut control) = (Vec::new(), Vec::new());
+    let (mut sessions, mut control_sessions) = (Sessions::new(), Sessions::new());
+    let (mut hearth, mut control) = (Vec::new(), Vec::new());
     let (quiet, mut open) = (run.quietly(), 0);
-    for batch in crowd.logins.chunks(count.div_ceil(BATCHES)) {
+    for batch in population.logins.chunks(count.div_ceil(BATCHES)) {
         open += batch.len();
         run.progress.step(&format!("{open} of {count} sessions"));
         let before = usage::kernel_kib();
-        for some in batch.chunks(CONCURRENT_SYNCS_MAX) {
-            let opened = sessions.open(trust, some, Role::Sender).await?;
-            report.warn(crowd.sync(&quiet, &mut sessions, opened, None).await);
+        for chunk in batch.chunks(CONCURRENT_SYNCS_MAX) {
+            let opened = sessions.open(trust, chunk, Role::Sender).await?;
+            report.warn(population.sync(&quiet, &mut sessions, opened, None).await);
         }
-        ours.extend(Reading::take(pid, open, before, ours.last()).await);
+        hearth.extend(Reading::take(pid, open, before, hearth.last()).await);
         let before = usage::kernel_kib();
-        let opened = bare.open(&mut theirs, batch.len(), Role::Sender).await?;
-        report.warn(crowd.sync(&quiet, &mut theirs, opened, None).await);
+        let opened = bare.open(&mut control_sessions, batch.len(), Role::Sender).await?;
+        report.warn(population.sync(&quiet, &mut control_sessions, opened, None).await);
         control.extend(Reading::take(bare.pid(), open, before, control.last()).await);
         if run.stop.is_cancelled() {
             break;
         }
     }
-    let few = format!(
+    let warning = format!(
         "too few samples: {open} sessions, but {SESSIONS_MIN} are required; raise --receivers"
     );
-    report.warn((open < SESSIONS_MIN).then_some(few));
+    report.warn((open < SESSIONS_MIN).then_some(warning));
     let (user_kib, kernel_kib) =
-        (slope(&ours, |it| it.process_kib), slope(&ours, |it| it.kernel_kib));
+        (slope(&hearth, |it| it.process_kib), slope(&hearth, |it| it.kernel_kib));
     let shrank = user_kib.is_none();
     report.warn(shrank.then(|| "the mesh's memory use did not grow as sessions were added".into()));
     let control_kib = slope(&control, |it| it.process_kib);
     let row = json!({
-        "transport": population::transport(target), "sessions": open, "users": crowd.users,
-        "conversations": crowd.conversations, "ratio": ratio(user_kib, control_kib),
+        "transport": population::transport(target), "sessions": open, "users": population.users,
+        "conversations": population.conversations, "ratio": ratio(user_kib, control_kib),
         "user_kib": user_kib, "control_user_kib": control_kib,
         "kernel_kib": kernel_kib, "control_kernel_kib": slope(&control, |it| it.kernel_kib),
         "sessions_per_gib": ratio(Some(KIB_PER_GIB), user_kib.zip(kernel_kib).map(|(a, b)| a + b)),
     });
-    report.row(COLUMNS, row);
+    report.add_row(COLUMNS, row);
     report.note(
         "The control is a bare WebSocket server that uses the same library. Kernel memory is \
      half of the machine-wide growth, because both ends of each socket are on this machine.",
     );
     let title = format!("Process memory growth, {}", population::transport(target));
     let plot = Plot::new(&title, "sessions", "MiB");
-    report.plots.push(plot.line("hearth", growth(&ours)).line("control", growth(&control)));
+    report.plots.push(plot.line("hearth", growth(&hearth)).line("control", growth(&control)));
     Ok(())
 }
 
@@ -116,17 +116,17 @@ impl Reading {
         kernel_before: Option<f64>,
         last: Option<&Self>,
     ) -> Option<Self> {
-        let process_kib = settled(pid).await?;
+        let process_kib = settled_kib(pid).await?;
         let grown = (usage::kernel_kib()? - kernel_before?) / 2.0;
         let kernel_kib = last.map_or(0.0, |last| last.kernel_kib) + grown;
         Some(Self { sessions: sessions as f64, process_kib, kernel_kib })
     }
 }
 
-async fn settled(pid: u32) -> Option<f64> {
-    let begun = Instant::now();
-    let (mut last, mut since) = (usage::resident_kib(pid)?, begun);
-    while since.elapsed() < SETTLE_THRESHOLD.1 && begun.elapsed() < SETTLE_MAX {
+async fn settled_kib(pid: u32) -> Option<f64> {
+    let started_at = Instant::now();
+    let (mut last, mut since) = (usage::resident_kib(pid)?, started_at);
+    while since.elapsed() < SETTLE_THRESHOLD.1 && started_at.elapsed() < SETTLE_MAX {
         sleep(Duration::from_millis(100)).await;
         let now = usage::resident_kib(pid)?;
         if (now - last).abs() > SETTLE_THRESHOLD.0 {
@@ -138,9 +138,9 @@ async fn settled(pid: u32) -> Option<f64> {
 
 /// Returns the growth in KiB per session from the first reading to the last, or `None` if noise hid
 /// the growth.
-fn slope(readings: &[Reading], figure: fn(&Reading) -> f64) -> Option<f64> {
+fn slope(readings: &[Reading], metric: fn(&Reading) -> f64) -> Option<f64> {
     let (first, last) = (readings.first()?, readings.last()?);
-    let grown = Some(figure(last) - figure(first)).filter(|kib| *kib > 0.0);
+    let grown = Some(metric(last) - metric(first)).filter(|kib| *kib > 0.0);
     ratio(grown, Some(last.sessions - first.sessions))
 }
 

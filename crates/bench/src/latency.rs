@@ -86,51 +86,51 @@ pub(super) async fn run(
     let needed = first.senders_for(run.common.rate.unwrap_or(RATE) / tenants);
     let senders = run.common.senders_or(needed).next_multiple_of(regions);
     let receivers = run.common.receivers_or(1).next_multiple_of(regions);
-    let rate = run.common.rate.unwrap_or(RATE.min(first.rate_of(senders) * tenants));
+    let rate = run.common.rate.unwrap_or(RATE.min(first.max_rate(senders) * tenants));
     let duration = run.common.duration_or(SECONDS);
-    report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "senders": senders, "receivers": receivers}));
+    report.set_load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "senders": senders, "receivers": receivers}));
 
     run.progress.step("creating groups and sessions");
-    let (mut sessions, mut stage) = (Sessions::new(), Workload::default());
-    for (at, tenant) in target.tenants.iter().enumerate() {
-        stage.add(at, tenant, &mut sessions, senders, receivers).await?;
+    let (mut sessions, mut workload) = (Sessions::new(), Workload::default());
+    for (index, tenant) in target.tenants.iter().enumerate() {
+        workload.add(index, tenant, &mut sessions, senders, receivers).await?;
     }
     if options.reloaded {
-        stage.reload(run, target, &mut sessions).await?;
+        workload.reload(run, target, &mut sessions).await?;
     } else {
         report.note(
             "The groups are newly created. Use --reloaded to measure groups that their owner \
          has loaded from the store.",
         );
     }
-    stage.shuffle();
-    let survey = PathProbe::new(target, 0..regions).await?;
-    let before = survey
+    workload.shuffle();
+    let probe = PathProbe::new(target, 0..regions).await?;
+    let before = probe
         .measure(run, &mut sessions)
         .await
         .context("the control measurement got no response")?;
 
     let empty = || Times { ack: Samples::default(), deliver: vec![Samples::default(); regions] };
-    let mut times: BTreeMap<_, _> = stage.routes.iter().map(|route| (*route, empty())).collect();
+    let mut times: BTreeMap<_, _> = workload.routes.iter().map(|route| (*route, empty())).collect();
     let (pace, traffic) = (Pace::Open { rate }, target.admins.traffic().await);
-    let load = Load { name: "latency", flows: &stage.flows, pace, warm_up: WARM_UP, duration };
+    let load = Load { name: "latency", flows: &workload.flows, pace, warm_up: WARM_UP, duration };
     let outcome = load.run(run, &mut sessions, |sample| {
-        let times = times.get_mut(&stage.routes[sample.flow]).expect("every route has an entry");
+        let times = times.get_mut(&workload.routes[sample.flow]).expect("every route has an entry");
         match sample.receiver {
-            Some(session) => times.deliver[stage.regions[session]].record(sample.took),
-            None => times.ack.record(sample.took),
+            Some(session) => times.deliver[workload.regions[session]].record(sample.latency),
+            None => times.ack.record(sample.latency),
         }
     });
     let outcome = outcome.await;
-    let traffic = Traffic::each(target.admins.traffic().await, traffic, outcome.sent);
-    let after = survey.measure(run, &mut sessions).await;
+    let traffic = Traffic::per_message(target.admins.traffic().await, traffic, outcome.sent);
+    let after = probe.measure(run, &mut sessions).await;
 
     report.control_spread(after.as_ref().map(|after| before.spread(after)));
     report.check("latency", &outcome);
     report.warn(
         times.values().map(|times| times.ack.len()).min().and_then(warnings::check_sample_count),
     );
-    report.note(survey.note());
+    report.note(probe.note());
     if first.strongest() == Durability::Region {
         report.note(
             "There are no multi-region rows, because they require edges in three regions of \
@@ -149,8 +149,8 @@ pub(super) async fn run(
              is {least}."
         ));
     }
-    rows(report, target, &after.map_or(before.clone(), |after| before.min(&after)), &times);
-    figures(report, target, &times);
+    add_rows(report, target, &after.map_or(before.clone(), |after| before.min(&after)), &times);
+    add_plots(report, target, &times);
     Ok(())
 }
 
@@ -158,7 +158,7 @@ impl Workload {
     /// Creates the groups, sessions and flows for one tenant.
     async fn add(
         &mut self,
-        at: usize,
+        index: usize,
         tenant: &Tenant,
         sessions: &mut Sessions,
         senders: usize,
@@ -170,7 +170,7 @@ impl Workload {
             let group = |home| Group { home, durability, owner: home, members: members.clone() };
             groups.extend((0..tenant.regions.len()).map(group));
         }
-        let ids = tenant.groups(&groups).await?;
+        let ids = tenant.create_groups(&groups).await?;
         let sending =
             sessions.open(&tenant.trust, &tenant.logins(0..senders), Role::Sender).await?;
         sessions.open(&tenant.trust, &tenant.logins(senders..members.end), Role::Receiver).await?;
@@ -184,7 +184,7 @@ impl Workload {
                     receivers,
                 });
                 self.routes.push(Route {
-                    tenant: at,
+                    tenant: index,
                     durability,
                     home,
                     from: self.regions[session],
@@ -223,25 +223,25 @@ impl Workload {
     fn shuffle(&mut self) {
         let rounds = SHUFFLED.div_ceil(self.flows.len());
         let mut order: Vec<_> = (0..rounds).flat_map(|_| 0..self.flows.len()).collect();
-        let (mut turns, random) = (BTreeMap::<Route, usize>::new(), RandomState::new());
+        let (mut uses, random) = (BTreeMap::<Route, usize>::new(), RandomState::new());
         // Every route is used once before any route is used again.
         order.sort_by_cached_key(|&flow| {
-            let turn = *turns.entry(self.routes[flow]).and_modify(|turn| *turn += 1).or_default();
-            (turn, random.hash_one((turn, flow)))
+            let round = *uses.entry(self.routes[flow]).and_modify(|round| *round += 1).or_default();
+            (round, random.hash_one((round, flow)))
         });
-        let taken = order.into_iter().map(|flow| (self.routes[flow], self.flows[flow].clone()));
-        (self.routes, self.flows) = taken.unzip();
+        let shuffled = order.into_iter().map(|flow| (self.routes[flow], self.flows[flow].clone()));
+        (self.routes, self.flows) = shuffled.unzip();
     }
 }
 
-fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Route, Times>) {
+fn add_rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Route, Times>) {
     let mut matrices = BTreeMap::new();
-    for (&Route { tenant: at, durability, home, from }, Times { ack, deliver }) in times {
-        let tenant = &target.tenants[at];
+    for (&Route { tenant: index, durability, home, from }, Times { ack, deliver }) in times {
+        let tenant = &target.tenants[index];
         let name = |region: usize| tenant.regions[region].name.as_str();
         let commit = path.commit(home, durability, tenant.is_leased);
         let control = |to| Some(path.one_way(from, home, to) + commit);
-        let matrix = matrices.entry((at, durability, home)).or_insert_with(|| {
+        let matrix = matrices.entry((index, durability, home)).or_insert_with(|| {
             let title = format!("home {}, {durability}, fence {}", name(home), tenant.fence());
             Matrix::new(title, tenant)
         });
@@ -250,19 +250,19 @@ fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Rout
             let row = json!({
                 "from": name(from), "to": name(to), "home": name(home),
                 "durability": durability, "fence": tenant.fence(), "n": deliver.len(),
-                "p50_ms": deliver.p50(), "p99_ms": deliver.p99(), "p999_ms": deliver.at(0.999),
+                "p50_ms": deliver.p50(), "p99_ms": deliver.p99(), "p999_ms": deliver.quantile(0.999),
                 "control_p50_ms": control(to), "ratio_p50": ratio(deliver.p50(), control(to)),
-                "ack_p50_ms": ack.p50(), "ack_p99_ms": ack.p99(), "ack_p999_ms": ack.at(0.999),
+                "ack_p50_ms": ack.p50(), "ack_p99_ms": ack.p99(), "ack_p999_ms": ack.quantile(0.999),
                 "ack_control_p50_ms": control(from), "ack_ratio_p50": ratio(ack.p50(), control(from)),
             });
-            report.row(COLUMNS, row);
+            report.add_row(COLUMNS, row);
         }
     }
     report.matrices.extend(matrices.into_values());
 }
 
 /// Plots the percentiles for each durability and fence mode, across all routes.
-fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>) {
+fn add_plots(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>) {
     let mut merged = BTreeMap::<_, [Samples; 2]>::new();
     for (route, times) in times {
         let name = format!("{}, fence {}", route.durability, target.tenants[route.tenant].fence());
@@ -270,9 +270,10 @@ fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>)
         times.deliver.iter().for_each(|samples| deliver.add(samples));
         ack.add(&times.ack);
     }
-    for (at, title) in ["Send to deliver, all routes", "Send to ack, all routes"].iter().enumerate()
+    for (index, title) in
+        ["Send to deliver, all routes", "Send to ack, all routes"].iter().enumerate()
     {
-        let curves = merged.iter().map(|(name, both)| (name.as_str(), &both[at]));
+        let curves = merged.iter().map(|(name, both)| (name.as_str(), &both[index]));
         report.plots.push(Plot::of_percentiles(title, curves));
     }
 }

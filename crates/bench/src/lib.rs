@@ -5,9 +5,9 @@
 //! | [`options`] | what to measure, and where |
 //! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
 //! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
-//! | [`control`], [`path`] | the controls: a bare server, and the round trips of the way |
+//! | [`control`], [`path`] | the controls: a bare server, and the round trips of the route |
 //! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
-//! | [`controls`] | the parts of the way alone, without a mesh |
+//! | [`controls`] | each part of the route alone, without a mesh |
 //! | [`population`] | the many sessions of `idle` and `storm` |
 //! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
 //! | [`warnings`] | when a run is not to be trusted |
@@ -89,9 +89,13 @@ pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
     match options.command {
         Command::BareServer(options) => control::server::run(&options),
         Command::Controls(options) => {
-            let mut far = tokio::runtime::Builder::new_multi_thread();
-            let far = far.worker_threads(1).enable_all().build()?;
-            runtime()?.block_on(Box::pin(measure_controls(&options, far.handle(), commit)))
+            let mut server_runtime = tokio::runtime::Builder::new_multi_thread();
+            let server_runtime = server_runtime.worker_threads(1).enable_all().build()?;
+            runtime()?.block_on(Box::pin(measure_controls(
+                &options,
+                server_runtime.handle(),
+                commit,
+            )))
         }
         Command::Bench(bench) => {
             let runtime = runtime()?;
@@ -106,27 +110,31 @@ pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
 /// handlers.
 fn prepare(output: &Output) -> anyhow::Result<Interrupts> {
     if let Some(file) = &output.report {
-        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-        tempfile::tempfile_in(folder.unwrap_or(".".as_ref()))
+        let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
+        tempfile::tempfile_in(dir.unwrap_or(".".as_ref()))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup])?)
 }
 
-async fn measure_controls(options: &Controls, far: &Handle, commit: &str) -> anyhow::Result<()> {
+async fn measure_controls(
+    options: &Controls,
+    server_runtime: &Handle,
+    commit: &str,
+) -> anyhow::Result<()> {
     let mut interrupts = prepare(&options.output)?;
     let (mut report, progress) = (Report::new("controls", commit), Progress::new());
     let duration = Duration::from_secs_f64(options.seconds);
     let outcome = tokio::select! {
-        outcome = controls::run(far, duration, &progress, &mut report) => outcome,
+        outcome = controls::run(server_runtime, duration, &progress, &mut report) => outcome,
         signal = interrupts.next() => Err(signal.into()),
     };
     progress.finish();
-    report.warn(outcome.as_ref().err().map(unfinished));
+    report.warn(outcome.as_ref().err().map(unfinished_warning));
     write(&options.output, &report).and(outcome)
 }
 
-fn unfinished(error: &anyhow::Error) -> String {
+fn unfinished_warning(error: &anyhow::Error) -> String {
     format!("the run did not finish: {error:#}")
 }
 
@@ -159,7 +167,7 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
         if report.is_empty() && !error.is::<Interrupted>() {
             return outcome;
         }
-        report.warn(Some(unfinished(error)));
+        report.warn(Some(unfinished_warning(error)));
     }
     report.warn(warnings::check_memory(usage::machine_memory()));
     write(&common.output, &report)?;
@@ -172,9 +180,9 @@ async fn measure(
     report: &mut Report,
     outage: &mut Option<failover::Outage>,
 ) -> anyhow::Result<()> {
-    let source = Source::choose(run.common, bench.needs()).await?;
+    let source = Source::choose(run.common, bench.mesh_defaults()).await?;
     for tls in source.transports() {
-        run.progress.step(source.opening());
+        run.progress.step(source.progress_label());
         let target = source.open(tls).await?;
         report.describe(&target, run.common);
         let before = CpuTicks::now(target.pid());
@@ -191,7 +199,7 @@ async fn measure(
             Bench::History(options) => history::run(run, options, &target, report).await?,
         }
         if let Some((now, before)) = CpuTicks::now(target.pid()).zip(before) {
-            report.other_programs(now.foreign_share(before));
+            report.record_foreign_cpu(now.foreign_share(before));
         }
     }
     Ok(())
@@ -212,7 +220,7 @@ fn write(output: &Output, report: &Report) -> anyhow::Result<()> {
 }
 
 /// Returns a parser for a numeric option in the range `min..=max`.
-fn within(min: f64, max: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
+fn range_parser(min: f64, max: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
     move |text| {
         let number = text.parse().ok().filter(|number| (min..=max).contains(number));
         number.ok_or_else(|| format!("expected a number from {min} to {max}"))

@@ -69,7 +69,7 @@ pub(super) struct Sample {
     /// The session that received a delivery, or `None` for the response to the sender.
     pub(super) receiver: Option<usize>,
     pub(super) due: Instant,
-    pub(super) took: Duration,
+    pub(super) latency: Duration,
 }
 
 #[derive(Default)]
@@ -83,16 +83,16 @@ pub(super) struct Outcome {
     /// Time from a send's scheduled time until it was actually sent.
     pub(super) lateness: Samples,
     /// Number of rejected sends, by error code.
-    pub(super) refused: BTreeMap<String, u64>,
+    pub(super) rejected: BTreeMap<String, u64>,
     /// Number of sends with a missing response or delivery.
     pub(super) incomplete: usize,
     /// Number of duplicate arrivals at a session. Duplicates are detected only while the send is
     /// still outstanding.
-    pub(super) doubles: usize,
+    pub(super) duplicates: usize,
     pub(super) closed: usize,
     /// Number of sends that completed between the warm-up and the end, regardless of when they were
     /// scheduled.
-    pub(super) in_time: u64,
+    pub(super) completed: u64,
     /// Length of the measured period. Shorter than planned if the run was stopped.
     pub(super) elapsed: Duration,
     /// CPU use of the load generator, as a fraction of one CPU.
@@ -102,7 +102,7 @@ pub(super) struct Outcome {
 impl Outcome {
     /// Returns the number of completed sends per second.
     pub(super) fn rate(&self) -> f64 {
-        self.in_time as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
+        self.completed as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 }
 
@@ -137,7 +137,7 @@ impl Load<'_> {
         sessions: &mut Sessions,
         mut observe: impl FnMut(Sample),
     ) -> Outcome {
-        run.progress.timed(self.name, self.warm_up + self.duration);
+        run.progress.timed_step(self.name, self.warm_up + self.duration);
         let (start, cpu_before) = (Instant::now(), usage::own_cpu());
         let (measured_from, end) = (start + self.warm_up, start + self.warm_up + self.duration);
         let mut running = Running::new(self.flows, sessions, measured_from..end);
@@ -175,7 +175,7 @@ impl Load<'_> {
                         last_response = at;
                     }
                 }
-                _ = progress_timer.tick() => run.progress.at(start.elapsed()),
+                _ = progress_timer.tick() => run.progress.set_elapsed(start.elapsed()),
             }
         }
         let cpu = usage::own_cpu().zip(cpu_before).map(|(now, before)| now - before);
@@ -233,22 +233,22 @@ impl<'a> Running<'a> {
             self.outstanding
                 .insert(number, Outstanding { flow, due, expected, arrived, first_delivery });
         } else {
-            *self.outcome.refused.entry("not_read".into()).or_default() += 1;
+            *self.outcome.rejected.entry("not_read".into()).or_default() += 1;
         }
     }
 
     /// Records an arrival. Returns whether it was expected.
     fn record_arrival(&mut self, arrival: Arrival, observe: &mut impl FnMut(Sample)) -> bool {
-        let Arrival { session, at, what } = arrival;
-        let (number, receiver) = match what {
-            ArrivalKind::Answer(number) => (number, None),
+        let Arrival { session, at, kind } = arrival;
+        let (number, receiver) = match kind {
+            ArrivalKind::Response(number) => (number, None),
             ArrivalKind::Message(number) => (number, Some(session)),
             ArrivalKind::Presence(user) => match self.presence_changes.get(user.as_str()) {
                 Some((number, _)) => (*number, Some(session)),
                 None => return false,
             },
-            ArrivalKind::Refusal(number, code) => {
-                *self.outcome.refused.entry(code).or_default() += 1;
+            ArrivalKind::Rejected(number, code) => {
+                *self.outcome.rejected.entry(code).or_default() += 1;
                 return number.is_some_and(|number| self.finish_send(number));
             }
             ArrivalKind::Closed => {
@@ -257,20 +257,20 @@ impl<'a> Running<'a> {
             }
         };
         let Some(sent) = self.outstanding.get_mut(&number) else { return false };
-        let (took, is_measured) =
+        let (latency, is_measured) =
             (at.saturating_duration_since(sent.due), sent.due >= self.measured.start);
         if !sent.arrived.insert(receiver) {
-            self.outcome.doubles += 1;
+            self.outcome.duplicates += 1;
             return false;
         }
         sent.first_delivery = sent.first_delivery.or(receiver.map(|_| at));
         if is_measured {
-            observe(Sample { flow: sent.flow, receiver, due: sent.due, took });
+            observe(Sample { flow: sent.flow, receiver, due: sent.due, latency });
         }
         if sent.arrived.len() == sent.expected {
-            self.outcome.in_time += u64::from(self.measured.contains(&at));
+            self.outcome.completed += u64::from(self.measured.contains(&at));
             if is_measured {
-                self.outcome.complete.record(took);
+                self.outcome.complete.record(latency);
                 self.outcome.spread.record(at - sent.first_delivery.unwrap_or(at));
             }
             self.finish_send(number);

@@ -7,7 +7,7 @@ use clap::value_parser;
 use control_api::discovery::DataDir;
 
 use super::control;
-use crate::within;
+use crate::range_parser;
 
 /// Benchmark a mesh and compare each result with a baseline measured in the same run
 #[derive(clap::Args, Debug)]
@@ -91,7 +91,7 @@ pub(super) struct Output {
 #[derive(clap::Args, Debug)]
 pub(super) struct Controls {
     /// Duration of each measurement in seconds
-    #[arg(long, value_name = "S", default_value_t = 1.5, value_parser = within(0.1, 600.0))]
+    #[arg(long, value_name = "S", default_value_t = 1.5, value_parser = range_parser(0.1, 600.0))]
     pub(super) seconds: f64,
     #[command(flatten)]
     pub(super) output: Output,
@@ -100,10 +100,10 @@ pub(super) struct Controls {
 #[derive(clap::Args, Debug)]
 pub(super) struct Common {
     /// Duration in seconds, excluding warm-up
-    #[arg(long, value_name = "S", value_parser = within(0.1, 86_400.0))]
+    #[arg(long, value_name = "S", value_parser = range_parser(0.1, 86_400.0))]
     seconds: Option<f64>,
     /// Total messages per second across all senders
-    #[arg(long, value_name = "N", value_parser = within(0.1, 1e6))]
+    #[arg(long, value_name = "N", value_parser = range_parser(0.1, 1e6))]
     pub(super) rate: Option<f64>,
     /// Number of sending sessions, spread across regions [default: enough to stay within the
     /// tenant's rate limit]
@@ -179,10 +179,10 @@ pub(super) struct Latency {
 pub(super) struct Throughput {
     /// Stop when p99 latency exceeds this many milliseconds [default: the first step's p50 plus
     /// 100]
-    #[arg(long, value_name = "MS", value_parser = within(0.001, 60_000.0))]
+    #[arg(long, value_name = "MS", value_parser = range_parser(0.001, 60_000.0))]
     pub(super) p99_ms: Option<f64>,
     /// Maximum messages per second
-    #[arg(long, value_name = "N", default_value_t = 1e6, value_parser = within(0.1, 1e6))]
+    #[arg(long, value_name = "N", default_value_t = 1e6, value_parser = range_parser(0.1, 1e6))]
     pub(super) rate_max: f64,
     #[command(flatten)]
     common: Common,
@@ -278,21 +278,21 @@ impl Bench {
         }
     }
 
-    pub(super) fn needs(&self) -> MeshDefaults {
-        let usual = MeshDefaults {
+    pub(super) fn mesh_defaults(&self) -> MeshDefaults {
+        let defaults = MeshDefaults {
             world: "three-regions",
             wan: false,
             fences: &["read"],
             transports: &[false],
         };
         match self {
-            Self::Latency(_) => MeshDefaults { wan: true, fences: &["read", "lease"], ..usual },
-            Self::Presence(_) => MeshDefaults { wan: true, ..usual },
+            Self::Latency(_) => MeshDefaults { wan: true, fences: &["read", "lease"], ..defaults },
+            Self::Presence(_) => MeshDefaults { wan: true, ..defaults },
             Self::Idle(_) | Self::Storm(_) => {
-                MeshDefaults { world: "one-region", transports: &[false, true], ..usual }
+                MeshDefaults { world: "one-region", transports: &[false, true], ..defaults }
             }
-            Self::History(_) => MeshDefaults { world: "one-region", ..usual },
-            Self::Throughput(_) | Self::Fanout(_) | Self::Failover(_) => usual,
+            Self::History(_) => MeshDefaults { world: "one-region", ..defaults },
+            Self::Throughput(_) | Self::Fanout(_) | Self::Failover(_) => defaults,
         }
     }
 }
@@ -302,12 +302,12 @@ impl Common {
         Duration::from_secs_f64(self.seconds.unwrap_or(seconds))
     }
 
-    pub(super) fn senders_or(&self, usual: usize) -> usize {
-        self.senders.map_or(usual, usize::from)
+    pub(super) fn senders_or(&self, default: usize) -> usize {
+        self.senders.map_or(default, usize::from)
     }
 
-    pub(super) fn receivers_or(&self, usual: usize) -> usize {
-        self.receivers.map_or(usual, |given| given as usize)
+    pub(super) fn receivers_or(&self, default: usize) -> usize {
+        self.receivers.map_or(default, |count| count as usize)
     }
 }
 

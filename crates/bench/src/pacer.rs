@@ -16,7 +16,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(100);
 pub(super) struct Pacer {
     schedule: Schedule,
     /// The number of sends that [`Pacer::next`] has returned.
-    taken: u64,
+    issued: u64,
     tick: Arc<Notify>,
 }
 
@@ -40,24 +40,24 @@ impl Schedule {
 impl Pacer {
     pub(super) fn start(start: Instant, rate: f64) -> Self {
         let (schedule, tick) = (Schedule { start, rate }, Arc::new(Notify::new()));
-        let listener = Arc::downgrade(&tick);
+        let weak_tick = Arc::downgrade(&tick);
         tokio::task::spawn_blocking(move || {
-            while let Some(()) = listener.upgrade().map(|tick| tick.notify_one()) {
+            while let Some(()) = weak_tick.upgrade().map(|tick| tick.notify_one()) {
                 let now = Instant::now();
-                let nap = schedule.first_after(now).saturating_duration_since(now);
-                std::thread::park_timeout(nap.clamp(TICK_MIN, SLEEP_MAX));
+                let delay = schedule.first_after(now).saturating_duration_since(now);
+                std::thread::park_timeout(delay.clamp(TICK_MIN, SLEEP_MAX));
             }
         });
-        Self { schedule, taken: 0, tick }
+        Self { schedule, issued: 0, tick }
     }
 
     /// Waits until the next send is due and returns its scheduled time. Cancel safe.
     pub(super) async fn next(&mut self) -> Instant {
-        let due = self.schedule.due(self.taken);
+        let due = self.schedule.due(self.issued);
         while Instant::now() < due {
             self.tick.notified().await;
         }
-        self.taken += 1;
+        self.issued += 1;
         due
     }
 }

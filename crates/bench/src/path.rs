@@ -53,7 +53,7 @@ impl<'a> PathProbe<'a> {
             let homes = 0..tenant.regions.len();
             let group =
                 |home| Group { home, durability: Durability::Region, owner: 0, members: 0..1 };
-            groups = Some(tenant.groups(&homes.map(group).collect::<Vec<_>>()).await?);
+            groups = Some(tenant.create_groups(&homes.map(group).collect::<Vec<_>>()).await?);
         }
         Ok(Self { target, pings: pings.take(tenant.regions.len()).collect(), groups })
     }
@@ -84,7 +84,7 @@ impl<'a> PathProbe<'a> {
             warm_up: Duration::ZERO,
             duration: PING_TIME,
         };
-        load.run(run, sessions, |sample| pongs[sample.flow].record(sample.took)).await;
+        load.run(run, sessions, |sample| pongs[sample.flow].record(sample.latency)).await;
         let edge = pongs.iter().map(Samples::p50).collect::<Option<Vec<_>>>()?;
         let link = match &self.groups {
             Some(groups) => estimate_links(self.target.tenant(), groups).await?,

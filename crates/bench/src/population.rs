@@ -30,7 +30,7 @@ pub(super) struct Population {
 
 impl Population {
     /// Creates the groups, without opening any sessions.
-    pub(super) async fn gather(
+    pub(super) async fn create(
         run: &Run<'_>,
         options: &options::PopulationOptions,
         conversations: u16,
@@ -41,9 +41,9 @@ impl Population {
         let sessions = run.common.receivers_or(run.common.senders_or(SESSIONS));
         let devices = usize::from(options.devices);
         let users = sessions.div_ceil(devices);
-        tenant.has_users(users)?;
+        tenant.ensure_users(users)?;
         let conversations = usize::from(options.conversations.unwrap_or(conversations));
-        report.load(
+        report.set_load(
             json!({"sessions": sessions, "users": users, "conversations_per_user": conversations}),
         );
         run.progress.step(&format!("adding {users} users to {conversations} groups each"));
@@ -58,10 +58,10 @@ impl Population {
                 members: members.clone(),
             }));
         }
-        let ids = tenant.groups(&groups).await?;
-        let cursors = (0..users.div_ceil(MEMBERS)).map(|at| {
-            let theirs = &ids[at * conversations..][..conversations];
-            Map::from_iter(theirs.iter().map(|id| (id.to_string(), json!(0)))).into()
+        let ids = tenant.create_groups(&groups).await?;
+        let cursors = (0..users.div_ceil(MEMBERS)).map(|block| {
+            let block_ids = &ids[block * conversations..][..conversations];
+            Map::from_iter(block_ids.iter().map(|id| (id.to_string(), json!(0)))).into()
         });
         let logins = (0..users).flat_map(|user| vec![tenant.login(user, 0); devices]);
         let logins = logins.take(sessions).collect();
@@ -74,7 +74,7 @@ impl Population {
         &self,
         run: &Run<'_>,
         sessions: &mut Sessions,
-        which: Range<usize>,
+        indices: Range<usize>,
         tickets: Option<&[String]>,
     ) -> Option<String> {
         let flow = |session: usize| {
@@ -88,7 +88,7 @@ impl Population {
             };
             Flow { session, sends, receivers: 0 }
         };
-        let (flows, name) = (which.map(flow).collect::<Vec<_>>(), "syncing sessions");
+        let (flows, name) = (indices.map(flow).collect::<Vec<_>>(), "syncing sessions");
         let (warm_up, duration) = (Duration::ZERO, Duration::ZERO);
         let load = Load { name, flows: &flows, pace: Pace::Once, warm_up, duration };
         warnings::check_delivery(name, &load.run(run, sessions, drop).await)

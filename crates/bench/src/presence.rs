@@ -40,13 +40,13 @@ const COLUMNS: &[Column] = &[
 pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> anyhow::Result<()> {
     let (tenant, regions) = (target.tenant(), target.tenant().regions.len());
     let needed = (run.common.rate.unwrap_or(RATE) / RATE_PER_USER).ceil() as usize;
-    let users = tenant.distinct(run.common.senders_or(needed).clamp(regions, WATCHED_MAX));
+    let users = tenant.distinct_users(run.common.senders_or(needed).clamp(regions, WATCHED_MAX));
     let rate = run.common.rate.unwrap_or(RATE).min(users as f64 * RATE_PER_USER);
     let receivers = run.common.receivers_or(1).next_multiple_of(regions);
     let duration = run.common.duration_or(SECONDS);
-    report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "users": users, "watchers": receivers}));
+    report.set_load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "users": users, "watchers": receivers}));
     let watchers = users.next_multiple_of(regions);
-    tenant.has_users(watchers + receivers)?;
+    tenant.ensure_users(watchers + receivers)?;
 
     run.progress.step("opening sessions and subscribing to presence");
     let mut sessions = Sessions::new();
@@ -61,8 +61,8 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     );
     tokio::time::sleep(SETTLE).await;
     // The probe also discards the events that the watchers have received so far.
-    let survey = PathProbe::new(target, watching).await?;
-    let before = survey
+    let probe = PathProbe::new(target, watching).await?;
+    let before = probe
         .measure(run, &mut sessions)
         .await
         .context("the control measurement got no response")?;
@@ -79,11 +79,11 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     };
     let outcome = load.run(run, &mut sessions, |sample| {
         if let Some(watcher) = sample.receiver {
-            times[tenant.region_of(sample.flow)][tenant.region_of(watcher)].record(sample.took);
+            times[tenant.region_of(sample.flow)][tenant.region_of(watcher)].record(sample.latency);
         }
     });
     let outcome = outcome.await;
-    let after = survey.measure(run, &mut sessions).await;
+    let after = probe.measure(run, &mut sessions).await;
     report.control_spread(after.as_ref().map(|after| before.spread(after)));
     report.check("presence", &outcome);
     report.warn(
@@ -101,11 +101,11 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
         matrix.set(from, to, times.p50(), control);
         let row = json!({
             "from": tenant.regions[from].name, "to": tenant.regions[to].name, "n": times.len(),
-            "p50_ms": times.p50(), "p99_ms": times.p99(), "p999_ms": times.at(0.999),
+            "p50_ms": times.p50(), "p99_ms": times.p99(), "p999_ms": times.quantile(0.999),
             "control_p50_ms": control, "ratio_p50": ratio(times.p50(), control),
             "budget_p99_ms": path.round_trip(from, to) + BUDGET_MS,
         });
-        report.row(COLUMNS, row);
+        report.add_row(COLUMNS, row);
     }
     report.matrices.push(matrix);
     let last = [("last watcher", &outcome.complete)];

@@ -7,19 +7,19 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 pub(super) struct Progress {
     bar: ProgressBar,
-    has_lines: bool,
+    prints_lines: bool,
 }
 
 impl Progress {
     pub(super) fn new() -> Self {
         let bar = ProgressBar::new(0);
         bar.enable_steady_tick(Duration::from_millis(250));
-        Self { has_lines: bar.is_hidden(), bar }
+        Self { prints_lines: bar.is_hidden(), bar }
     }
 
     /// Returns a reporter that prints nothing.
     pub(super) fn none() -> Self {
-        Self { bar: ProgressBar::hidden(), has_lines: false }
+        Self { bar: ProgressBar::hidden(), prints_lines: false }
     }
 
     /// Starts a step of unknown duration.
@@ -28,13 +28,13 @@ impl Progress {
     }
 
     /// Starts a step that lasts for `length`.
-    pub(super) fn timed(&self, name: &str, length: Duration) {
+    pub(super) fn timed_step(&self, name: &str, length: Duration) {
         self.bar.set_length(length.as_millis() as u64);
         self.bar.set_position(0);
         self.begin(name, "{elapsed_precise} {bar:30} {msg}");
     }
 
-    pub(super) fn at(&self, elapsed: Duration) {
+    pub(super) fn set_elapsed(&self, elapsed: Duration) {
         self.bar.set_position(elapsed.as_millis() as u64);
     }
 
@@ -43,7 +43,7 @@ impl Progress {
     }
 
     fn begin(&self, name: &str, template: &str) {
-        if self.has_lines {
+        if self.prints_lines {
             out::note(format_args!("bench: {name}"));
         }
         self.bar.set_style(ProgressStyle::with_template(template).expect("the template is valid"));

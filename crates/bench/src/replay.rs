@@ -47,7 +47,7 @@ pub struct Options {
     files: Vec<PathBuf>,
     /// Follow the log's timestamps, sped up by this factor [default: send as fast as messages are
     /// acknowledged]
-    #[arg(long, value_name = "X", value_parser = speed)]
+    #[arg(long, value_name = "X", value_parser = parse_speed)]
     speed: Option<f64>,
     /// Tenant to send as [default: the first tenant]
     #[arg(long, short, value_name = "TENANT")]
@@ -62,7 +62,7 @@ pub struct Options {
     data: DataDir,
 }
 
-fn speed(text: &str) -> Result<f64, String> {
+fn parse_speed(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(speed) if speed.is_finite() && speed > 0.0 => Ok(speed),
         _ => Err("expected a number greater than 0".into()),
@@ -75,7 +75,7 @@ fn speed(text: &str) -> Result<f64, String> {
 /// Fails if a file is not a valid log, the mesh is not running or stalls, or verification finds a
 /// violation.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    cli_io::runtime::wait_for(replay(options))
+    cli_io::runtime::block_on(replay(options))
 }
 
 async fn replay(options: Options) -> anyhow::Result<()> {
@@ -87,44 +87,48 @@ async fn replay(options: Options) -> anyhow::Result<()> {
         .collect::<anyhow::Result<Vec<_>>>()?;
     let access = Access::open(&dir, options.tenant.as_deref())?;
     let quiet_timeout = Duration::from_secs(options.quiet_timeout);
-    let progress = progress(options.json);
+    let progress = progress_bar(options.json);
     progress.set_message("preparing groups and members");
     let plan = Plan::new(logs, options.speed)?;
-    let plan = Arc::new(setup::set(&access, plan, quiet_timeout).await?);
+    let plan = Arc::new(setup::create_groups(&access, plan, quiet_timeout).await?);
     let ledger = Arc::new(Ledger::new(plan.clone(), access.regions().len(), quiet_timeout));
-    let bar = tokio::spawn(show(progress.clone(), ledger.clone()));
-    let played = play(&access, &plan, &ledger).await;
+    let bar = tokio::spawn(show_progress(progress.clone(), ledger.clone()));
+    let result = send_and_wait(&access, &plan, &ledger).await;
     bar.abort();
     progress.finish_and_clear();
-    let seconds = played?;
-    let verdict = verdict::reach(&access, &dir, &plan, &ledger, seconds).await?;
+    let seconds = result?;
+    let verdict = verdict::verify(&access, &dir, &plan, &ledger, seconds).await?;
     if options.json {
         out::json(&verdict.summary)?
     } else {
         out::line(verdict.to_text())?
     }
-    verdict.judge()
+    verdict.check()
 }
 
 /// Sends all messages and waits until every watcher has received them. Returns the elapsed time in
 /// seconds.
-async fn play(access: &Access, plan: &Arc<Plan>, ledger: &Arc<Ledger>) -> anyhow::Result<f64> {
+async fn send_and_wait(
+    access: &Access,
+    plan: &Arc<Plan>,
+    ledger: &Arc<Ledger>,
+) -> anyhow::Result<f64> {
     let watchers = watchers::Watchers::start(access, plan, ledger).await?;
     ledger.begin();
     tokio::select! {
-        done = senders::play(access, plan, ledger) => done?,
-        stuck = ledger.stuck() => return Err(stuck),
+        done = senders::send_all(access, plan, ledger) => done?,
+        error = ledger.wait_for_stall() => return Err(error),
     }
     tokio::select! {
         done = watchers.catch_up() => done?,
-        stuck = ledger.stuck() => return Err(stuck),
+        error = ledger.wait_for_stall() => return Err(error),
     }
     let seconds = ledger.elapsed().as_secs_f64();
     watchers.stop().await;
     Ok(seconds)
 }
 
-fn progress(json: bool) -> ProgressBar {
+fn progress_bar(json: bool) -> ProgressBar {
     if json || !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
@@ -135,20 +139,20 @@ fn progress(json: bool) -> ProgressBar {
 
 /// Updates the progress bar until aborted. Without a terminal, prints a line on stderr whenever
 /// more messages have been acknowledged.
-async fn show(bar: ProgressBar, ledger: Arc<Ledger>) {
+async fn show_progress(bar: ProgressBar, ledger: Arc<Ledger>) {
     let (has_terminal, mut last_reported) = (std::io::stderr().is_terminal(), 0);
     loop {
-        let now = ledger.now();
-        if !has_terminal && now.acked != last_reported {
-            last_reported = now.acked;
+        let snapshot = ledger.snapshot();
+        if !has_terminal && snapshot.acked != last_reported {
+            last_reported = snapshot.acked;
             out::note(format_args!(
                 "replay: {last_reported} of {} messages acknowledged",
-                now.planned
+                snapshot.planned
             ));
         }
-        bar.set_length(now.planned);
-        bar.set_position(now.acked);
-        bar.set_message(now.to_string());
+        bar.set_length(snapshot.planned);
+        bar.set_position(snapshot.acked);
+        bar.set_message(snapshot.to_string());
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
 }

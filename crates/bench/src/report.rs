@@ -52,15 +52,15 @@ impl Report {
 
     pub(super) fn describe(&mut self, target: &Target, common: &Common) {
         self.world.clone_from(&target.world);
-        self.environment.entry("mesh").or_insert_with(|| target.about.clone());
+        self.environment.entry("mesh").or_insert_with(|| target.description.clone());
         self.environment.extend(common.own.server_cpus.clone().map(|cpus| ("server CPUs", cpus)));
     }
 
-    pub(super) fn load(&mut self, load: Value) {
+    pub(super) fn set_load(&mut self, load: Value) {
         self.load = rounded(load);
     }
 
-    pub(super) fn row(&mut self, columns: &'static [Column], row: Value) {
+    pub(super) fn add_row(&mut self, columns: &'static [Column], row: Value) {
         self.columns = columns;
         self.rows.push(rounded(row));
     }
@@ -91,7 +91,7 @@ impl Report {
     }
 
     /// Records the fraction of the machine's CPU time that other programs used during the run.
-    pub(super) fn other_programs(&mut self, share: f64) {
+    pub(super) fn record_foreign_cpu(&mut self, share: f64) {
         self.environment.insert("other programs", format!("{:.0} % of the CPUs", share * 100.0));
         self.warn(warnings::check_machine_load(share));
     }
@@ -189,7 +189,7 @@ fn describe_machine(commit: &str) -> BTreeMap<&'static str, String> {
         std::env::args_os().skip(1).map(|it| it.display().to_string()).collect();
     let gib = |(_, kib): (f64, f64)| format!("{:.1} GiB", kib / 1024.0 / 1024.0);
     let now = time::UtcDateTime::now();
-    let facts = [
+    let entries = [
         ("command", Some(format!("hearth {}", arguments.join(" ")))),
         ("version", Some(format!("{}, {build}", env!("CARGO_PKG_VERSION")))),
         ("commit", Some(commit.into())),
@@ -200,7 +200,7 @@ fn describe_machine(commit: &str) -> BTreeMap<&'static str, String> {
         ("kernel", read("/proc/sys/kernel/osrelease")),
         ("began", Some(format!("{} {:02}:{:02} UTC", now.date(), now.hour(), now.minute()))),
     ];
-    facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))).collect()
+    entries.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 #[cfg(test)]
@@ -212,7 +212,8 @@ mod tests {
     fn report() -> Report {
         let mut report = Report::new("latency", "unknown");
         let columns = &[("from", "from"), ("p50_ms", "p50 ms"), ("ratio", "ratio")];
-        report.row(columns, json!({"from": "<b>\u{1b}[2J", "p50_ms": 123.456_78, "ratio": null}));
+        report
+            .add_row(columns, json!({"from": "<b>\u{1b}[2J", "p50_ms": 123.456_78, "ratio": null}));
         report.plots.push(Plot::new("<i>", "x", "y").line("<u>", vec![(1.0, 0.0)]).logarithmic());
         report.plots.push(Plot::new("empty", "x", "y").line("none", Vec::new()));
         report

@@ -18,8 +18,8 @@ impl Default for Samples {
 }
 
 impl Samples {
-    pub fn record(&mut self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+    pub fn record(&mut self, latency: Duration) {
+        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.0.record(micros).expect("the histogram resizes automatically");
     }
 
@@ -36,16 +36,16 @@ impl Samples {
     }
 
     /// Returns the latency at `quantile` in milliseconds, or `None` if there are no samples.
-    pub(super) fn at(&self, quantile: f64) -> Option<f64> {
+    pub(super) fn quantile(&self, quantile: f64) -> Option<f64> {
         (!self.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
     }
 
     pub fn p50(&self) -> Option<f64> {
-        self.at(0.5)
+        self.quantile(0.5)
     }
 
     pub fn p99(&self) -> Option<f64> {
-        self.at(0.99)
+        self.quantile(0.99)
     }
 
     pub fn mean(&self) -> Option<f64> {
@@ -56,8 +56,10 @@ impl Samples {
     /// that the sample count supports.
     pub(super) fn curve(&self) -> Vec<(f64, f64)> {
         let nines = (0..=CURVE_POINTS).map(|tenths| f64::from(tenths) / 10.0);
-        let known = nines.take_while(|nines| 10_f64.powf(*nines) <= self.len() as f64);
-        known.filter_map(|nines| Some((nines, self.at(1.0 - 10_f64.powf(-nines))?))).collect()
+        let supported = nines.take_while(|nines| 10_f64.powf(*nines) <= self.len() as f64);
+        supported
+            .filter_map(|nines| Some((nines, self.quantile(1.0 - 10_f64.powf(-nines))?)))
+            .collect()
     }
 }
 

@@ -46,19 +46,19 @@ pub(super) enum Role {
 pub(super) struct Arrival {
     pub(super) session: usize,
     pub(super) at: Instant,
-    pub(super) what: ArrivalKind,
+    pub(super) kind: ArrivalKind,
 }
 
 /// An event on a session. The numbers are those returned by [`Sessions::next_id`].
 #[derive(Debug, PartialEq)]
 pub(super) enum ArrivalKind {
     /// An ack, a pong or the end of a sync.
-    Answer(u64),
+    Response(u64),
     Message(u64),
     /// A presence change of this user.
     Presence(String),
     /// An error frame with this code.
-    Refusal(Option<u64>, String),
+    Rejected(Option<u64>, String),
     Closed,
 }
 
@@ -107,22 +107,23 @@ impl Sessions {
         logins: &[Login],
         role: Role,
     ) -> anyhow::Result<Range<usize>> {
-        let numbers = self.frames.len()..self.frames.len() + logins.len();
-        self.frames.resize(numbers.end, None);
-        self.tickets.resize(numbers.end, String::new());
-        let dials = stream::iter(numbers.clone().zip(logins));
+        let indices = self.frames.len()..self.frames.len() + logins.len();
+        self.frames.resize(indices.end, None);
+        self.tickets.resize(indices.end, String::new());
+        let dials = stream::iter(indices.clone().zip(logins));
         let dials =
             dials.map(|(session, login)| async move { (session, dial(trust, login).await) });
         let mut dials = dials.buffer_unordered(CONCURRENT_DIALS_MAX);
         while let Some((session, dialled)) = dials.next().await {
             let Connected { socket, hello, deferrals } = dialled?;
-            let (frames, waiting) = mpsc::channel(FRAMES_MAX);
+            let (frames, frames_rx) = mpsc::channel(FRAMES_MAX);
             (self.frames[session], self.tickets[session]) = (Some(frames), hello.resume);
             self.deferrals += deferrals;
             let (prefix, arrivals_tx) = (self.prefix.clone(), self.arrivals_tx.clone());
-            self.tasks.spawn(Reader { session, role, prefix, arrivals_tx }.serve(socket, waiting));
+            self.tasks
+                .spawn(Reader { session, role, prefix, arrivals_tx }.serve(socket, frames_rx));
         }
-        Ok(numbers)
+        Ok(indices)
     }
 
     /// Returns the next frame number and the ID that identifies the frame's responses.
@@ -142,7 +143,7 @@ impl Sessions {
     }
 
     /// Drops every socket without a close handshake and resets the set. Returns the resume tickets.
-    pub(super) async fn cut(&mut self) -> Vec<String> {
+    pub(super) async fn disconnect_all(&mut self) -> Vec<String> {
         self.tasks.shutdown().await;
         std::mem::replace(self, Self::new()).tickets
     }
@@ -188,14 +189,14 @@ async fn upgrade(
     let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
     match client_async_with_config(request, stream, Some(config)).await {
         Ok((socket, _)) => Ok(Ok(socket)),
-        Err(tungstenite::Error::Http(answer)) => {
-            let after = answer.headers().get(http::header::RETRY_AFTER);
-            let seconds = after.and_then(|value| value.to_str().ok()?.parse().ok());
+        Err(tungstenite::Error::Http(response)) => {
+            let retry_after = response.headers().get(http::header::RETRY_AFTER);
+            let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
             match seconds {
-                Some(seconds) if answer.status() == 503 => Ok(Err(Duration::from_secs(seconds))),
+                Some(seconds) if response.status() == 503 => Ok(Err(Duration::from_secs(seconds))),
                 _ => {
-                    let body = String::from_utf8_lossy(answer.body().as_deref().unwrap_or(&[]));
-                    bail!("status {} {}", answer.status().as_u16(), cli_io::text::sanitize(&body))
+                    let body = String::from_utf8_lossy(response.body().as_deref().unwrap_or(&[]));
+                    bail!("status {} {}", response.status().as_u16(), cli_io::text::sanitize(&body))
                 }
             }
         }
@@ -246,8 +247,8 @@ impl Reader {
                 }
                 message = socket.next() => match message {
                     Some(Ok(Message::Text(text))) => {
-                        if let Some(what) = self.read(&text) {
-                            self.report(what).await;
+                        if let Some(kind) = self.read(&text) {
+                            self.report(kind).await;
                         }
                     }
                     Some(Ok(_)) => {}
@@ -258,11 +259,11 @@ impl Reader {
         self.report(ArrivalKind::Closed).await;
     }
 
-    async fn report(&self, what: ArrivalKind) {
+    async fn report(&self, kind: ArrivalKind) {
         // The receiver is dropped when the run ends.
         let _ = self
             .arrivals_tx
-            .send(Arrival { session: self.session, at: Instant::now(), what })
+            .send(Arrival { session: self.session, at: Instant::now(), kind })
             .await;
     }
 
@@ -271,10 +272,10 @@ impl Reader {
         let id = frame.re.or(frame.client_msg_id).or(frame.payload.client_msg_id);
         let number = id.and_then(|id| id.strip_prefix(&self.prefix)?.parse().ok());
         match (frame.kind, self.role) {
-            ("message.ack" | "pong" | "sync.done", _) => number.map(ArrivalKind::Answer),
+            ("message.ack" | "pong" | "sync.done", _) => number.map(ArrivalKind::Response),
             ("message.new", Role::Receiver) => number.map(ArrivalKind::Message),
             ("presence", Role::Receiver) => frame.payload.user_id.map(ArrivalKind::Presence),
-            ("error", _) => Some(ArrivalKind::Refusal(number, frame.payload.code?.to_owned())),
+            ("error", _) => Some(ArrivalKind::Rejected(number, frame.payload.code?.to_owned())),
             _ => None,
         }
     }

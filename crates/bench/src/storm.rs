@@ -31,7 +31,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 struct Round {
-    back_ms: f64,
+    reconnect_ms: f64,
     resumed_ms: f64,
     cpu_us: Option<f64>,
     deferrals: u64,
@@ -45,42 +45,50 @@ pub(super) async fn run(
     target: &Target,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let crowd = Population::gather(run, options, CONVERSATIONS, target, report).await?;
-    let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
+    let population = Population::create(run, options, CONVERSATIONS, target, report).await?;
+    let (count, trust) = (population.logins.len(), &target.tenant().trust);
     let bare = BareServer::start(run, target).await?;
     run.progress.step("opening the sessions");
     let mut sessions = Sessions::new();
-    sessions.open(trust, &crowd.logins, Role::Sender).await?;
+    sessions.open(trust, &population.logins, Role::Sender).await?;
     let (mut rounds, quiet) = (Vec::new(), run.quietly());
     while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
         run.progress.step(&format!("storm {} of {ROUNDS}", rounds.len() + 1));
-        let mut theirs = Sessions::new();
-        bare.open(&mut theirs, count, Role::Sender).await?;
-        let (meter, begun) = (Meter::start(Some(bare.pid())), Instant::now());
-        theirs.cut().await;
-        bare.open(&mut theirs, count, Role::Sender).await?;
-        let (control_ms, [control_cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
+        let mut control = Sessions::new();
+        bare.open(&mut control, count, Role::Sender).await?;
+        let (meter, started) = (Meter::start(Some(bare.pid())), Instant::now());
+        control.disconnect_all().await;
+        bare.open(&mut control, count, Role::Sender).await?;
+        let (control_ms, [control_cpu_us, ..]) =
+            (ms_since(started), meter.micros_per_op(count as u64));
 
-        let (meter, begun) = (Meter::start(target.pid()), Instant::now());
-        let tickets = sessions.cut().await;
-        let back = sessions.open(trust, &crowd.logins, Role::Sender).await?;
-        let (back_ms, [cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
-        report.warn(crowd.sync(&quiet, &mut sessions, back, Some(&tickets)).await);
-        let (resumed_ms, deferrals) = (ms_since(begun), sessions.deferrals);
-        rounds.push(Round { back_ms, resumed_ms, cpu_us, deferrals, control_ms, control_cpu_us });
-        theirs.cut().await;
+        let (meter, started) = (Meter::start(target.pid()), Instant::now());
+        let tickets = sessions.disconnect_all().await;
+        let reopened = sessions.open(trust, &population.logins, Role::Sender).await?;
+        let (reconnect_ms, [cpu_us, ..]) = (ms_since(started), meter.micros_per_op(count as u64));
+        report.warn(population.sync(&quiet, &mut sessions, reopened, Some(&tickets)).await);
+        let (resumed_ms, deferrals) = (ms_since(started), sessions.deferrals);
+        rounds.push(Round {
+            reconnect_ms,
+            resumed_ms,
+            cpu_us,
+            deferrals,
+            control_ms,
+            control_cpu_us,
+        });
+        control.disconnect_all().await;
     }
-    let refusals = rounds.iter().map(|it| it.deferrals).max();
-    let slowness = |round: &Round| round.back_ms / round.control_ms;
-    rounds.sort_by(|a, b| slowness(a).total_cmp(&slowness(b)));
+    let max_deferrals = rounds.iter().map(|it| it.deferrals).max();
+    let ratio = |round: &Round| round.reconnect_ms / round.control_ms;
+    rounds.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
     let Some(median) = rounds.get(rounds.len() / 2) else { return Ok(()) };
     let row = json!({
-        "transport": population::transport(target), "sessions": count, "users": crowd.users,
-        "ratio": slowness(median), "back_ms": median.back_ms, "resumed_ms": median.resumed_ms,
-        "control_back_ms": median.control_ms, "refusals": refusals,
+        "transport": population::transport(target), "sessions": count, "users": population.users,
+        "ratio": ratio(median), "back_ms": median.reconnect_ms, "resumed_ms": median.resumed_ms,
+        "control_back_ms": median.control_ms, "refusals": max_deferrals,
         "cpu_us": median.cpu_us, "control_cpu_us": median.control_cpu_us,
     });
-    report.row(COLUMNS, row);
+    report.add_row(COLUMNS, row);
     report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));
     report.warn(warnings::check_sample_count(count as u64));
     report.note(
@@ -91,6 +99,6 @@ pub(super) async fn run(
     Ok(())
 }
 
-fn ms_since(begun: Instant) -> f64 {
-    begun.elapsed().as_secs_f64() * 1e3
+fn ms_since(started: Instant) -> f64 {
+    started.elapsed().as_secs_f64() * 1e3
 }

@@ -39,13 +39,13 @@ pub(super) struct Target {
     /// The name of the world.
     pub(super) world: String,
     /// A human-readable description of the mesh.
-    pub(super) about: String,
+    pub(super) description: String,
     /// At least one tenant. Only a temporary mesh can have a second, for the other fence mode.
     pub(super) tenants: Vec<Tenant>,
     pub(super) admins: AdminClient,
     /// `None` for a deployment.
     pub(super) local: Option<Local>,
-    own: Option<TemporaryMesh>,
+    temporary: Option<TemporaryMesh>,
 }
 
 /// A mesh on this machine.
@@ -67,18 +67,18 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// Fails if `--data` or `--tenant` is given and no local mesh is running.
-    pub(super) async fn choose(common: &'a Common, needs: MeshDefaults) -> anyhow::Result<Self> {
+    pub(super) async fn choose(common: &'a Common, defaults: MeshDefaults) -> anyhow::Result<Self> {
         let kind = if !common.deployment.edge.is_empty() {
             Kind::Deployment
         } else if common.own != TemporaryMeshOptions::default() {
-            Kind::Temporary(needs)
+            Kind::Temporary(defaults)
         } else {
-            match running(common).await {
+            match find_running(common).await {
                 Ok(dir) => Kind::Local(dir),
                 Err(error) if common.data.is_given() || common.tenant.is_some() => {
                     return Err(error);
                 }
-                Err(_) => Kind::Temporary(needs),
+                Err(_) => Kind::Temporary(defaults),
             }
         };
         Ok(Self { common, kind })
@@ -88,12 +88,12 @@ impl<'a> Source<'a> {
     pub(super) fn transports(&self) -> Vec<bool> {
         match (&self.kind, self.common.own.tls) {
             (Kind::Temporary(_), Some(tls)) => vec![tls],
-            (Kind::Temporary(needs), None) => needs.transports.to_vec(),
+            (Kind::Temporary(defaults), None) => defaults.transports.to_vec(),
             (Kind::Local(_) | Kind::Deployment, _) => vec![false],
         }
     }
 
-    pub(super) fn opening(&self) -> &'static str {
+    pub(super) fn progress_label(&self) -> &'static str {
         match self.kind {
             Kind::Local(_) => "connecting to the local mesh",
             Kind::Deployment => "connecting to the deployment",
@@ -111,19 +111,24 @@ impl<'a> Source<'a> {
                 let tenant = LocalMesh::find(dir)?.tenant(self.common.tenant.as_deref())?.clone();
                 let target = local(dir, &[tenant.name]).await?;
                 let fence = target.tenant().fence();
-                let fits = self.common.fence.as_deref().is_none_or(|asked| asked == fence);
+                let fence_matches =
+                    self.common.fence.as_deref().is_none_or(|requested| requested == fence);
                 ensure!(
-                    fits,
+                    fence_matches,
                     "the tenant's zone uses fence mode {fence}; use --world to start a mesh \
                      with a different mode"
                 );
                 Ok(target)
             }
             Kind::Deployment => deployment(self.common).await,
-            Kind::Temporary(needs) => {
-                let own = TemporaryMesh::start(self.common, *needs, tls).await?;
-                let target = local(own.dir(), &own.tenants).await?;
-                Ok(Target { about: own.about.clone(), own: Some(own), ..target })
+            Kind::Temporary(defaults) => {
+                let temporary = TemporaryMesh::start(self.common, *defaults, tls).await?;
+                let target = local(temporary.dir(), &temporary.tenants).await?;
+                Ok(Target {
+                    description: temporary.description.clone(),
+                    temporary: Some(temporary),
+                    ..target
+                })
             }
         }
     }
@@ -136,8 +141,8 @@ impl Target {
     }
 
     /// Returns whether this is a temporary mesh that stops when the run ends.
-    pub(super) fn is_own(&self) -> bool {
-        self.own.is_some()
+    pub(super) fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
     }
 
     pub(super) fn pid(&self) -> Option<u32> {
@@ -145,11 +150,11 @@ impl Target {
     }
 }
 
-async fn running(common: &Common) -> anyhow::Result<PathBuf> {
+async fn find_running(common: &Common) -> anyhow::Result<PathBuf> {
     let dir = common.data.path()?;
     let control = Control::open(&dir)?;
-    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, control.regions()).await;
-    answer.context("the local mesh is not responding")??;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, control.regions()).await;
+    response.context("the local mesh is not responding")??;
     Ok(dir)
 }
 
@@ -161,8 +166,8 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
     let mut tenants = Vec::new();
     for name in names {
         let zone = &mesh.tenant(Some(name))?.zone;
-        let inside = mesh.regions.iter().filter(|region| region.zones.contains(zone));
-        let regions = inside.map(|it| Region { name: it.name.clone(), edges: it.edge_urls() });
+        let in_zone = mesh.regions.iter().filter(|region| region.zones.contains(zone));
+        let regions = in_zone.map(|it| Region { name: it.name.clone(), edges: it.edge_urls() });
         let is_leased = world.zone_by_name(zone).is_some_and(|zone| zone.fence == Fence::Lease);
         let users = Users::signed(access::issuer(dir)?, name.parse()?)?;
         tenants
@@ -170,30 +175,30 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
     }
     Ok(Target {
         world: world.name,
-        about: "the local mesh, on the embedded store".into(),
+        description: "the local mesh, on the embedded store".into(),
         tenants,
         admins: AdminClient::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
         local: Some(Local { dir: dir.to_owned(), pid: mesh.pid }),
-        own: None,
+        temporary: None,
     })
 }
 
 async fn deployment(common: &Common) -> anyhow::Result<Target> {
-    let given = &common.deployment;
+    let options = &common.deployment;
     let read = |file: &PathBuf| {
         std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
     };
-    let trust = match &given.ca {
+    let trust = match &options.ca {
         Some(file) => {
             Trust::authorities(&read(file)?).with_context(|| file.display().to_string())?
         }
         None => Trust::system(),
     };
-    let text = given.token_file.as_ref().map(read).transpose()?.unwrap_or_default();
+    let text = options.token_file.as_ref().map(read).transpose()?.unwrap_or_default();
     let tokens: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
     let Some(token) = tokens.first() else { bail!("the token file is empty") };
     let mut regions: Vec<Region> = Vec::new();
-    for url in given.edge.iter().cloned() {
+    for url in options.edge.iter().cloned() {
         let login = Login { url: url.clone(), token: token.clone() };
         let name = match sessions::dial(&trust, &login).await {
             Err(error) if format!("{error:#}").contains("UnknownIssuer") => {
@@ -206,19 +211,19 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
             None => regions.push(Region { name, edges: vec![url] }),
         }
     }
-    let users = Users::given(tokens, &regions[0].edges[0], &trust).await?;
+    let users = Users::from_tokens(tokens, &regions[0].edges[0], &trust).await?;
     let is_leased = common.fence.as_deref() == Some("lease");
-    let admins = AdminClient::new(given.admin.clone());
+    let admins = AdminClient::new(options.admin.clone());
     ensure!(
-        given.admin.is_empty() || !admins.round_trips().await.is_empty(),
+        options.admin.is_empty() || !admins.round_trips().await.is_empty(),
         "none of the --admin endpoints responded"
     );
     Ok(Target {
         world: "deployment".into(),
-        about: format!("a deployment, with edges given for {} regions", regions.len()),
+        description: format!("a deployment, with edges given for {} regions", regions.len()),
         tenants: vec![Tenant::new(regions, is_leased, trust, users).await?],
         admins,
         local: None,
-        own: None,
+        temporary: None,
     })
 }

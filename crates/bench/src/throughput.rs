@@ -64,7 +64,7 @@ struct Measurement {
 
 struct Step {
     pace: Pace,
-    ours: Measurement,
+    hearth: Measurement,
     control: Measurement,
     traffic: Option<Traffic>,
 }
@@ -77,37 +77,37 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let tenant = target.tenant();
     let enough = tenant.senders_for(RATE_UNDER_A_LIMIT.min(options.rate_max));
-    let senders = run.common.senders_or(tenant.distinct(SENDERS.max(enough)));
-    let (allowed, duration) = (tenant.rate_of(senders), run.common.duration_or(SECONDS));
-    report.load(json!({"senders": senders, "seconds": duration.as_secs_f64(), "durability": tenant.strongest()}));
+    let senders = run.common.senders_or(tenant.distinct_users(SENDERS.max(enough)));
+    let (allowed, duration) = (tenant.max_rate(senders), run.common.duration_or(SECONDS));
+    report.set_load(json!({"senders": senders, "seconds": duration.as_secs_f64(), "durability": tenant.strongest()}));
     run.progress.step("creating groups and sessions");
     let bare = BareServer::start(run, target).await?;
-    let mut sides = sides(target, &bare, senders).await?;
-    let began_ms = tasks::clock::unix_ms();
+    let mut sides = subjects(target, &bare, senders).await?;
+    let start_ms = tasks::clock::unix_ms();
 
     let (mut steps, mut bound) = (Vec::new(), options.p99_ms);
     let mut rate = run.common.rate.unwrap_or(FIRST_RATE.min(allowed));
     while !run.stop.is_cancelled() {
-        let step = Step::take(run, target, &mut sides, Pace::Open { rate }, duration).await;
-        let outcome = &step.ours.outcome;
+        let step = Step::measure(run, target, &mut sides, Pace::Open { rate }, duration).await;
+        let outcome = &step.hearth.outcome;
         let bound = *bound.get_or_insert(outcome.complete.p50().unwrap_or(0.0) + BOUND_MS);
         let name = format!("{rate:.0} per second");
         let is_served = warnings::check_delivery(&name, outcome).is_none();
-        let holds = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
-        if holds {
+        let passed = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
+        if passed {
             report.check(&name, outcome);
         } else {
             report.warn(warnings::check_last_step(&name, outcome, bound));
         }
         step.row(report);
         steps.push(step);
-        if !holds {
-            let how = if is_served {
+        if !passed {
+            let reason = if is_served {
                 format!("p99 exceeded {bound:.0} ms")
             } else {
                 "some sends failed".into()
             };
-            report.note(format!("The ramp-up stopped at {name}: {how}."));
+            report.note(format!("The ramp-up stopped at {name}: {reason}."));
             break;
         }
         rate *= 2.0;
@@ -121,7 +121,7 @@ pub(super) async fn run(
     report.warn(
         steps
             .first()
-            .and_then(|step| warnings::check_sample_count(step.ours.outcome.complete.len())),
+            .and_then(|step| warnings::check_sample_count(step.hearth.outcome.complete.len())),
     );
     plot(report, &steps);
     if allowed >= CLOSED_RATE_MAX * senders as f64 {
@@ -129,7 +129,7 @@ pub(super) async fn run(
     } else {
         report.note("The closed loop was skipped, because its senders would exceed the tenant's rate limit.");
     }
-    if let Some(events) = target.admins.events_since(began_ms).await {
+    if let Some(events) = target.admins.events_since(start_ms).await {
         let deaths = events.iter().filter(|event| event.kind == "node.down").count();
         report.note(format!("Nodes falsely declared dead during the load: {deaths}."));
     }
@@ -141,20 +141,25 @@ pub(super) async fn run(
 }
 
 /// Sets up Hearth and the control. All senders and their conversations are in the first region.
-async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Result<[Subject; 2]> {
+async fn subjects(
+    target: &Target,
+    bare: &BareServer,
+    senders: usize,
+) -> anyhow::Result<[Subject; 2]> {
     let (tenant, durability) = (target.tenant(), target.tenant().strongest());
     let group = |owner| Group { home: 0, durability, owner, members: owner..owner + 1 };
-    let ids = tenant.groups(&(0..senders).map(group).collect::<Vec<_>>()).await?;
-    let side = |name, pid| {
+    let ids = tenant.create_groups(&(0..senders).map(group).collect::<Vec<_>>()).await?;
+    let subject = |name, pid| {
         let sends = ids.iter().map(|id| Sends::Messages(id.to_string()));
         let flows = sends.enumerate().map(|(session, sends)| Flow { session, sends, receivers: 0 });
         Subject { name, pid, sessions: Sessions::new(), flows: flows.collect() }
     };
-    let (mut ours, mut control) = (side("hearth", target.pid()), side("control", Some(bare.pid())));
+    let (mut hearth, mut control) =
+        (subject("hearth", target.pid()), subject("control", Some(bare.pid())));
     let logins: Vec<_> = (0..senders).map(|user| tenant.login(user, 0)).collect();
-    ours.sessions.open(&tenant.trust, &logins, Role::Sender).await?;
+    hearth.sessions.open(&tenant.trust, &logins, Role::Sender).await?;
     bare.open(&mut control.sessions, senders, Role::Sender).await?;
-    Ok([ours, control])
+    Ok([hearth, control])
 }
 
 /// Runs a closed loop with one message in flight per sender, and reports the round with the median
@@ -162,30 +167,30 @@ async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Re
 async fn closed_loop(
     run: &Run<'_>,
     target: &Target,
-    sides: &mut [Subject; 2],
+    subjects: &mut [Subject; 2],
     duration: Duration,
     report: &mut Report,
 ) {
-    let (pace, mut rounds) = (Pace::Closed { window: sides[0].flows.len() }, Vec::new());
+    let (pace, mut rounds) = (Pace::Closed { window: subjects[0].flows.len() }, Vec::new());
     while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
-        rounds.push(Step::take(run, target, sides, pace, duration).await);
+        rounds.push(Step::measure(run, target, subjects, pace, duration).await);
     }
     rounds
         .iter()
-        .for_each(|it| report.warn(warnings::check_delivery("closed loop", &it.ours.outcome)));
+        .for_each(|it| report.warn(warnings::check_delivery("closed loop", &it.hearth.outcome)));
     rounds.retain(|round| round.ratio().is_some());
     let controls: Vec<_> = rounds.iter().map(|round| round.control.outcome.rate()).collect();
     report.control_spread(spread(&controls));
     rounds.sort_by(|a, b| a.ratio().partial_cmp(&b.ratio()).expect("no ratio is NaN"));
     if let Some(round) = rounds.get(rounds.len() / 2) {
-        report.check("closed loop", &round.ours.outcome);
+        report.check("closed loop", &round.hearth.outcome);
         report.check("closed loop of the control", &round.control.outcome);
         round.row(report);
     }
 }
 
 impl Subject {
-    async fn take(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Measurement {
+    async fn measure(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Measurement {
         let name = match pace {
             Pace::Open { rate } => format!("{}: {rate:.0} per second", self.name),
             Pace::Closed { .. } | Pace::Once => format!("{}: closed loop", self.name),
@@ -193,29 +198,30 @@ impl Subject {
         let load = Load { name: &name, flows: &self.flows, pace, warm_up: WARM_UP, duration };
         let meter = Meter::start(self.pid);
         let outcome = load.run(run, &mut self.sessions, drop).await;
-        Measurement { cpu_us: meter.micros_each(outcome.sent), outcome }
+        Measurement { cpu_us: meter.micros_per_op(outcome.sent), outcome }
     }
 }
 
 impl Step {
-    async fn take(
+    async fn measure(
         run: &Run<'_>,
         target: &Target,
-        [ours, control]: &mut [Subject; 2],
+        [hearth, control]: &mut [Subject; 2],
         pace: Pace,
         duration: Duration,
     ) -> Self {
         // Run the control first, so that Hearth's background work after its acks does not slow it
         // down.
-        let control = control.take(run, pace, duration.min(CONTROL_TIME_MAX)).await;
+        let control = control.measure(run, pace, duration.min(CONTROL_TIME_MAX)).await;
         let before = target.admins.traffic().await;
-        let ours = ours.take(run, pace, duration).await;
-        let traffic = Traffic::each(target.admins.traffic().await, before, ours.outcome.sent);
-        Self { pace, ours, control, traffic }
+        let hearth = hearth.measure(run, pace, duration).await;
+        let traffic =
+            Traffic::per_message(target.admins.traffic().await, before, hearth.outcome.sent);
+        Self { pace, hearth, control, traffic }
     }
 
     fn ratio(&self) -> Option<f64> {
-        ratio(Some(self.ours.outcome.rate()), Some(self.control.outcome.rate()))
+        ratio(Some(self.hearth.outcome.rate()), Some(self.control.outcome.rate()))
     }
 
     fn offered(&self) -> Option<f64> {
@@ -226,42 +232,42 @@ impl Step {
     }
 
     fn row(&self, report: &mut Report) {
-        let (ours, control) = (&self.ours.outcome, &self.control.outcome);
-        if ours.sent == 0 {
+        let (hearth, control) = (&self.hearth.outcome, &self.control.outcome);
+        if hearth.sent == 0 {
             return;
         }
-        let [cpu, edge, core, store] = self.ours.cpu_us;
+        let [cpu, edge, core, store] = self.hearth.cpu_us;
         let row = json!({
             "loop": if self.offered().is_some() { "open" } else { "closed" },
-            "offered_per_s": self.offered(), "n": ours.complete.len(), "ratio": self.ratio(),
-            "acks_per_s": ours.rate(), "control_acks_per_s": control.rate(),
-            "refused": ours.refused.values().sum::<u64>(),
-            "p50_ms": ours.complete.p50(), "p99_ms": ours.complete.p99(),
+            "offered_per_s": self.offered(), "n": hearth.complete.len(), "ratio": self.ratio(),
+            "acks_per_s": hearth.rate(), "control_acks_per_s": control.rate(),
+            "refused": hearth.rejected.values().sum::<u64>(),
+            "p50_ms": hearth.complete.p50(), "p99_ms": hearth.complete.p99(),
             "control_p50_ms": control.complete.p50(), "control_p99_ms": control.complete.p99(),
-            "ratio_p50": ratio(ours.complete.p50(), control.complete.p50()),
+            "ratio_p50": ratio(hearth.complete.p50(), control.complete.p50()),
             "cpu_us": cpu, "edge_cpu_us": edge, "core_cpu_us": core, "store_cpu_us": store,
             "control_cpu_us": self.control.cpu_us[0],
-            "mesh_bytes": self.traffic.map(|it| it.bytes_inside + it.bytes_across),
-            "ocean_bytes": self.traffic.map(|it| it.bytes_across),
+            "mesh_bytes": self.traffic.map(|it| it.local_bytes + it.cross_region_bytes),
+            "ocean_bytes": self.traffic.map(|it| it.cross_region_bytes),
         });
-        report.row(COLUMNS, row);
+        report.add_row(COLUMNS, row);
     }
 }
 
 fn plot(report: &mut Report, steps: &[Step]) {
-    let line = |figure: fn(&Step) -> Option<f64>| {
-        steps.iter().filter_map(|step| step.offered().zip(figure(step))).collect()
+    let line = |metric: fn(&Step) -> Option<f64>| {
+        steps.iter().filter_map(|step| step.offered().zip(metric(step))).collect()
     };
     let latency = Plot::new("Send to ack, by rate", "messages per second", "ms")
-        .line("p50", line(|step| step.ours.outcome.complete.p50()))
-        .line("p99", line(|step| step.ours.outcome.complete.p99()))
+        .line("p50", line(|step| step.hearth.outcome.complete.p50()))
+        .line("p99", line(|step| step.hearth.outcome.complete.p99()))
         .line("control p50", line(|step| step.control.outcome.complete.p50()))
         .line("control p99", line(|step| step.control.outcome.complete.p99()));
     let cpu = Plot::new("CPU time per message, by rate", "messages per second", "us")
-        .line("all", line(|step| step.ours.cpu_us[0]))
-        .line("edge", line(|step| step.ours.cpu_us[1]))
-        .line("core", line(|step| step.ours.cpu_us[2]))
-        .line("store", line(|step| step.ours.cpu_us[3]))
+        .line("all", line(|step| step.hearth.cpu_us[0]))
+        .line("edge", line(|step| step.hearth.cpu_us[1]))
+        .line("core", line(|step| step.hearth.cpu_us[2]))
+        .line("store", line(|step| step.hearth.cpu_us[3]))
         .line("control", line(|step| step.control.cpu_us[0]));
     report.plots.extend([latency.logarithmic(), cpu.logarithmic()]);
 }

@@ -17,11 +17,11 @@ enum Component {
 }
 
 impl Threads {
-    fn of(pid: Option<u32>) -> Option<Self> {
+    fn read(pid: Option<u32>) -> Option<Self> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", pid?)).ok()?.flatten();
         let used = threads.filter_map(|thread| {
             let name = read_to_string(thread.path().join("comm")).ok()?;
-            Some((thread.path(), (part(&name), cpu_ns(&thread.path())?)))
+            Some((thread.path(), (classify(&name), cpu_ns(&thread.path())?)))
         });
         Some(Self(used.collect())).filter(|threads| !threads.0.is_empty())
     }
@@ -29,7 +29,8 @@ impl Threads {
     /// Returns the CPU time in microseconds since `before`, for one component or for all. Threads
     /// that have exited are not counted.
     fn micros_since(&self, before: &Self, only: Option<Component>) -> f64 {
-        let threads = self.0.iter().filter(|(_, (part, _))| only.is_none_or(|only| only == *part));
+        let threads =
+            self.0.iter().filter(|(_, (component, _))| only.is_none_or(|only| only == *component));
         let since = |(thread, (_, ns)): (_, &(Component, u64))| {
             ns.saturating_sub(before.0.get::<PathBuf>(thread).map_or(0, |(_, ns)| *ns))
         };
@@ -45,21 +46,21 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn start(pid: Option<u32>) -> Self {
-        Self { pid, before: Threads::of(pid) }
+        Self { pid, before: Threads::read(pid) }
     }
 
     /// Returns the CPU time per operation in microseconds, as `[total, edges, cores, store]`.
-    pub(super) fn micros_each(self, operations: u64) -> [Option<f64>; 4] {
-        let both = Threads::of(self.pid).zip(self.before).filter(|_| operations > 0);
+    pub(super) fn micros_per_op(self, operations: u64) -> [Option<f64>; 4] {
+        let snapshots = Threads::read(self.pid).zip(self.before).filter(|_| operations > 0);
         [None, Some(Component::Edge), Some(Component::Core), Some(Component::Store)].map(|only| {
-            let (now, before) = both.as_ref()?;
+            let (now, before) = snapshots.as_ref()?;
             Some(now.micros_since(before, only) / operations as f64)
         })
     }
 }
 
 /// Classifies a thread by its name. `hearth up` names threads after their node.
-fn part(thread: &str) -> Component {
+fn classify(thread: &str) -> Component {
     if thread.contains("/edge/") {
         Component::Edge
     } else if thread.contains("/core/") {
@@ -92,7 +93,7 @@ pub(super) struct CpuTicks {
 impl CpuTicks {
     pub(super) fn now(mesh: Option<u32>) -> Option<Self> {
         let numbers = |text: &str| text.split(' ').filter_map(|it| it.parse().ok()).collect();
-        let of_process = |pid: u32| {
+        let process_ticks = |pid: u32| {
             let text = read_to_string(format!("/proc/{pid}/stat")).ok()?;
             let fields: Vec<f64> = numbers(text.rsplit_once(')')?.1);
             // utime, stime, cutime, cstime of proc_pid_stat(5).
@@ -104,8 +105,8 @@ impl CpuTicks {
             all,
             foreign: all
                 - idle
-                - of_process(std::process::id())?
-                - mesh.and_then(of_process).unwrap_or(0.0),
+                - process_ticks(std::process::id())?
+                - mesh.and_then(process_ticks).unwrap_or(0.0),
         })
     }
 

@@ -18,7 +18,7 @@ const GENERATOR_MEMORY_MAX: f64 = 0.5;
 
 /// Checks that the load generator kept up with its schedule.
 pub(super) fn check_generator(load: &str, outcome: &Outcome) -> Option<String> {
-    let late = |quantile, max| outcome.lateness.at(quantile).filter(|ms| *ms > max);
+    let late = |quantile, max| outcome.lateness.quantile(quantile).filter(|ms| *ms > max);
     if let Some(share) = outcome.generator_cpu.filter(|share| *share > GENERATOR_CPU_MAX) {
         let percent = share * 100.0;
         return Some(format!(
@@ -31,17 +31,17 @@ pub(super) fn check_generator(load: &str, outcome: &Outcome) -> Option<String> {
 
 /// Checks that no send was rejected, lost or duplicated, and that no session was closed.
 pub(super) fn check_delivery(load: &str, outcome: &Outcome) -> Option<String> {
-    let refused = outcome.refused.iter().map(|(code, count)| format!("{count} rejected ({code})"));
-    let mut troubles: Vec<_> = refused.collect();
-    for (count, what) in [
+    let refused = outcome.rejected.iter().map(|(code, count)| format!("{count} rejected ({code})"));
+    let mut errors: Vec<_> = refused.collect();
+    for (count, label) in [
         (outcome.incomplete, "never completed"),
-        (outcome.doubles, "arrived twice"),
+        (outcome.duplicates, "arrived twice"),
         (outcome.closed, "sessions closed"),
     ] {
-        troubles.extend((count > 0).then(|| format!("{count} {what}")));
+        errors.extend((count > 0).then(|| format!("{count} {label}")));
     }
-    let troubles = Some(troubles.join(", ")).filter(|troubles| !troubles.is_empty())?;
-    Some(format!("{load}: out of {} sends, {troubles}", outcome.sent))
+    let errors = Some(errors.join(", ")).filter(|errors| !errors.is_empty())?;
+    Some(format!("{load}: out of {} sends, {errors}", outcome.sent))
 }
 
 /// Checks that the ramp-up ended because the mesh was saturated. In that last step, the mesh may
@@ -50,7 +50,7 @@ pub(super) fn check_delivery(load: &str, outcome: &Outcome) -> Option<String> {
 pub(super) fn check_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> Option<String> {
     if outcome.closed > 0
         || outcome.complete.is_empty()
-        || outcome.refused.contains_key("rate_limited")
+        || outcome.rejected.contains_key("rate_limited")
     {
         return check_delivery(load, outcome);
     }
@@ -82,10 +82,10 @@ pub(super) fn check_machine_load(foreign_share: f64) -> Option<String> {
 
 /// Checks the load generator's memory use, given its peak and the machine's total in KiB.
 pub(super) fn check_memory(memory: Option<(f64, f64)>) -> Option<String> {
-    let (held, _) = memory.filter(|(held, all)| held / all > GENERATOR_MEMORY_MAX)?;
+    let (peak, _) = memory.filter(|(peak, total)| peak / total > GENERATOR_MEMORY_MAX)?;
     Some(format!(
         "the load generator used {:.0} MiB, more than half of the machine's memory",
-        held / 1024.0
+        peak / 1024.0
     ))
 }
 
@@ -110,7 +110,7 @@ mod tests {
     fn failed_sends_are_counted_by_kind() {
         assert_eq!(check_delivery("load", &Outcome::default()), None);
         let refused = [("overloaded".to_owned(), 2)].into();
-        let outcome = Outcome { sent: 9, refused, incomplete: 1, ..Outcome::default() };
+        let outcome = Outcome { sent: 9, rejected: refused, incomplete: 1, ..Outcome::default() };
         let expected_warning = "load: out of 9 sends, 2 rejected (overloaded), 1 never completed";
         assert_eq!(check_delivery("load", &outcome).unwrap(), expected_warning);
     }
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_ramp_up_may_end_in_rejections_but_not_in_closed_sessions() {
         let refused = [("overloaded".to_owned(), 2)].into();
-        let mut outcome = Outcome { refused, ..Outcome::default() };
+        let mut outcome = Outcome { rejected: refused, ..Outcome::default() };
         outcome.complete.record(Duration::from_millis(200));
         assert_eq!(check_last_step("load", &outcome, 100.0), None);
         outcome.lateness.record(Duration::from_millis(60));

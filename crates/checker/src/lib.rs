@@ -25,7 +25,7 @@ use wire::command::Ack;
 use wire::{ClientMsgId, ConversationId, Epoch, UserId};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use report::{Count, Finding, Report};
+pub use report::{Counter, Finding, Report};
 
 /// A message as received by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Observed {
 impl Observed {
     /// Returns the message in `change`, or `None` for other events.
     #[must_use]
-    pub fn of(change: &Change) -> Option<Self> {
+    pub fn from_change(change: &Change) -> Option<Self> {
         let Event::Message(message) = &change.event else { return None };
         Some(Self {
             seq: message.seq,
@@ -61,7 +61,7 @@ impl Observed {
     /// Converts a message sent by an edge, live or from history. Returns `None` if it has no valid
     /// sender or `client_msg_id`.
     #[must_use]
-    pub fn of_payload(message: &MessagePayload) -> Option<Self> {
+    pub fn from_payload(message: &MessagePayload) -> Option<Self> {
         Some(Self {
             seq: message.seq,
             ver: message.ver,
@@ -145,10 +145,10 @@ impl Checker {
         body: &str,
     ) {
         let history = self.conversations.entry(conversation).or_default();
-        let name = (sender.clone(), id.clone());
-        if history.sends.insert(name.clone(), Send { body_hash: body_hash(body) }).is_none() {
+        let send_id = (sender.clone(), id.clone());
+        if history.sends.insert(send_id.clone(), Send { body_hash: body_hash(body) }).is_none() {
             self.sent += 1;
-            history.lanes.entry(lane).or_default().push(name);
+            history.lanes.entry(lane).or_default().push(send_id);
         }
     }
 
@@ -170,7 +170,7 @@ impl Checker {
         if may_fork && ack.epoch > last.epoch {
             acks.push(ack.clone());
         } else {
-            let finding = Finding::AckChanged { was: last.seq, now: ack.seq };
+            let finding = Finding::AckChanged { old: last.seq, new: ack.seq };
             self.report.add(conversation, finding, 1);
         }
     }
@@ -180,21 +180,21 @@ impl Checker {
     pub fn observed(&mut self, observer: &str, conversation: ConversationId, message: &Observed) {
         let history = self.conversations.entry(conversation).or_default();
         let seq = message.seq;
-        let place = history.place(message.epoch, seq);
+        let position = history.position(message.epoch, seq);
         let state = match history.observers.get_mut(observer) {
             Some(state) => state,
             None => history.observers.entry(observer.to_owned()).or_default(),
         };
         let observer = || observer.to_owned();
-        if !state.seen.insert(place) {
-            self.report.add(conversation, Finding::ShownTwice { seq, observer: observer() }, 1);
-        } else if place < state.last {
+        if !state.seen.insert(position) {
+            self.report.add(conversation, Finding::DeliveredTwice { seq, observer: observer() }, 1);
+        } else if position < state.last {
             let finding = Finding::OutOfOrder { seq, after: state.last.1, observer: observer() };
             self.report.add(conversation, finding, 1);
         }
-        state.last = state.last.max(place);
-        let known = history.messages.entry(place).or_insert_with(|| message.clone());
-        if *known != *message {
+        state.last = state.last.max(position);
+        let first_seen = history.messages.entry(position).or_insert_with(|| message.clone());
+        if *first_seen != *message {
             self.report.add(conversation, Finding::Disagreement { seq, observer: observer() }, 1);
         }
     }
@@ -215,9 +215,9 @@ impl Checker {
         for (&conversation, history) in &self.conversations {
             report.acked += history.acks.len() as u64;
             let surviving = history.surviving();
-            let places = history.check_once(conversation, &surviving, &mut report);
-            history.check_acks(conversation, &places, &mut report);
-            history.check_order(conversation, &surviving, &places, &mut report);
+            let positions = history.check_duplicates(conversation, &surviving, &mut report);
+            history.check_acks(conversation, &positions, &mut report);
+            history.check_order(conversation, &surviving, &positions, &mut report);
             history.check_observers(conversation, &surviving, &mut report);
         }
         report
@@ -225,44 +225,44 @@ impl Checker {
 }
 
 impl History {
-    fn place(&self, epoch: Epoch, seq: u64) -> MessagePosition {
+    fn position(&self, epoch: Epoch, seq: u64) -> MessagePosition {
         (if self.may_fork { epoch } else { Epoch(0) }, seq)
     }
 
     /// Returns the positions that no higher epoch has overwritten, by seq.
     fn surviving(&self) -> BTreeMap<u64, MessagePosition> {
         let mut surviving = BTreeMap::new();
-        let (mut ends, mut epoch, mut lowest) = (u64::MAX, Epoch(u64::MAX), u64::MAX);
-        for &place in self.messages.keys().rev() {
-            if place.0 != epoch {
-                (ends, epoch) = (lowest, place.0);
+        let (mut cutoff, mut epoch, mut lowest) = (u64::MAX, Epoch(u64::MAX), u64::MAX);
+        for &position in self.messages.keys().rev() {
+            if position.0 != epoch {
+                (cutoff, epoch) = (lowest, position.0);
             }
-            lowest = lowest.min(place.1);
-            if place.1 < ends {
-                surviving.insert(place.1, place);
+            lowest = lowest.min(position.1);
+            if position.1 < cutoff {
+                surviving.insert(position.1, position);
             }
         }
         surviving
     }
 
     /// Checks that each send produced at most one message. Returns the final position of each send.
-    fn check_once(
+    fn check_duplicates(
         &self,
         conversation: ConversationId,
         surviving: &BTreeMap<u64, MessagePosition>,
         report: &mut Report,
     ) -> HashMap<SendId, MessagePosition> {
-        let mut places: HashMap<SendId, MessagePosition> = HashMap::new();
-        for (seq, place) in surviving {
-            let message = &self.messages[place];
-            let first = *places
+        let mut positions: HashMap<SendId, MessagePosition> = HashMap::new();
+        for (seq, position) in surviving {
+            let message = &self.messages[position];
+            let first = *positions
                 .entry((message.sender.clone(), message.client_msg_id.clone()))
-                .or_insert(*place);
-            if first != *place {
+                .or_insert(*position);
+            if first != *position {
                 report.add(conversation, Finding::SentTwice { seqs: (first.1, *seq) }, 1);
             }
         }
-        places
+        positions
     }
 
     /// Checks that each ack matches the message observed at its position, and that each
@@ -270,23 +270,24 @@ impl History {
     fn check_acks(
         &self,
         conversation: ConversationId,
-        places: &HashMap<SendId, MessagePosition>,
+        positions: &HashMap<SendId, MessagePosition>,
         report: &mut Report,
     ) {
-        for (name, acks) in &self.acks {
+        for (send_id, acks) in &self.acks {
             let observer = || "the ack".to_owned();
-            let final_position = places.get(name);
+            let final_position = positions.get(send_id);
             for ack in acks {
                 let seq = ack.seq;
-                let Some(message) = self.messages.get(&self.place(ack.epoch, seq)) else {
+                let Some(message) = self.messages.get(&self.position(ack.epoch, seq)) else {
                     continue;
                 };
-                let ours = (&message.sender, &message.client_msg_id) == (&name.0, &name.1);
+                let same_send =
+                    (&message.sender, &message.client_msg_id) == (&send_id.0, &send_id.1);
                 let same_body =
-                    self.sends.get(name).is_none_or(|sent| sent.body_hash == message.body_hash);
-                if !ours && final_position.is_none() && !self.may_fork {
+                    self.sends.get(send_id).is_none_or(|sent| sent.body_hash == message.body_hash);
+                if !same_send && final_position.is_none() && !self.may_fork {
                     report.add(conversation, Finding::Lost { seq, observer: observer() }, 1);
-                } else if !ours || !same_body || message.epoch != ack.epoch {
+                } else if !same_send || !same_body || message.epoch != ack.epoch {
                     report.add(
                         conversation,
                         Finding::Disagreement { seq, observer: observer() },
@@ -306,12 +307,20 @@ impl History {
             let is_wrong =
                 if recovered { is_at(first) && !first.duplicate } else { !acks.iter().any(is_at) };
             if is_wrong {
-                report.add(conversation, Finding::Flag { seq: final_position.1, recovered }, 1);
+                report.add(
+                    conversation,
+                    Finding::WrongRecoveryMark { seq: final_position.1, recovered },
+                    1,
+                );
             }
         }
         if !self.may_fork {
             for message in self.messages.values().filter(|message| message.recovered) {
-                report.add(conversation, Finding::Flag { seq: message.seq, recovered: true }, 1);
+                report.add(
+                    conversation,
+                    Finding::WrongRecoveryMark { seq: message.seq, recovered: true },
+                    1,
+                );
             }
         }
     }
@@ -322,31 +331,34 @@ impl History {
         &self,
         conversation: ConversationId,
         surviving: &BTreeMap<u64, MessagePosition>,
-        places: &HashMap<SendId, MessagePosition>,
+        positions: &HashMap<SendId, MessagePosition>,
         report: &mut Report,
     ) {
-        let mut before: Option<&Observed> = None;
-        for message in surviving.values().map(|place| &self.messages[place]) {
-            if before
-                .is_some_and(|before| message.ver <= before.ver || message.epoch < before.epoch)
-            {
-                report.add(conversation, Finding::WentBack { seq: message.seq }, 1);
+        let mut previous: Option<&Observed> = None;
+        for message in surviving.values().map(|position| &self.messages[position]) {
+            if previous.is_some_and(|previous| {
+                message.ver <= previous.ver || message.epoch < previous.epoch
+            }) {
+                report.add(conversation, Finding::VersionRegressed { seq: message.seq }, 1);
             }
-            before = Some(message);
+            previous = Some(message);
         }
-        let was_recovered = |name: &SendId, place: &MessagePosition| {
-            let first = self.acks.get(name).and_then(|acks| acks.first());
-            self.messages[place].recovered
-                || self.may_fork && first.is_some_and(|ack| (ack.epoch, ack.seq) != *place)
+        let was_recovered = |send_id: &SendId, position: &MessagePosition| {
+            let earlier = self.acks.get(send_id).and_then(|acks| acks.first());
+            self.messages[position].recovered
+                || self.may_fork && earlier.is_some_and(|ack| (ack.epoch, ack.seq) != *position)
         };
         for lane in self.lanes.values() {
-            let mut first = 0;
-            let there = lane.iter().filter_map(|name| Some((name, places.get(name)?)));
-            for (_, &(_, then)) in there.filter(|(name, place)| !was_recovered(name, place)) {
-                if then < first {
-                    report.add(conversation, Finding::LaneTurned { first, then }, 1);
+            let mut earlier = 0;
+            let delivered =
+                lane.iter().filter_map(|send_id| Some((send_id, positions.get(send_id)?)));
+            for (_, &(_, later)) in
+                delivered.filter(|(send_id, position)| !was_recovered(send_id, position))
+            {
+                if later < earlier {
+                    report.add(conversation, Finding::LaneReordered { earlier, later }, 1);
                 }
-                first = first.max(then);
+                earlier = earlier.max(later);
             }
         }
     }
@@ -360,26 +372,30 @@ impl History {
     ) {
         let acks = self.acks.values().flatten();
         let acked: HashSet<MessagePosition> =
-            acks.map(|ack| self.place(ack.epoch, ack.seq)).collect();
+            acks.map(|ack| self.position(ack.epoch, ack.seq)).collect();
         // Without forks, an ack alone proves that the message exists.
         let head_acked =
-            acked.iter().map(|place| place.1).max().filter(|_| !self.may_fork).unwrap_or(0);
+            acked.iter().map(|position| position.1).max().filter(|_| !self.may_fork).unwrap_or(0);
         let head = head_acked.max(surviving.last_key_value().map_or(0, |(&seq, _)| seq));
         let mut lost = HashSet::new();
-        for (name, observer) in &self.observers {
+        for (observer_name, observer) in &self.observers {
             let Some(from) = observer.complete_from else { continue };
             let mut missing: Option<(u64, u64)> = None;
             for seq in from..=head + 1 {
-                let place = surviving.get(&seq).copied().unwrap_or((Epoch(0), seq));
-                if seq <= head && !observer.seen.contains(&place) {
-                    if acked.contains(&place) && lost.insert(seq) {
-                        report.add(conversation, Finding::Lost { seq, observer: name.clone() }, 1);
+                let position = surviving.get(&seq).copied().unwrap_or((Epoch(0), seq));
+                if seq <= head && !observer.seen.contains(&position) {
+                    if acked.contains(&position) && lost.insert(seq) {
+                        report.add(
+                            conversation,
+                            Finding::Lost { seq, observer: observer_name.clone() },
+                            1,
+                        );
                     }
                     missing = Some((missing.map_or(seq, |(first, _)| first), seq));
                 } else if let Some((from, to)) = missing.take() {
                     report.add(
                         conversation,
-                        Finding::Gap { from, to, observer: name.clone() },
+                        Finding::Gap { from, to, observer: observer_name.clone() },
                         to - from + 1,
                     );
                 }

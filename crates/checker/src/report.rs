@@ -16,7 +16,7 @@ pub enum Finding {
     /// One send produced two messages.
     SentTwice { seqs: (u64, u64) },
     /// An observer received a message twice.
-    ShownTwice { seq: u64, observer: String },
+    DeliveredTwice { seq: u64, observer: String },
     /// An observer received a message after a later one.
     OutOfOrder {
         seq: u64,
@@ -25,24 +25,24 @@ pub enum Finding {
         observer: String,
     },
     /// Within a lane, a later send got a lower seq.
-    LaneTurned { first: u64, then: u64 },
+    LaneReordered { earlier: u64, later: u64 },
     /// Two observers, or an ack and an observer, disagree about which message has this seq, or
     /// about its body, `ver` or epoch.
     Disagreement { seq: u64, observer: String },
     /// A retry was acknowledged with a different seq or epoch.
-    AckChanged { was: u64, now: u64 },
+    AckChanged { old: u64, new: u64 },
     /// A later message has a lower epoch, or a `ver` that does not increase.
-    WentBack { seq: u64 },
+    VersionRegressed { seq: u64 },
     /// A range of seqs that an observer should have received but did not.
     Gap { from: u64, to: u64, observer: String },
     /// A message is marked as recovered although it is still at its acknowledged position, or it
     /// has moved and is not marked.
-    Flag { seq: u64, recovered: bool },
+    WrongRecoveryMark { seq: u64, recovered: bool },
 }
 
 /// The counter in a [`Report`] that a finding contributes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Count {
+pub enum Counter {
     /// [`Report::lost`].
     Lost,
     /// [`Report::duplicated`].
@@ -55,17 +55,17 @@ pub enum Count {
 
 impl Finding {
     #[must_use]
-    pub fn count(&self) -> Count {
+    pub fn counter(&self) -> Counter {
         match self {
-            Self::Lost { .. } => Count::Lost,
-            Self::SentTwice { .. } | Self::ShownTwice { .. } => Count::Duplicated,
-            Self::Gap { .. } => Count::Gaps,
+            Self::Lost { .. } => Counter::Lost,
+            Self::SentTwice { .. } | Self::DeliveredTwice { .. } => Counter::Duplicated,
+            Self::Gap { .. } => Counter::Gaps,
             Self::OutOfOrder { .. }
-            | Self::LaneTurned { .. }
+            | Self::LaneReordered { .. }
             | Self::Disagreement { .. }
             | Self::AckChanged { .. }
-            | Self::Flag { .. }
-            | Self::WentBack { .. } => Count::Reordered,
+            | Self::WrongRecoveryMark { .. }
+            | Self::VersionRegressed { .. } => Counter::Reordered,
         }
     }
 }
@@ -97,11 +97,11 @@ impl Report {
     }
 
     pub(crate) fn add(&mut self, conversation: ConversationId, finding: Finding, count: u64) {
-        *match finding.count() {
-            Count::Lost => &mut self.lost,
-            Count::Duplicated => &mut self.duplicated,
-            Count::Reordered => &mut self.reordered,
-            Count::Gaps => &mut self.gaps,
+        *match finding.counter() {
+            Counter::Lost => &mut self.lost,
+            Counter::Duplicated => &mut self.duplicated,
+            Counter::Reordered => &mut self.reordered,
+            Counter::Gaps => &mut self.gaps,
         } += count;
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push((conversation, finding));

@@ -33,7 +33,7 @@ impl Interrupted {
     }
 
     /// Terminates the process as the signal's default handler would.
-    pub fn die(self) {
+    pub fn terminate_process(self) {
         let signal: c_int = self.kind().as_raw_value();
         // This returns only for an unknown signal. The process then exits with an error code.
         let _ = signal_hook::low_level::emulate_default_handler(signal);
@@ -49,16 +49,16 @@ impl Interrupts {
     /// # Errors
     /// Fails if a handler cannot be installed.
     pub fn listen(signals: &[Interrupted]) -> io::Result<Self> {
-        let listen = |&which: &Interrupted| Ok((which, signal(which.kind())?));
+        let listen = |&cause: &Interrupted| Ok((cause, signal(cause.kind())?));
         signals.iter().map(listen).collect::<io::Result<_>>().map(Self)
     }
 
     /// Waits for the next signal. Cancel safe.
     pub async fn next(&mut self) -> Interrupted {
         std::future::poll_fn(|context| {
-            for (which, signal) in &mut self.0 {
+            for (cause, signal) in &mut self.0 {
                 if signal.poll_recv(context).is_ready() {
-                    return Poll::Ready(*which);
+                    return Poll::Ready(*cause);
                 }
             }
             Poll::Pending

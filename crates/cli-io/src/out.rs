@@ -9,7 +9,7 @@ use serde::Serialize;
 /// # Errors
 /// Returns any write error other than a broken pipe.
 pub fn line(text: impl std::fmt::Display) -> io::Result<()> {
-    tolerate(writeln!(io::stdout().lock(), "{text}"))
+    ignore_broken_pipe(writeln!(io::stdout().lock(), "{text}"))
 }
 
 /// Writes a value to stdout as one line of JSON.
@@ -33,7 +33,7 @@ pub fn print_error(error: &anyhow::Error) {
 
 /// Formats a count followed by a noun with a regular plural, such as "1 edge" or "2 edges".
 #[must_use]
-pub fn counted<N: std::fmt::Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
+pub fn pluralize<N: std::fmt::Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
     let suffix = if count == N::from(1) { "" } else { "s" };
     format!("{count} {noun}{suffix}")
 }
@@ -54,7 +54,7 @@ fn one_line(error: &anyhow::Error) -> String {
     text.replace(['\n', '\r'], " ")
 }
 
-fn tolerate(result: io::Result<()>) -> io::Result<()> {
+fn ignore_broken_pipe(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         other => other,
@@ -69,16 +69,16 @@ mod tests {
 
     #[test]
     fn only_a_count_of_one_is_singular() {
-        assert_eq!([0_u32, 1, 2].map(|n| counted(n, "edge")), ["0 edges", "1 edge", "2 edges"]);
+        assert_eq!([0_u32, 1, 2].map(|n| pluralize(n, "edge")), ["0 edges", "1 edge", "2 edges"]);
     }
 
     #[test]
     fn an_error_is_printed_on_one_line_without_repetition() {
         let cause = io::Error::other("disk\non fire");
-        let quoting = Err::<(), _>(cause)
+        let error = Err::<(), _>(cause)
             .context("a file: disk\non fire")
             .context("cannot start")
             .unwrap_err();
-        assert_eq!(one_line(&quoting), "cannot start: a file: disk on fire");
+        assert_eq!(one_line(&error), "cannot start: a file: disk on fire");
     }
 }

@@ -9,7 +9,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// Returns the command's error, or an error if the runtime cannot be created.
-pub fn wait_for(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+pub fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(Box::pin(command));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

@@ -43,14 +43,14 @@ pub struct NotUtf8 {
 pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
     let is_utf16 = first_line == 1 && matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let mut text = String::from_utf8(bytes).map_err(|error| {
-        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let before = good.iter().filter(|byte| **byte == b'\n').count() as u64;
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let newlines = valid.iter().filter(|byte| **byte == b'\n').count() as u64;
         let hint = if is_utf16 {
             " (the input is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`)"
         } else {
             ""
         };
-        NotUtf8 { line: first_line + before, hint }
+        NotUtf8 { line: first_line + newlines, hint }
     })?;
     if first_line == 1 && text.starts_with('\u{feff}') {
         text.remove(0);
@@ -66,18 +66,18 @@ pub fn sanitize(text: &str) -> String {
 
 /// Like [`sanitize`], but preserves line breaks.
 pub fn sanitize_lines(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
             '\r' if chars.peek() == Some(&'\n') => {}
-            '\n' | '\r' => shown.push('\n'),
-            '\t' => shown.push_str(TAB),
-            c if wire::ids::is_unprintable(c) => shown.push('\u{fffd}'),
-            c => shown.push(c),
+            '\n' | '\r' => output.push('\n'),
+            '\t' => output.push_str(TAB),
+            c if wire::ids::is_unprintable(c) => output.push('\u{fffd}'),
+            c => output.push(c),
         }
     }
-    shown
+    output
 }
 
 #[cfg(test)]
@@ -93,7 +93,7 @@ mod tests {
         assert!(
             read(&dir.path().join("none")).unwrap_err().to_string().contains("none: No such file")
         );
-        assert!(read(dir.path()).is_err(), "a folder");
+        assert!(read(dir.path()).is_err(), "a directory");
     }
 
     #[test]

@@ -28,9 +28,9 @@ pub(crate) async fn run(edge: String, token: String) -> Outcome {
             // Deriving the id from the incoming message deduplicates the replies of two copies of
             // this bot.
             let id = format!("re-{}", message.message_id).parse()?;
-            let answer =
+            let reply =
                 MessageContent { reply_to: Some(message.seq), ..MessageContent::text(text) };
-            if let Err(error) = client.queue(conversation, id, answer).await {
+            if let Err(error) = client.queue(conversation, id, reply).await {
                 eprintln!("failed to reply: {error}");
             }
         }

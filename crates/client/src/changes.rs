@@ -21,7 +21,7 @@ pub(crate) struct ChangeVersion {
 /// The client's position in a conversation's history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Position {
-    at: ChangeVersion,
+    version: ChangeVersion,
     /// The last message at or before this position, if any has been received.
     seq: Option<u64>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct ChangeOrder<C> {
 
 #[derive(Debug)]
 struct Waiting<C> {
-    held: BTreeMap<ChangeVersion, C>,
+    buffered: BTreeMap<ChangeVersion, C>,
     /// The newest position received while waiting.
     newest: Position,
     /// Whether any changes were dropped.
@@ -64,35 +64,35 @@ impl<C> Default for ChangeOrder<C> {
 }
 
 impl Position {
-    fn note(&mut self, at: ChangeVersion, seq: Option<u64>) {
-        if at > self.at {
-            (self.at, self.seq) = (at, seq.or(self.seq));
+    fn advance(&mut self, version: ChangeVersion, seq: Option<u64>) {
+        if version > self.version {
+            (self.version, self.seq) = (version, seq.or(self.seq));
         }
     }
 }
 
 impl<C> ChangeOrder<C> {
     /// Records a received message.
-    pub(crate) fn note_message(&mut self, at: ChangeVersion, seq: u64) {
-        self.note(at, Some(seq));
+    pub(crate) fn record_message(&mut self, version: ChangeVersion, seq: u64) {
+        self.advance(version, Some(seq));
     }
 
-    fn note(&mut self, at: ChangeVersion, seq: Option<u64>) {
+    fn advance(&mut self, version: ChangeVersion, seq: Option<u64>) {
         match &mut self.waiting {
-            Some(waiting) => waiting.newest.note(at, seq),
-            None => self.position.get_or_insert_default().note(at, seq),
+            Some(waiting) => waiting.newest.advance(version, seq),
+            None => self.position.get_or_insert_default().advance(version, seq),
         }
     }
 
     /// Processes a non-message change. Returns it if it can be delivered now.
-    pub(crate) fn take(&mut self, at: ChangeVersion, change: C) -> Option<C> {
-        if self.position.is_some_and(|position| at <= position.at) {
+    pub(crate) fn on_change(&mut self, version: ChangeVersion, change: C) -> Option<C> {
+        if self.position.is_some_and(|position| version <= position.version) {
             return None;
         }
-        self.note(at, None);
+        self.advance(version, None);
         let Some(waiting) = &mut self.waiting else { return Some(change) };
-        if waiting.held.len() < BUFFERED_MAX {
-            waiting.held.entry(at).or_insert(change);
+        if waiting.buffered.len() < BUFFERED_MAX {
+            waiting.buffered.entry(version).or_insert(change);
         } else {
             waiting.is_truncated = true;
         }
@@ -104,14 +104,14 @@ impl<C> ChangeOrder<C> {
     pub(crate) fn begin_session(&mut self) -> Option<u64> {
         let position = self.position?;
         // Previously buffered changes will be received again.
-        let (held, newest) = (BTreeMap::new(), Position::default());
-        self.waiting = Some(Waiting { held, newest, is_truncated: false });
-        position.seq.is_none().then_some(position.at.ver)
+        let (buffered, newest) = (BTreeMap::new(), Position::default());
+        self.waiting = Some(Waiting { buffered, newest, is_truncated: false });
+        position.seq.is_none().then_some(position.version.ver)
     }
 
     /// Handles the end of a sync response, which contained either messages or, if `by_ver` is set,
     /// all changes. `head_seq` is the conversation's last message and `head_ver` its last change.
-    pub(crate) fn answered(
+    pub(crate) fn on_sync_done(
         &mut self,
         head_seq: u64,
         head_ver: u64,
@@ -119,27 +119,30 @@ impl<C> ChangeOrder<C> {
     ) -> SyncOutcome<C> {
         let position = self.position.unwrap_or_default();
         if self.waiting.is_none() {
-            self.note(ChangeVersion { epoch: position.at.epoch, ver: head_ver }, Some(head_seq));
+            self.advance(
+                ChangeVersion { epoch: position.version.epoch, ver: head_ver },
+                Some(head_seq),
+            );
         }
-        let changes = head_ver.saturating_sub(position.at.ver);
+        let changes = head_ver.saturating_sub(position.version.ver);
         let messages = position.seq.map_or(0, |seq| head_seq.saturating_sub(seq));
         if self.waiting.is_some() && changes > messages && !by_ver {
-            return SyncOutcome::RequestChanges(position.at.ver);
+            return SyncOutcome::RequestChanges(position.version.ver);
         }
-        let Some(Waiting { held, mut newest, is_truncated }) = self.waiting.take() else {
+        let Some(Waiting { buffered, mut newest, is_truncated }) = self.waiting.take() else {
             return SyncOutcome::Complete { changes: Vec::new(), is_truncated: false };
         };
         // The response omits the head's epoch. Use the newest known one, since no older epoch can
         // follow.
-        let epoch = newest.at.epoch.max(position.at.epoch);
-        newest.note(ChangeVersion { epoch, ver: head_ver }, Some(head_seq));
+        let epoch = newest.version.epoch.max(position.version.epoch);
+        newest.advance(ChangeVersion { epoch, ver: head_ver }, Some(head_seq));
         newest.seq = newest.seq.or(position.seq);
         self.position = Some(newest);
-        SyncOutcome::Complete { changes: held.into_values().collect(), is_truncated }
+        SyncOutcome::Complete { changes: buffered.into_values().collect(), is_truncated }
     }
 
     /// Records that too many changes were missed for the edge to send them.
-    pub(crate) fn cut(&mut self) {
+    pub(crate) fn mark_truncated(&mut self) {
         if let Some(waiting) = &mut self.waiting {
             waiting.is_truncated = true;
         }
@@ -150,20 +153,20 @@ impl<C> ChangeOrder<C> {
 mod tests {
     use super::*;
 
-    fn at(ver: u64) -> ChangeVersion {
+    fn version(ver: u64) -> ChangeVersion {
         ChangeVersion { epoch: 1, ver }
     }
 
-    fn whole(changes: &[u64]) -> SyncOutcome<u64> {
+    fn complete(changes: &[u64]) -> SyncOutcome<u64> {
         SyncOutcome::Complete { changes: changes.to_vec(), is_truncated: false }
     }
 
     /// Returns an order in which message 1 is change 2, and change 3 edits that message.
     fn order() -> ChangeOrder<u64> {
         let mut order = ChangeOrder::default();
-        order.note_message(at(2), 1);
-        assert_eq!(order.take(at(3), 3), Some(3));
-        assert_eq!(order.take(at(3), 3), None, "once");
+        order.record_message(version(2), 1);
+        assert_eq!(order.on_change(version(3), 3), Some(3));
+        assert_eq!(order.on_change(version(3), 3), None, "once");
         order
     }
 
@@ -172,37 +175,40 @@ mod tests {
         let mut order = order();
         order.begin_session();
         for seq in 2..=4 {
-            order.note_message(at(seq + 2), seq);
+            order.record_message(version(seq + 2), seq);
         }
-        assert_eq!(order.take(at(7), 7), None, "the change is buffered");
-        assert_eq!(order.answered(4, 6, false), whole(&[7]));
-        assert_eq!((order.take(at(7), 7), order.take(at(8), 8)), (None, Some(8)));
+        assert_eq!(order.on_change(version(7), 7), None, "the change is buffered");
+        assert_eq!(order.on_sync_done(4, 6, false), complete(&[7]));
+        assert_eq!(
+            (order.on_change(version(7), 7), order.on_change(version(8), 8)),
+            (None, Some(8))
+        );
     }
 
     #[test]
     fn a_missed_edit_is_delivered_before_live_edits() {
         let mut order = order();
         order.begin_session();
-        order.note_message(at(5), 2);
-        assert_eq!(order.take(at(6), 6), None);
-        assert_eq!(order.answered(2, 5, false), SyncOutcome::RequestChanges(3));
+        order.record_message(version(5), 2);
+        assert_eq!(order.on_change(version(6), 6), None);
+        assert_eq!(order.on_sync_done(2, 5, false), SyncOutcome::RequestChanges(3));
         assert_eq!(
-            order.answered(2, 5, false),
+            order.on_sync_done(2, 5, false),
             SyncOutcome::RequestChanges(3),
             "a response to a different request"
         );
         for ver in [4, 6] {
-            assert_eq!(order.take(at(ver), ver), None);
+            assert_eq!(order.on_change(version(ver), ver), None);
         }
-        assert_eq!(order.answered(2, 6, true), whole(&[4, 6]));
-        assert_eq!(order.take(at(7), 7), Some(7));
+        assert_eq!(order.on_sync_done(2, 6, true), complete(&[4, 6]));
+        assert_eq!(order.on_change(version(7), 7), Some(7));
     }
 
     #[test]
     fn changes_are_requested_immediately_if_no_message_is_known() {
         let mut order = ChangeOrder::default();
         assert_eq!(order.begin_session(), None);
-        assert_eq!(order.take(at(9), 9), Some(9));
+        assert_eq!(order.on_change(version(9), 9), Some(9));
         assert_eq!(order.begin_session(), Some(9));
     }
 
@@ -210,21 +216,24 @@ mod tests {
     fn too_many_missed_changes_are_reported_as_truncated() {
         let mut order = order();
         order.begin_session();
-        assert_eq!(order.answered(1, 5_000, false), SyncOutcome::RequestChanges(3));
-        order.cut();
+        assert_eq!(order.on_sync_done(1, 5_000, false), SyncOutcome::RequestChanges(3));
+        order.mark_truncated();
         assert_eq!(
-            order.answered(1, 5_000, true),
+            order.on_sync_done(1, 5_000, true),
             SyncOutcome::Complete { changes: vec![], is_truncated: true }
         );
-        assert_eq!((order.take(at(5_000), 0), order.take(at(5_001), 1)), (None, Some(1)));
+        assert_eq!(
+            (order.on_change(version(5_000), 0), order.on_change(version(5_001), 1)),
+            (None, Some(1))
+        );
     }
 
     #[test]
     fn changes_of_a_higher_epoch_are_accepted_after_a_region_is_lost() {
         let mut order = order();
-        assert_eq!(order.take(ChangeVersion { epoch: 2, ver: 3 }, 30), Some(30));
+        assert_eq!(order.on_change(ChangeVersion { epoch: 2, ver: 3 }, 30), Some(30));
         order.begin_session();
-        assert_eq!(order.answered(1, 2, false), whole(&[]), "the history is shorter now");
-        assert_eq!(order.take(ChangeVersion { epoch: 3, ver: 3 }, 31), Some(31));
+        assert_eq!(order.on_sync_done(1, 2, false), complete(&[]), "the history is shorter now");
+        assert_eq!(order.on_change(ChangeVersion { epoch: 3, ver: 3 }, 31), Some(31));
     }
 }

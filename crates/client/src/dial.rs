@@ -54,13 +54,13 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
         None => identity.clone(),
         Some(device) => match http.stream_token(url, &identity, device.as_str()).await {
             Ok(token) => token,
-            Err(CallResult::NoResponse(why)) => return Err(DialError::Unreachable(why)),
+            Err(CallResult::NoResponse(reason)) => return Err(DialError::Unreachable(reason)),
             Err(CallResult::Responded { status, body }) => {
-                return Err(refused(status.as_u16(), &body, None));
+                return Err(parse_rejection(status.as_u16(), &body, None));
             }
         },
     };
-    let request = upgrade(url, &token)?;
+    let request = upgrade_request(url, &token)?;
     let unreachable = |error: std::io::Error| DialError::Unreachable(error.to_string());
     let stream =
         crate::http::connect(&*options.net, &options.trust, url).await.map_err(unreachable)?;
@@ -72,15 +72,16 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
     let (mut socket, _) = client_async_with_config(request, stream, Some(config)).await.map_err(
         |error| match error {
             tungstenite::Error::Http(response) => {
-                let after = response
+                let retry_after = response
                     .headers()
                     .get(header::RETRY_AFTER)
                     .and_then(|value| value.to_str().ok());
-                let after = after.and_then(|text| text.parse().ok()).map(Duration::from_secs);
-                refused(
+                let retry_after =
+                    retry_after.and_then(|text| text.parse().ok()).map(Duration::from_secs);
+                parse_rejection(
                     response.status().as_u16(),
                     response.body().as_deref().unwrap_or_default(),
-                    after,
+                    retry_after,
                 )
             }
             error => DialError::Unreachable(error.to_string()),
@@ -97,8 +98,9 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
     }
 }
 
-fn upgrade(url: &str, token: &str) -> Result<Request<()>, DialError> {
-    let edge = authority(url).map_err(|why| DialError::Unreachable(format!("{url} {why}")))?;
+fn upgrade_request(url: &str, token: &str) -> Result<Request<()>, DialError> {
+    let edge =
+        authority(url).map_err(|reason| DialError::Unreachable(format!("{url} {reason}")))?;
     let mut bearer = HeaderValue::try_from(format!("Bearer {token}"))
         .map_err(|_| TokenError("the token contains invalid characters".into()))?;
     bearer.set_sensitive(true);
@@ -114,7 +116,7 @@ fn upgrade(url: &str, token: &str) -> Result<Request<()>, DialError> {
         .map_err(|error| DialError::Unreachable(error.to_string()))
 }
 
-fn refused(status: u16, body: &[u8], retry_after: Option<Duration>) -> DialError {
+fn parse_rejection(status: u16, body: &[u8], retry_after: Option<Duration>) -> DialError {
     match serde_json::from_slice::<Problem>(body) {
         Ok(problem) => DialError::Refused {
             code: problem.code,

@@ -112,10 +112,10 @@ mod tests {
             ("127.0.0.1", 4000, "127.0.0.1:4000")
         );
         assert_eq!(authority("http://[::1]:4000/").unwrap().host, "::1");
-        let of = |url| authority(url).map(|edge| (edge.port, edge.tls));
-        assert_eq!(of("http://edge.example"), Ok((80, false)));
-        assert_eq!(of("https://edge.example"), Ok((443, true)));
-        assert_eq!(of("https://edge.example:8443"), Ok((8443, true)));
+        let port_and_tls = |url| authority(url).map(|edge| (edge.port, edge.tls));
+        assert_eq!(port_and_tls("http://edge.example"), Ok((80, false)));
+        assert_eq!(port_and_tls("https://edge.example"), Ok((443, true)));
+        assert_eq!(port_and_tls("https://edge.example:8443"), Ok((8443, true)));
         for bad in ["", "edge:1", "ftp://x", "https://", "http://", "http:///x"] {
             assert!(authority(bad).is_err(), "{bad}");
         }

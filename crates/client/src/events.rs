@@ -137,7 +137,7 @@ pub enum Event {
 }
 
 /// Queue length at which edits, deletions, reactions and other droppable events are discarded.
-const AMENDMENTS_MAX: usize = 8_192;
+const DROPPABLE_MAX: usize = 8_192;
 
 #[derive(Debug)]
 pub(crate) struct Queue {
@@ -153,7 +153,7 @@ pub(crate) struct Queue {
 struct Inner {
     events: VecDeque<Event>,
     messages: usize,
-    starved: bool,
+    overflowed: bool,
     reader_gone: bool,
     ended: bool,
 }
@@ -182,7 +182,7 @@ impl Queue {
         match &mut event {
             Event::Message { .. } => {
                 if inner.messages >= self.capacity {
-                    inner.starved = true;
+                    inner.overflowed = true;
                     return Err(Full);
                 }
                 inner.messages += 1;
@@ -195,7 +195,7 @@ impl Queue {
             | Event::Settings { .. }
             | Event::Me(_)
             | Event::Blocked(_) => {
-                if inner.events.len() >= AMENDMENTS_MAX {
+                if inner.events.len() >= DROPPABLE_MAX {
                     return Ok(());
                 }
             }
@@ -214,7 +214,7 @@ impl Queue {
     }
 
     /// Waits until a queue that rejected a message has room again. Cancel safe.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_room(&self) {
         self.room.notified().await;
     }
 
@@ -223,8 +223,8 @@ impl Queue {
         let event = inner.events.pop_front();
         if matches!(event, Some(Event::Message { .. })) {
             inner.messages -= 1;
-            if inner.starved && inner.messages <= self.capacity / 2 {
-                inner.starved = false;
+            if inner.overflowed && inner.messages <= self.capacity / 2 {
+                inner.overflowed = false;
                 self.room.notify_one();
             }
         }
@@ -236,15 +236,15 @@ impl Inner {
     /// If the queue is long, removes older events that `event` supersedes and merges older updates
     /// of the same conversation into it.
     fn coalesce_into(&mut self, event: &mut Event) {
-        const LONG: usize = 256;
-        if self.events.len() < LONG {
+        const COALESCE_AT: usize = 256;
+        if self.events.len() < COALESCE_AT {
             return;
         }
         self.events.retain_mut(|old| match (old, &mut *event) {
             (
-                Event::Updated { conversation: there, update: old },
-                Event::Updated { conversation: here, update: new },
-            ) if there == here => {
+                Event::Updated { conversation: old_id, update: old },
+                Event::Updated { conversation: new_id, update: new },
+            ) if old_id == new_id => {
                 **new = merged(std::mem::take(&mut **old), std::mem::take(&mut **new));
                 false
             }
@@ -297,8 +297,8 @@ fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
         epoch: new.epoch,
         ..UpdatedPayload::default()
     };
-    for (user_id, now) in users {
-        match now {
+    for (user_id, change) in users {
+        match change {
             MemberChange::Added(role) => update.added.push(AddedPayload { user_id, role }),
             MemberChange::Removed => update.removed.push(user_id),
             MemberChange::RoleChanged(role) => drop(update.roles.insert(user_id, role)),
@@ -377,7 +377,7 @@ mod tests {
             "events that cannot be requested again are never rejected"
         );
         assert!(queue.pop().is_some());
-        queue.room().await;
+        queue.wait_for_room().await;
         assert_eq!(queue.push(message(3)), Ok(()));
     }
 
@@ -391,9 +391,10 @@ mod tests {
     async fn updates_of_a_conversation_are_merged_for_a_slow_reader() {
         let queue = Queue::new(2);
         for ver in 1..=10_000_u64 {
-            let (came, went) = (format!("u{}", ver % 7), format!("u{}", (ver + 3) % 7));
-            let update = serde_json::json!({"ver": ver, "epoch": 1, "by": "ann", "removed": [went],
-                "added": [{"user_id": came, "role": "member"}], "roles": {"ann": "owner"},
+            let (added_user, removed_user) =
+                (format!("u{}", ver % 7), format!("u{}", (ver + 3) % 7));
+            let update = serde_json::json!({"ver": ver, "epoch": 1, "by": "ann", "removed": [removed_user],
+                "added": [{"user_id": added_user, "role": "member"}], "roles": {"ann": "owner"},
                 "member_count": 5});
             assert_eq!(queue.push(updated(update)), Ok(()));
         }

@@ -56,7 +56,7 @@ pub(crate) struct Shared {
     receipts: Arc<Receipts>,
     presences: Arc<Presences>,
     state: watch::Receiver<State>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     cancel: CancellationToken,
     rng: Mutex<SmallRng>,
     done: CancellationToken,
@@ -77,18 +77,18 @@ impl Client {
         let queue = Queue::new(options.event_messages);
         let http = Http::new(&options);
         // This channel never fills up, because every message in it holds an outbox permit.
-        let (drafts, inbox) = mpsc::channel(options.outbox_messages.max(1));
+        let (drafts, drafts_rx) = mpsc::channel(options.outbox_messages.max(1));
         let follows = Arc::new(Follows::default());
-        let (state_out, state) = watch::channel(State::Connecting);
+        let (state_tx, state) = watch::channel(State::Connecting);
         let cancel = CancellationToken::new();
         let done = CancellationToken::new();
-        let room = Arc::new(Semaphore::new(options.outbox_messages.max(1)));
+        let permits = Arc::new(Semaphore::new(options.outbox_messages.max(1)));
         let service_rng = SmallRng::seed_from_u64(rng.next_u64());
         let typing = Arc::new(Typing::default());
         let receipts = Arc::new(Receipts::default());
         let presences = Arc::new(Presences::default());
         let inputs = Inputs {
-            drafts: inbox,
+            drafts: drafts_rx,
             follows: follows.clone(),
             typing: typing.clone(),
             receipts: receipts.clone(),
@@ -96,7 +96,7 @@ impl Client {
             cancel: cancel.clone(),
         };
         let service =
-            Service::new(options, http.clone(), queue.clone(), inputs, state_out, service_rng);
+            Service::new(options, http.clone(), queue.clone(), inputs, state_tx, service_rng);
         let guard = done.clone().drop_guard();
         // `cancel` stops the task, and `done` signals its exit to `close`.
         tokio::spawn(async move {
@@ -110,7 +110,7 @@ impl Client {
             receipts,
             presences,
             state,
-            room,
+            permits,
             cancel,
             rng: Mutex::new(rng),
             done,
@@ -150,9 +150,9 @@ impl Client {
         client_msg_id: ClientMsgId,
         payload: MessageContent,
     ) -> Result<Pending, SendError> {
-        let permit = self.shared.room.clone().acquire_owned().await;
+        let permit = self.shared.permits.clone().acquire_owned().await;
         let permit = permit.map_err(|_| SendError::Closed("closed".into()))?;
-        self.put(conversation, client_msg_id, payload, permit)
+        self.enqueue(conversation, client_msg_id, payload, permit)
     }
 
     /// Like [`Client::queue`], but does not wait for room.
@@ -165,11 +165,12 @@ impl Client {
         client_msg_id: ClientMsgId,
         payload: MessageContent,
     ) -> Result<Pending, SendError> {
-        let permit = self.shared.room.clone().try_acquire_owned().map_err(|_| SendError::Full)?;
-        self.put(conversation, client_msg_id, payload, permit)
+        let permit =
+            self.shared.permits.clone().try_acquire_owned().map_err(|_| SendError::Full)?;
+        self.enqueue(conversation, client_msg_id, payload, permit)
     }
 
-    fn put(
+    fn enqueue(
         &self,
         conversation: ConversationId,
         client_msg_id: ClientMsgId,
@@ -179,12 +180,14 @@ impl Client {
         let draft = payload
             .into_draft(client_msg_id)
             .map_err(|(code, message)| SendError::Refused { code, message })?;
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_rx) = oneshot::channel();
         let draft = Draft { conversation, draft: Box::new(draft), permit, reply };
         match self.shared.drafts.try_send(draft) {
-            Ok(()) => Ok(Pending(answer)),
+            Ok(()) => Ok(Pending(reply_rx)),
             Err(mpsc::error::TrySendError::Full(_)) => Err(SendError::Full),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(SendError::Closed(self.why_closed())),
+            Err(mpsc::error::TrySendError::Closed(_)) => {
+                Err(SendError::Closed(self.close_reason()))
+            }
         }
     }
 
@@ -196,7 +199,7 @@ impl Client {
     /// Fails if the client has stopped.
     pub fn follow(&self, conversation: ConversationId, after: u64) -> Result<(), SendError> {
         if self.shared.drafts.is_closed() {
-            return Err(SendError::Closed(self.why_closed()));
+            return Err(SendError::Closed(self.close_reason()));
         }
         self.shared.follows.add(conversation, after);
         Ok(())
@@ -240,7 +243,7 @@ impl Client {
         self.shared.presences.unwatch(users);
     }
 
-    fn why_closed(&self) -> String {
+    fn close_reason(&self) -> String {
         match self.state() {
             State::Closed { why } => why,
             _ => "closed".into(),
@@ -276,7 +279,7 @@ impl Client {
             .await;
         match reached.map(|state| state.clone()) {
             Ok(State::Connected { .. }) => Ok(()),
-            _ => Err(SendError::Closed(self.why_closed())),
+            _ => Err(SendError::Closed(self.close_reason())),
         }
     }
 
@@ -306,7 +309,7 @@ impl Future for Pending {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.0)
             .poll(context)
-            .map(|answer| answer.unwrap_or_else(|_| Err(SendError::Closed("closed".into()))))
+            .map(|result| result.unwrap_or_else(|_| Err(SendError::Closed("closed".into()))))
     }
 }
 

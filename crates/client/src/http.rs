@@ -43,7 +43,7 @@ pub use transport::connect;
 pub(crate) use transport::{CallResult, Transport};
 
 /// Timeout of one attempt at one edge. Longer than an edge waits for a shard takeover.
-const ATTEMPT: Duration = Duration::from_secs(20);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An error from an HTTP request.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -94,7 +94,7 @@ impl std::fmt::Debug for Http {
 enum Outcome {
     Done(Bytes),
     Final(HttpError),
-    Elsewhere { why: String, alternatives: Vec<String>, retry_after: Option<Duration> },
+    Elsewhere { reason: String, alternatives: Vec<String>, retry_after: Option<Duration> },
 }
 
 impl Http {
@@ -131,7 +131,7 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/threads/{root}/messages");
-        self.get(&page(path, before, after, limit)).await
+        self.get(&page_path(path, before, after, limit)).await
     }
 
     /// Fetches a page of messages, oldest first. Without `before` or `after`, fetches the newest
@@ -147,7 +147,7 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/messages");
-        self.get(&page(path, before, after, limit)).await
+        self.get(&page_path(path, before, after, limit)).await
     }
 
     /// Fetches the members' receipts. In a conversation with more than 200 members, returns only
@@ -173,7 +173,7 @@ impl Http {
         edit: &EditMessage,
     ) -> Result<Ack, HttpError> {
         let path = format!("/v1/conversations/{conversation}/messages/{seq}");
-        self.request(Method::PATCH, &path, Some(print(edit))).await
+        self.request(Method::PATCH, &path, Some(json_body(edit))).await
     }
 
     /// Deletes a message. Users can delete their own messages, and admins can delete any message.
@@ -260,7 +260,7 @@ impl Http {
         let request = StreamTokenRequest { device_id: Some(device.to_owned()) };
         let answer = self
             .transport
-            .call(url, Method::POST, "/v1/ws/token", identity, Some(print(&request)))
+            .call(url, Method::POST, "/v1/ws/token", identity, Some(json_body(&request)))
             .await;
         match answer {
             CallResult::Responded { status, body } if status.is_success() => {
@@ -278,7 +278,7 @@ impl Http {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, HttpError> {
-        self.request(Method::POST, path, Some(print(body))).await
+        self.request(Method::POST, path, Some(json_body(body))).await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, HttpError> {
@@ -286,8 +286,8 @@ impl Http {
     }
 
     /// Sends a request and discards the response body.
-    async fn done(&self, method: Method, path: &str) -> Result<(), HttpError> {
-        self.answer(method, path, None).await.map(drop)
+    async fn request_empty(&self, method: Method, path: &str) -> Result<(), HttpError> {
+        self.request_raw(method, path, None).await.map(drop)
     }
 
     async fn request<T: DeserializeOwned>(
@@ -296,12 +296,12 @@ impl Http {
         path: &str,
         body: Option<Bytes>,
     ) -> Result<T, HttpError> {
-        let (url, answer) = self.answer(method, path, body).await?;
-        serde_json::from_slice(&answer).map_err(|_| HttpError::Garbled { url, status: 200 })
+        let (url, response) = self.request_raw(method, path, body).await?;
+        serde_json::from_slice(&response).map_err(|_| HttpError::Garbled { url, status: 200 })
     }
 
     /// Sends a request with failover. Returns the URL of the responding edge and the response body.
-    fn answer<'a>(
+    fn request_raw<'a>(
         &'a self,
         method: Method,
         path: &'a str,
@@ -312,32 +312,32 @@ impl Http {
             let mut rotation = Rotation::new(Duration::from_millis(100), self.backoff_max);
             let mut last = "no edge is known".to_owned();
             loop {
-                rotation.begin(self.endpoints.edges().await);
+                rotation.begin_round(self.endpoints.edges().await);
                 let mut pause = None;
                 while let Some(url) = rotation.next() {
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    if left.is_zero() {
+                    let remaining = deadline.saturating_duration_since(Instant::now());
+                    if remaining.is_zero() {
                         return Err(HttpError::TimedOut { timeout: self.timeout, last });
                     }
                     let attempt = self.attempt(&url, &method, path, body.clone());
-                    match timeout(ATTEMPT.min(left), attempt).await {
+                    match timeout(ATTEMPT_TIMEOUT.min(remaining), attempt).await {
                         Ok(Outcome::Done(bytes)) => return Ok((url, bytes)),
                         Ok(Outcome::Final(error)) => return Err(error),
-                        Ok(Outcome::Elsewhere { why, alternatives, retry_after }) => {
-                            last = format!("{url}: {why}");
+                        Ok(Outcome::Elsewhere { reason, alternatives, retry_after }) => {
+                            last = format!("{url}: {reason}");
                             pause = pause.max(retry_after);
                             rotation.suggest(&url, &alternatives);
                         }
                         Err(_) => {
                             last = format!(
                                 "{url}: no response within {} s",
-                                ATTEMPT.min(left).as_secs()
+                                ATTEMPT_TIMEOUT.min(remaining).as_secs()
                             )
                         }
                     }
                 }
                 let pause =
-                    rotation.failed(0.5).max(pause.unwrap_or_default()).min(self.backoff_max);
+                    rotation.next_backoff(0.5).max(pause.unwrap_or_default()).min(self.backoff_max);
                 if Instant::now() + pause >= deadline {
                     return Err(HttpError::TimedOut { timeout: self.timeout, last });
                 }
@@ -353,16 +353,19 @@ impl Http {
         path: &str,
         body: Option<Bytes>,
     ) -> Outcome {
-        let elsewhere =
-            |why: String| Outcome::Elsewhere { why, alternatives: Vec::new(), retry_after: None };
+        let retry = |reason: String| Outcome::Elsewhere {
+            reason,
+            alternatives: Vec::new(),
+            retry_after: None,
+        };
         let token = match self.tokens.token().await {
             Ok(token) => token,
-            Err(error) => return elsewhere(error.to_string()),
+            Err(error) => return retry(error.to_string()),
         };
         match self.transport.call(url, method.clone(), path, &token, body).await {
-            CallResult::NoResponse(why) => elsewhere(why),
+            CallResult::NoResponse(reason) => retry(reason),
             CallResult::Responded { status, body } if status.is_success() => Outcome::Done(body),
-            CallResult::Responded { status, body } => refusal(url, status, &body),
+            CallResult::Responded { status, body } => classify_error(url, status, &body),
         }
     }
 }
@@ -394,7 +397,7 @@ impl Plain {
         Box::pin(async move {
             match self.0.call(url, method, path, bearer, None).await {
                 CallResult::Responded { status, body } => Ok((status, body)),
-                CallResult::NoResponse(why) => Err(why),
+                CallResult::NoResponse(reason) => Err(reason),
             }
         })
     }
@@ -411,18 +414,16 @@ impl Plain {
     }
 }
 
-fn refusal(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
+fn classify_error(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
     match serde_json::from_slice::<Problem>(body) {
-        Ok(problem) if is_worth_retrying(problem.code, &problem.alternatives) => {
-            Outcome::Elsewhere {
-                why: format!("{}: {}", problem.code, problem.detail),
-                alternatives: problem.alternatives,
-                retry_after: problem.retry_after_ms.map(Duration::from_millis),
-            }
-        }
+        Ok(problem) if should_retry(problem.code, &problem.alternatives) => Outcome::Elsewhere {
+            reason: format!("{}: {}", problem.code, problem.detail),
+            alternatives: problem.alternatives,
+            retry_after: problem.retry_after_ms.map(Duration::from_millis),
+        },
         Ok(Problem { code, detail, .. }) => Outcome::Final(HttpError::Refused { code, detail }),
         Err(_) if status.is_server_error() => Outcome::Elsewhere {
-            why: format!("status {}", status.as_u16()),
+            reason: format!("status {}", status.as_u16()),
             alternatives: Vec::new(),
             retry_after: None,
         },
@@ -434,7 +435,7 @@ fn refusal(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
 
 /// Returns whether a retry, at another edge or later at the same one, may succeed. `internal` is
 /// retried because it means that the outcome is unknown.
-pub(crate) fn is_worth_retrying(code: ErrorCode, alternatives: &[String]) -> bool {
+pub(crate) fn should_retry(code: ErrorCode, alternatives: &[String]) -> bool {
     match code {
         ErrorCode::WrongZone => !alternatives.is_empty(),
         ErrorCode::TokenExpired | ErrorCode::Internal => true,
@@ -443,14 +444,14 @@ pub(crate) fn is_worth_retrying(code: ErrorCode, alternatives: &[String]) -> boo
 }
 
 /// Appends the pagination parameters for messages to `path`.
-fn page(path: String, before: Option<u64>, after: Option<u64>, limit: u16) -> String {
+fn page_path(path: String, before: Option<u64>, after: Option<u64>, limit: u16) -> String {
     let mut path = format!("{path}?limit={limit}");
     before.inspect(|seq| path += &format!("&before={seq}"));
     after.inspect(|seq| path += &format!("&after={seq}"));
     path
 }
 
-fn print(value: &impl Serialize) -> Bytes {
+fn json_body(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("plain data in memory always serializes").into()
 }
 

@@ -38,17 +38,17 @@ const EDGES_MAX: usize = 32;
 /// Measurements are repeated periodically. The client switches edges when another one is clearly
 /// closer.
 pub struct Nearest {
-    kept: Duration,
+    ttl: Duration,
     transport: Transport,
     seeds: Vec<String>,
-    found: Mutex<Option<Measurements>>,
+    cache: Mutex<Option<Measurements>>,
 }
 
 struct Measurements {
-    at: Instant,
+    measured_at: Instant,
     edges: Vec<String>,
     /// Round-trip times of the edges that responded.
-    trips: BTreeMap<String, Duration>,
+    rtts: BTreeMap<String, Duration>,
 }
 
 impl Nearest {
@@ -57,33 +57,34 @@ impl Nearest {
     #[must_use]
     pub fn new(net: Arc<dyn net::Net>, trust: Trust, seeds: Vec<String>) -> Self {
         Self {
-            kept: CACHE_TTL,
+            ttl: CACHE_TTL,
             transport: Transport::new(net, trust),
             seeds,
-            found: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
     /// Sets the interval between measurements. The default is ten minutes.
     #[must_use]
     pub fn measured_every(self, interval: Duration) -> Self {
-        Self { kept: interval, ..self }
+        Self { ttl: interval, ..self }
     }
 
     /// Expires the cached measurements so that the next lookup measures again, for example after
     /// the device has changed networks.
     pub fn forget(&self) {
-        if let Some(found) = &mut *self.found.lock() {
+        if let Some(cache) = &mut *self.cache.lock() {
             // Keep the discovered edges as candidates for the next measurement.
-            found.at = found.at.checked_sub(self.kept).unwrap_or(found.at);
+            cache.measured_at =
+                cache.measured_at.checked_sub(self.ttl).unwrap_or(cache.measured_at);
         }
     }
 
-    fn kept(&self) -> (Vec<String>, bool) {
-        let found = self.found.lock();
-        let found = found.as_ref();
-        let is_fresh = found.is_some_and(|found| found.at.elapsed() < self.kept);
-        (found.map(|found| found.edges.clone()).unwrap_or_default(), is_fresh)
+    fn cached_edges(&self) -> (Vec<String>, bool) {
+        let cache = self.cache.lock();
+        let cache = cache.as_ref();
+        let is_fresh = cache.is_some_and(|cache| cache.measured_at.elapsed() < self.ttl);
+        (cache.map(|cache| cache.edges.clone()).unwrap_or_default(), is_fresh)
     }
 
     /// Fetches an edge's configuration and measures its round-trip time.
@@ -91,9 +92,9 @@ impl Nearest {
         let (mut latest, mut shortest) = (None, Duration::MAX);
         for _ in 0..=RTT_SAMPLES {
             let started = Instant::now();
-            let answer = self.transport.call(url, Method::GET, "/v1/config", "", None);
-            let answer = timeout(PROBE_TIMEOUT, answer).await.ok()?;
-            let CallResult::Responded { status, body } = answer else { return None };
+            let response = self.transport.call(url, Method::GET, "/v1/config", "", None);
+            let response = timeout(PROBE_TIMEOUT, response).await.ok()?;
+            let CallResult::Responded { status, body } = response else { return None };
             let mut config: ConfigResponse =
                 serde_json::from_slice(&body).ok().filter(|_| status.is_success())?;
             config.edges.retain(|edge| may_redirect(url, &edge.url));
@@ -107,54 +108,56 @@ impl Nearest {
 
     /// Returns the nearest edge if it is clearly closer than `current`.
     fn nearer_than(&self, current: &str) -> Option<String> {
-        let found = self.found.lock();
-        let Measurements { edges, trips, .. } = found.as_ref()?;
+        let cache = self.cache.lock();
+        let Measurements { edges, rtts, .. } = cache.as_ref()?;
         let first = edges.first()?;
         // Without a measurement of the current edge there is nothing to compare with.
-        let (near, here) = (trips.get(first)?, trips.get(current)?);
-        (*near * 2 <= *here && *near + RTT_GAIN_MIN <= *here).then(|| first.clone())
+        let (best_rtt, current_rtt) = (rtts.get(first)?, rtts.get(current)?);
+        (*best_rtt * 2 <= *current_rtt && *best_rtt + RTT_GAIN_MIN <= *current_rtt)
+            .then(|| first.clone())
     }
 
     async fn measure(&self, known: BTreeSet<String>) -> Vec<(Duration, String, ConfigResponse)> {
-        let asked = known.into_iter().take(EDGES_MAX).map(|url| async move {
-            let (config, trip) = self.probe(&url).await?;
-            Some((trip, url, config))
+        let probes = known.into_iter().take(EDGES_MAX).map(|url| async move {
+            let (config, rtt) = self.probe(&url).await?;
+            Some((rtt, url, config))
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(probes).await.into_iter().flatten().collect()
     }
 }
 
 #[async_trait]
 impl Endpoints for Nearest {
     async fn edges(&self) -> Vec<String> {
-        let (kept, is_fresh) = self.kept();
+        let (cached, is_fresh) = self.cached_edges();
         if is_fresh {
-            return kept;
+            return cached;
         }
-        let first: BTreeSet<String> = kept.into_iter().chain(self.seeds.iter().cloned()).collect();
+        let first: BTreeSet<String> =
+            cached.into_iter().chain(self.seeds.iter().cloned()).collect();
         let mut measured = self.measure(first.clone()).await;
-        let named = measured.iter().flat_map(|(_, _, config)| &config.edges);
-        let named: BTreeSet<String> = named.map(|edge| edge.url.clone()).collect();
-        let more = named.difference(&first).cloned().collect();
+        let advertised = measured.iter().flat_map(|(_, _, config)| &config.edges);
+        let advertised: BTreeSet<String> = advertised.map(|edge| edge.url.clone()).collect();
+        let more = advertised.difference(&first).cloned().collect();
         measured.extend(self.measure(more).await);
-        measured.sort_by_key(|(trip, ..)| *trip);
+        measured.sort_by_key(|(rtt, ..)| *rtt);
         if measured.is_empty() {
             return self.seeds.clone();
         }
-        let trips = measured.iter().map(|(trip, url, _)| (url.clone(), *trip)).collect();
+        let rtts = measured.iter().map(|(rtt, url, _)| (url.clone(), *rtt)).collect();
         let mut edges: Vec<_> = measured.into_iter().map(|(_, url, _)| url).collect();
         // Keep edges that did not respond, because the local network may be at fault.
-        let silent = named.into_iter().chain(self.seeds.iter().cloned());
-        let silent: BTreeSet<_> = silent.filter(|url| !edges.contains(url)).collect();
-        edges.extend(silent);
-        let found = Measurements { at: Instant::now(), edges: edges.clone(), trips };
-        *self.found.lock() = Some(found);
+        let unresponsive = advertised.into_iter().chain(self.seeds.iter().cloned());
+        let unresponsive: BTreeSet<_> = unresponsive.filter(|url| !edges.contains(url)).collect();
+        edges.extend(unresponsive);
+        let cache = Measurements { measured_at: Instant::now(), edges: edges.clone(), rtts };
+        *self.cache.lock() = Some(cache);
         edges
     }
 
     async fn better_than(&self, current: &str) -> String {
         loop {
-            sleep(self.kept).await;
+            sleep(self.ttl).await;
             self.edges().await;
             if let Some(nearer) = self.nearer_than(current) {
                 return nearer;

@@ -65,7 +65,7 @@ impl<M> MessageOrder<M> {
 
     /// Processes a received message. Call [`MessageOrder::pop`] afterwards to get the deliverable
     /// messages.
-    pub(crate) fn take(&mut self, seq: u64, epoch: u64, message: M) {
+    pub(crate) fn receive(&mut self, seq: u64, epoch: u64, message: M) {
         let mut last = *self.last.get_or_insert(seq.saturating_sub(1));
         let is_newer = self.epoch.is_some_and(|known| epoch > known);
         if let Some(after) = self.verifying_after {
@@ -181,10 +181,10 @@ mod tests {
         std::iter::from_fn(|| order.pop()).map(|(seq, _)| seq).collect()
     }
 
-    fn take(order: &mut MessageOrder<u64>, seqs: &[u64]) -> Vec<u64> {
+    fn receive(order: &mut MessageOrder<u64>, seqs: &[u64]) -> Vec<u64> {
         seqs.iter()
             .flat_map(|&seq| {
-                order.take(seq, 1, seq);
+                order.receive(seq, 1, seq);
                 drain(order)
             })
             .collect()
@@ -193,20 +193,20 @@ mod tests {
     #[test]
     fn delivery_starts_at_the_first_live_message() {
         let mut order = MessageOrder::new(Durability::MultiRegion, None);
-        assert_eq!(take(&mut order, &[7, 8, 7, 6, 9]), [7, 8, 9]);
+        assert_eq!(receive(&mut order, &[7, 8, 7, 6, 9]), [7, 8, 9]);
         assert!(!order.needs_repair());
     }
 
     #[test]
     fn nothing_is_delivered_past_a_gap_until_it_is_repaired() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(2));
-        assert_eq!(take(&mut order, &[3, 6, 7]), [3]);
+        assert_eq!(receive(&mut order, &[3, 6, 7]), [3]);
         assert_eq!(
             (order.request_repair(), order.request_repair()),
             (Some(3), None),
             "the gap is requested only once"
         );
-        assert_eq!(take(&mut order, &[4, 5, 6]), [4, 5, 6, 7]);
+        assert_eq!(receive(&mut order, &[4, 5, 6]), [4, 5, 6, 7]);
         order.finish_repair(Some(7));
         assert!(!order.needs_repair());
     }
@@ -214,12 +214,12 @@ mod tests {
     #[test]
     fn an_incomplete_response_triggers_another_request() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
-        take(&mut order, &[3]);
+        receive(&mut order, &[3]);
         assert_eq!(order.request_repair(), Some(0));
-        take(&mut order, &[1]);
+        receive(&mut order, &[1]);
         order.finish_repair(None);
         assert_eq!(order.request_repair(), Some(1), "3 is still buffered");
-        take(&mut order, &[2]);
+        receive(&mut order, &[2]);
         order.finish_repair(Some(4));
         assert_eq!(order.request_repair(), Some(3), "the edge reported 4 as the head");
         order.retry_repair();
@@ -229,13 +229,13 @@ mod tests {
     #[test]
     fn a_message_that_could_not_be_queued_is_requested_again() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
-        order.take(1, 1, 1);
-        order.take(2, 1, 2);
+        order.receive(1, 1, 1);
+        order.receive(2, 1, 2);
         assert_eq!(order.pop(), Some((1, 1)));
         let (seq, _) = order.pop().unwrap();
         order.put_back(seq);
         assert_eq!((order.last(), order.request_repair()), (Some(1), Some(1)));
-        assert_eq!(take(&mut order, &[2, 3]), [2, 3]);
+        assert_eq!(receive(&mut order, &[2, 3]), [2, 3]);
     }
 
     /// Returns a single-region order that has delivered one live message for each of the given
@@ -243,7 +243,7 @@ mod tests {
     fn delivered(epochs: &[u64]) -> MessageOrder<u64> {
         let mut order = MessageOrder::new(Durability::Region, Some(0));
         for (seq, epoch) in (1..).zip(epochs) {
-            order.take(seq, *epoch, seq);
+            order.receive(seq, *epoch, seq);
             assert_eq!(drain(&mut order), [seq]);
         }
         order
@@ -256,7 +256,7 @@ mod tests {
         order.begin_session();
         while let Some(after) = order.request_repair() {
             for (seq, epoch) in (1..).zip(epochs).skip(usize::try_from(after).unwrap()) {
-                order.take(seq, *epoch, seq);
+                order.receive(seq, *epoch, seq);
                 delivered.extend(drain(order));
             }
             order.finish_repair(Some(head));
@@ -267,10 +267,10 @@ mod tests {
     #[test]
     fn a_newer_history_replaces_the_lost_one() {
         let mut order = delivered(&[1, 1, 1, 1]);
-        order.take(3, 1, 3);
+        order.receive(3, 1, 3);
         assert_eq!(drain(&mut order), [] as [u64; 0]);
         for seq in 3..=5 {
-            order.take(seq, 2, seq);
+            order.receive(seq, 2, seq);
             assert_eq!(drain(&mut order), [seq]);
         }
     }
@@ -315,10 +315,10 @@ mod tests {
     fn the_message_buffer_is_bounded() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
         for seq in 2..10_000 {
-            order.take(seq, 1, seq);
+            order.receive(seq, 1, seq);
         }
         assert_eq!(order.buffered.len(), BUFFERED_MAX);
-        assert_eq!(take(&mut order, &[1]).len(), BUFFERED_MAX + 1);
+        assert_eq!(receive(&mut order, &[1]).len(), BUFFERED_MAX + 1);
         order.finish_repair(Some(9_999));
         assert!(order.needs_repair(), "the remaining messages are requested");
     }
@@ -333,7 +333,7 @@ mod tests {
             fails in proptest::collection::vec(any::<bool>(), 8),
         ) {
             let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
-            let mut delivered = take(&mut order, &live.into_iter().map(|seq| seq.min(head)).collect::<Vec<_>>());
+            let mut delivered = receive(&mut order, &live.into_iter().map(|seq| seq.min(head)).collect::<Vec<_>>());
             // A new session requests everything, and the request may fail a few times.
             order.retry_repair();
             for fails in fails.into_iter().chain([false; 2]) {
@@ -342,7 +342,7 @@ mod tests {
                     order.retry_repair();
                     continue;
                 }
-                delivered.extend(take(&mut order, &(after + 1..=head).collect::<Vec<_>>()));
+                delivered.extend(receive(&mut order, &(after + 1..=head).collect::<Vec<_>>()));
                 order.finish_repair(Some(head));
             }
             prop_assert_eq!(delivered, (1..=head).collect::<Vec<_>>());

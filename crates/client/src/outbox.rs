@@ -26,14 +26,14 @@ pub(crate) struct Entry<F, T> {
     /// The encoded frame.
     pub(crate) frame: F,
     /// The handle through which the outcome is reported.
-    pub(crate) ticket: T,
+    pub(crate) waiter: T,
     sent: bool,
 }
 
 struct Queue<F, T> {
     entries: VecDeque<Entry<F, T>>,
     not_before: Option<Instant>,
-    refusals: u32,
+    rejections: u32,
 }
 
 /// All unacknowledged messages. `F` is the frame type, and `T` is the handle through which a
@@ -46,7 +46,7 @@ pub(crate) struct Outbox<F, T> {
 
 /// The outbox's reaction to a rejected message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Refused<T> {
+pub(crate) enum RejectOutcome<T> {
     /// The message will be resent.
     Retrying,
     /// The message failed permanently and was removed.
@@ -62,13 +62,13 @@ impl<F: Clone, T> Outbox<F, T> {
     }
 
     /// Appends a message to its conversation's queue.
-    pub(crate) fn push(&mut self, conversation: ConversationId, id: u64, frame: F, ticket: T) {
+    pub(crate) fn push(&mut self, conversation: ConversationId, id: u64, frame: F, waiter: T) {
         let queue = self.queues.entry(conversation).or_insert_with(|| Queue {
             entries: VecDeque::new(),
             not_before: None,
-            refusals: 0,
+            rejections: 0,
         });
-        queue.entries.push_back(Entry { id, frame, ticket, sent: false });
+        queue.entries.push_back(Entry { id, frame, waiter, sent: false });
         self.conversations.insert(id, conversation);
     }
 
@@ -104,48 +104,50 @@ impl<F: Clone, T> Outbox<F, T> {
     }
 
     /// Removes an acknowledged message and returns its handle.
-    pub(crate) fn acked(&mut self, id: u64) -> Option<T> {
+    pub(crate) fn on_ack(&mut self, id: u64) -> Option<T> {
         let (conversation, mut queue) = self.take_queue(id)?;
-        let at = queue.entries.iter().position(|entry| entry.id == id)?;
-        let entry = queue.entries.remove(at);
-        queue.refusals = 0;
+        let index = queue.entries.iter().position(|entry| entry.id == id)?;
+        let entry = queue.entries.remove(index);
+        queue.rejections = 0;
         self.put_back(conversation, queue, id);
-        entry.map(|entry| entry.ticket)
+        entry.map(|entry| entry.waiter)
     }
 
     /// Handles a rejection. A retryable code leaves the outcome unknown, so the message and all
     /// later ones in its conversation are resent in order.
-    pub(crate) fn refused(
+    pub(crate) fn on_rejected(
         &mut self,
         id: u64,
         code: wire::ErrorCode,
         retry_after: Option<Duration>,
         now: Instant,
-    ) -> Refused<T> {
-        let Some((conversation, mut queue)) = self.take_queue(id) else { return Refused::Unknown };
-        let Some(at) = queue.entries.iter().position(|entry| entry.id == id) else {
-            return Refused::Unknown;
+    ) -> RejectOutcome<T> {
+        let Some((conversation, mut queue)) = self.take_queue(id) else {
+            return RejectOutcome::Unknown;
+        };
+        let Some(index) = queue.entries.iter().position(|entry| entry.id == id) else {
+            return RejectOutcome::Unknown;
         };
         let ambiguous = matches!(code, wire::ErrorCode::Internal | wire::ErrorCode::TokenExpired);
-        if code.is_retryable() || (ambiguous && queue.refusals < AMBIGUOUS_RETRIES_MAX) {
-            let backoff = RETRY_MIN.saturating_mul(1 << queue.refusals.min(8)).min(RETRY_MAX);
-            queue.refusals += 1;
+        if code.is_retryable() || (ambiguous && queue.rejections < AMBIGUOUS_RETRIES_MAX) {
+            let backoff = RETRY_MIN.saturating_mul(1 << queue.rejections.min(8)).min(RETRY_MAX);
+            queue.rejections += 1;
             queue.not_before = Some(now + retry_after.unwrap_or(backoff));
-            queue.entries.iter_mut().skip(at).for_each(|entry| entry.sent = false);
+            queue.entries.iter_mut().skip(index).for_each(|entry| entry.sent = false);
             self.queues.insert(conversation, queue);
-            return Refused::Retrying;
+            return RejectOutcome::Retrying;
         }
-        let entry = queue.entries.remove(at);
-        queue.refusals = 0;
+        let entry = queue.entries.remove(index);
+        queue.rejections = 0;
         self.put_back(conversation, queue, id);
-        entry.map_or(Refused::Unknown, |entry| Refused::Failed(entry.ticket))
+        entry.map_or(RejectOutcome::Unknown, |entry| RejectOutcome::Failed(entry.waiter))
     }
 
     /// Marks all messages for immediate resending after a disconnect.
-    pub(crate) fn disconnected(&mut self) {
+    pub(crate) fn on_disconnect(&mut self) {
         for queue in self.queues.values_mut() {
             queue.not_before = None;
-            queue.refusals = 0;
+            queue.rejections = 0;
             queue.entries.iter_mut().for_each(|entry| entry.sent = false);
         }
     }
@@ -156,7 +158,7 @@ impl<F: Clone, T> Outbox<F, T> {
         std::mem::take(&mut self.queues)
             .into_values()
             .flat_map(|queue| queue.entries)
-            .map(|entry| entry.ticket)
+            .map(|entry| entry.waiter)
     }
 
     fn take_queue(&mut self, id: u64) -> Option<(ConversationId, Queue<F, T>)> {
@@ -164,8 +166,8 @@ impl<F: Clone, T> Outbox<F, T> {
         self.queues.remove(&conversation).map(|queue| (conversation, queue))
     }
 
-    fn put_back(&mut self, conversation: ConversationId, queue: Queue<F, T>, gone: u64) {
-        self.conversations.remove(&gone);
+    fn put_back(&mut self, conversation: ConversationId, queue: Queue<F, T>, removed_id: u64) {
+        self.conversations.remove(&removed_id);
         if !queue.entries.is_empty() {
             self.queues.insert(conversation, queue);
         }
@@ -199,8 +201,8 @@ mod tests {
         assert!(!outbox.has_in_flight());
         assert_eq!((outbox.next(now), outbox.next(now)), (Some("one"), None));
         assert!(outbox.has_in_flight());
-        assert_eq!(outbox.acked(1), Some('a'));
-        assert_eq!(outbox.acked(1), None, "a duplicate ack");
+        assert_eq!(outbox.on_ack(1), Some('a'));
+        assert_eq!(outbox.on_ack(1), None, "a duplicate ack");
         assert_eq!((outbox.next(now), outbox.next(now)), (Some("two"), None));
         outbox.push(conversation(2), 4, "elsewhere", 'd');
         assert_eq!(outbox.next(now), Some("elsewhere"), "conversations do not wait for each other");
@@ -214,9 +216,9 @@ mod tests {
             (outbox.next(now), outbox.next(now), outbox.next(now)),
             (Some("one"), Some("two"), None)
         );
-        outbox.disconnected();
+        outbox.on_disconnect();
         assert_eq!((outbox.next(now), outbox.next(now)), (Some("one"), Some("two")));
-        assert_eq!(outbox.acked(2), Some('b'), "acks may come in any order");
+        assert_eq!(outbox.on_ack(2), Some('b'), "acks may come in any order");
         assert_eq!(outbox.next(now), Some("three"));
         assert_eq!(outbox.drain().collect::<String>(), "ac");
     }
@@ -228,13 +230,16 @@ mod tests {
         outbox.next(now);
         let later = Duration::from_millis(700);
         assert_eq!(
-            outbox.refused(1, ErrorCode::HomeUnavailable, Some(later), now),
-            Refused::Retrying
+            outbox.on_rejected(1, ErrorCode::HomeUnavailable, Some(later), now),
+            RejectOutcome::Retrying
         );
         assert_eq!((outbox.next(now), outbox.wakes_at()), (None, Some(now + later)));
         assert_eq!(outbox.next(now + later), Some("one"), "the same frame again");
-        assert_eq!(outbox.refused(1, ErrorCode::NotAMember, None, now), Refused::Failed('a'));
-        assert_eq!(outbox.refused(1, ErrorCode::NotAMember, None, now), Refused::Unknown);
+        assert_eq!(
+            outbox.on_rejected(1, ErrorCode::NotAMember, None, now),
+            RejectOutcome::Failed('a')
+        );
+        assert_eq!(outbox.on_rejected(1, ErrorCode::NotAMember, None, now), RejectOutcome::Unknown);
         assert_eq!(outbox.next(now + later), Some("two"));
     }
 
@@ -244,10 +249,16 @@ mod tests {
         let mut outbox = outbox(1);
         for _ in 0..AMBIGUOUS_RETRIES_MAX {
             assert_eq!(outbox.next(now), Some("one"));
-            assert_eq!(outbox.refused(1, ErrorCode::Internal, None, now), Refused::Retrying);
+            assert_eq!(
+                outbox.on_rejected(1, ErrorCode::Internal, None, now),
+                RejectOutcome::Retrying
+            );
             now += RETRY_MAX;
         }
         assert_eq!(outbox.next(now), Some("one"));
-        assert_eq!(outbox.refused(1, ErrorCode::Internal, None, now), Refused::Failed('a'));
+        assert_eq!(
+            outbox.on_rejected(1, ErrorCode::Internal, None, now),
+            RejectOutcome::Failed('a')
+        );
     }
 }

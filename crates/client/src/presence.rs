@@ -65,7 +65,7 @@ impl Presences {
     }
 
     /// Returns the next frame to send to the edge, if any.
-    pub(crate) fn take(&self) -> Option<Request> {
+    pub(crate) fn next_request(&self) -> Option<Request> {
         let mut desired = self.desired.lock();
         if let Some(choice) = desired.choice
             && std::mem::take(&mut desired.unsent_choice)
@@ -73,11 +73,11 @@ impl Presences {
             return Some(Request { id: None, body: RequestBody::SetPresence(choice) });
         }
         let DesiredPresence { watched, unsent, .. } = &mut *desired;
-        let watches = watched.contains(unsent.first()?);
-        let alike = unsent.iter().filter(|user| watched.contains(*user) == watches);
-        let users: Vec<UserId> = alike.take(USERS_PER_FRAME).cloned().collect();
+        let is_watched = watched.contains(unsent.first()?);
+        let same_kind = unsent.iter().filter(|user| watched.contains(*user) == is_watched);
+        let users: Vec<UserId> = same_kind.take(USERS_PER_FRAME).cloned().collect();
         unsent.retain(|user| !users.contains(user));
-        let body = if watches {
+        let body = if is_watched {
             RequestBody::WatchPresence(users)
         } else {
             RequestBody::UnwatchPresence(users)
@@ -95,7 +95,7 @@ mod tests {
         let user = |name: &str| UserId::new(name).unwrap();
         let desired = Presences::default();
         let drain_requests =
-            || std::iter::from_fn(|| desired.take()).map(|request| request.body).collect();
+            || std::iter::from_fn(|| desired.next_request()).map(|request| request.body).collect();
         desired.set(PresenceChoice::Away);
         desired.watch([user("ann"), user("bob")]);
         desired.unwatch([user("ann")]);
@@ -108,7 +108,7 @@ mod tests {
         let first: Vec<RequestBody> = drain_requests();
         assert_eq!(first, all);
         desired.unwatch([user("bob"), user("eve")]);
-        let then: Vec<RequestBody> = drain_requests();
-        assert_eq!(then, [RequestBody::UnwatchPresence(vec![user("bob")])]);
+        let second: Vec<RequestBody> = drain_requests();
+        assert_eq!(second, [RequestBody::UnwatchPresence(vec![user("bob")])]);
     }
 }

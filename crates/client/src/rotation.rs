@@ -43,12 +43,15 @@ impl Rotation {
         }
     }
 
-    /// Records the alternatives suggested by edge `by`. They are tried first, and `by` is tried
-    /// last.
-    pub(crate) fn suggest(&mut self, by: &str, alternatives: &[String]) {
-        self.avoid(by);
-        for url in alternatives.iter().filter(|url| may_redirect(by, url)).take(SUGGESTED_MAX) {
-            if url != by && !self.suggested.contains(url) && self.suggested.len() < SUGGESTED_MAX {
+    /// Records the alternatives suggested by edge `source`. They are tried first, and `source` is
+    /// tried last.
+    pub(crate) fn suggest(&mut self, source: &str, alternatives: &[String]) {
+        self.avoid(source);
+        for url in alternatives.iter().filter(|url| may_redirect(source, url)).take(SUGGESTED_MAX) {
+            if url != source
+                && !self.suggested.contains(url)
+                && self.suggested.len() < SUGGESTED_MAX
+            {
                 self.suggested.push_back(url.clone());
             }
         }
@@ -62,7 +65,7 @@ impl Rotation {
     }
 
     /// Starts a round over the configured edges.
-    pub(crate) fn begin(&mut self, edges: Vec<String>) {
+    pub(crate) fn begin_round(&mut self, edges: Vec<String>) {
         self.followed = 0;
         let avoided = std::mem::take(&mut self.avoided);
         let (last, first): (Vec<_>, Vec<_>) =
@@ -84,15 +87,15 @@ impl Rotation {
 
     /// Records a failed round and returns the delay before the next. Uses full jitter to spread out
     /// the thousands of clients that may have lost the same edge. `random` is in `0..1`.
-    pub(crate) fn failed(&mut self, random: f64) -> Duration {
-        let most =
+    pub(crate) fn next_backoff(&mut self, random: f64) -> Duration {
+        let ceiling =
             self.backoff_min.saturating_mul(1 << self.failed_rounds.min(16)).min(self.backoff_max);
         self.failed_rounds = self.failed_rounds.saturating_add(1);
-        most.mul_f64(random.clamp(0.0, 1.0))
+        ceiling.mul_f64(random.clamp(0.0, 1.0))
     }
 
     /// Resets the backoff after a session has lasted long enough to count as stable.
-    pub(crate) fn settled(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         self.failed_rounds = 0;
     }
 }
@@ -116,33 +119,33 @@ mod tests {
     #[test]
     fn suggested_edges_come_first_and_the_redirecting_edge_last() {
         let mut rotation = rotation();
-        rotation.begin(edges());
+        rotation.begin_round(edges());
         assert_eq!(round(&mut rotation), "abc");
         rotation.suggest("a", &["c".into(), "d".into(), "a".into()]);
-        rotation.begin(edges());
+        rotation.begin_round(edges());
         assert_eq!(round(&mut rotation), "cdba");
-        rotation.begin(edges());
-        assert_eq!(round(&mut rotation), "abc", "forgiven");
+        rotation.begin_round(edges());
+        assert_eq!(round(&mut rotation), "abc", "an edge is avoided for one round only");
     }
 
     #[test]
     fn the_backoff_doubles_up_to_its_limit_and_resets_after_a_session() {
         let mut rotation = rotation();
-        let pauses: Vec<_> = (0..8).map(|_| rotation.failed(1.0).as_millis()).collect();
+        let pauses: Vec<_> = (0..8).map(|_| rotation.next_backoff(1.0).as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 800, 1_600, 3_000, 3_000, 3_000]);
         assert_eq!(
-            rotation.failed(0.5).as_millis(),
+            rotation.next_backoff(0.5).as_millis(),
             1_500,
             "jitter spreads clients over the whole interval"
         );
-        rotation.settled();
-        assert_eq!(rotation.failed(1.0).as_millis(), 100);
+        rotation.reset_backoff();
+        assert_eq!(rotation.next_backoff(1.0).as_millis(), 100);
     }
 
     #[test]
     fn a_round_ends_even_if_edges_keep_suggesting_each_other() {
         let mut rotation = rotation();
-        rotation.begin(edges());
+        rotation.begin_round(edges());
         let refuse = |_| rotation.next().map(|edge| rotation.suggest(&edge, &edges()));
         assert_eq!((0..100).map_while(refuse).count(), 1 + SUGGESTED_MAX);
     }

@@ -22,7 +22,7 @@ use wire::{ConversationId, ErrorCode};
 use crate::changes::ChangeOrder;
 use crate::dial::{DialError, Session, dial};
 use crate::events::{Event, Queue};
-use crate::http::{Http, is_worth_retrying};
+use crate::http::{Http, should_retry};
 use crate::order::MessageOrder;
 use crate::outbox::Outbox;
 use crate::presence::Presences;
@@ -33,9 +33,9 @@ use session::SessionEnd;
 
 /// Number of consecutive permanent rejections that stop the client. A single one may be a spurious
 /// error from an edge that is still starting.
-const REFUSALS_MAX: u32 = 3;
+const REJECTIONS_MAX: u32 = 3;
 /// Minimum duration of a session that counts as stable and resets the backoff.
-const SETTLED_MIN: Duration = Duration::from_secs(1);
+const STABLE_MIN: Duration = Duration::from_secs(1);
 /// Upper bound on the retry delay that an edge can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
@@ -86,18 +86,18 @@ pub(crate) struct Draft {
 /// application knows.
 #[derive(Debug, Default)]
 pub(crate) struct Follows {
-    wanted: Mutex<BTreeMap<ConversationId, u64>>,
+    pending: Mutex<BTreeMap<ConversationId, u64>>,
     changed: Notify,
 }
 
 impl Follows {
     pub(crate) fn add(&self, conversation: ConversationId, after: u64) {
-        self.wanted.lock().entry(conversation).or_insert(after);
+        self.pending.lock().entry(conversation).or_insert(after);
         self.changed.notify_one();
     }
 
     fn take(&self) -> BTreeMap<ConversationId, u64> {
-        std::mem::take(&mut *self.wanted.lock())
+        std::mem::take(&mut *self.pending.lock())
     }
 }
 
@@ -130,9 +130,9 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    fn answer(self, answer: Result<Ack, SendError>) {
+    fn complete(self, result: Result<Ack, SendError>) {
         // The caller may have stopped waiting.
-        let _ = self.reply.send(answer);
+        let _ = self.reply.send(result);
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) struct Service {
     state: watch::Sender<State>,
     rng: SmallRng,
     rotation: Rotation,
-    refusals: u32,
+    rejections: u32,
     /// Number of consecutive edges abandoned because no message was acknowledged through them.
     stalls: u32,
     next_id: u64,
@@ -154,7 +154,7 @@ pub(crate) struct Service {
     /// Conversations with a gap that has not been requested yet.
     pending_syncs: BTreeSet<ConversationId>,
     /// Set while the event queue is full. No syncs are sent until the application has made room.
-    starved: bool,
+    events_full: bool,
     /// For each conversation, the `ver` of the user's last join or leave.
     memberships: HashMap<ConversationId, u64>,
     changes: HashMap<ConversationId, ChangeOrder<Event>>,
@@ -188,12 +188,12 @@ impl Service {
             inputs,
             state,
             rng,
-            refusals: 0,
+            rejections: 0,
             stalls: 0,
             next_id: 0,
             orders,
             pending_syncs: BTreeSet::new(),
-            starved: false,
+            events_full: false,
             memberships: HashMap::new(),
             changes: HashMap::new(),
             pending_changes: BTreeMap::new(),
@@ -213,7 +213,7 @@ impl Service {
                 Ok(session) => session,
                 Err(why) => break why,
             };
-            if let Err(why) = self.live(session).await {
+            if let Err(why) = self.run_session(session).await {
                 break why;
             }
         };
@@ -221,34 +221,34 @@ impl Service {
     }
 
     /// Runs one session until it ends. An error stops the client.
-    async fn live(&mut self, session: Session) -> Result<(), String> {
-        let (url, began) = (session.url.clone(), Instant::now());
-        self.refusals = 0;
+    async fn run_session(&mut self, session: Session) -> Result<(), String> {
+        let (url, started) = (session.url.clone(), Instant::now());
+        self.rejections = 0;
         let region = session.hello.region.clone();
         tracing::debug!(edge = %url, %region, "session started");
         self.state.send_replace(State::Connected { region, edge: url.clone() });
         self.emit(Event::Connected(Box::new(session.hello.clone())));
         let end = Box::pin(self.serve(session)).await;
-        self.outbox.disconnected();
+        self.outbox.on_disconnect();
         self.resync_all();
-        let settled = began.elapsed() >= SETTLED_MIN;
-        if settled {
-            self.rotation.settled();
+        let is_stable = started.elapsed() >= STABLE_MIN;
+        if is_stable {
+            self.rotation.reset_backoff();
         }
         let (why, not_before) = match end {
             SessionEnd::Closed => return Err("closed by the program".into()),
             SessionEnd::Final(why) => return Err(why),
-            SessionEnd::Lost(why) if settled => (why, Instant::now() + self.jitter()),
+            SessionEnd::Lost(why) if is_stable => (why, Instant::now() + self.jitter()),
             // A session that is dropped right after it starts counts as a failed attempt.
             SessionEnd::Lost(why) => {
                 self.rotation.avoid(&url);
-                (why, Instant::now() + self.rotation.failed(self.rng.random()))
+                (why, Instant::now() + self.rotation.next_backoff(self.rng.random()))
             }
             SessionEnd::Stalled(why) => {
                 self.rotation.avoid(&url);
                 (why, Instant::now() + self.jitter())
             }
-            SessionEnd::Redirected { why, alternatives, not_before } => {
+            SessionEnd::Redirected { reason: why, alternatives, not_before } => {
                 self.rotation.suggest(&url, &alternatives);
                 (why, not_before)
             }
@@ -267,7 +267,7 @@ impl Service {
     async fn find_edge(&mut self) -> Result<Session, String> {
         loop {
             let edges = self.options.endpoints.edges().await;
-            self.rotation.begin(edges);
+            self.rotation.begin_round(edges);
             let (mut why, mut pause) = ("no edge is known".to_owned(), Duration::ZERO);
             while let Some(url) = self.rotation.next() {
                 let attempt = Box::pin(dial(&self.options, &self.http, &url));
@@ -287,7 +287,8 @@ impl Service {
                 tracing::debug!(edge = %url, why, "attempt failed");
             }
             // An edge under a connection surge assigns each client its own retry delay.
-            let pause = self.rotation.failed(self.rng.random()).max(pause.min(RETRY_AFTER_MAX));
+            let pause =
+                self.rotation.next_backoff(self.rng.random()).max(pause.min(RETRY_AFTER_MAX));
             self.state.send_replace(State::Waiting { why });
             sleep(pause).await;
             self.state.send_replace(State::Connecting);
@@ -301,9 +302,9 @@ impl Service {
             return Ok(Duration::ZERO);
         };
         self.rotation.suggest(url, alternatives);
-        if !is_worth_retrying(*code, alternatives) || *code == ErrorCode::WrongZone {
-            self.refusals += 1;
-            if self.refusals >= REFUSALS_MAX {
+        if !should_retry(*code, alternatives) || *code == ErrorCode::WrongZone {
+            self.rejections += 1;
+            if self.rejections >= REJECTIONS_MAX {
                 return Err(format!("rejected by {url}: {error}"));
             }
         }
@@ -332,17 +333,17 @@ impl Service {
 
     /// Queues an event of a kind that the queue never rejects.
     fn emit(&self, event: Event) {
-        let refused = self.events.push(event);
-        debug_assert!(refused.is_ok(), "only messages can be rejected");
+        let pushed = self.events.push(event);
+        debug_assert!(pushed.is_ok(), "only messages can be rejected");
     }
 
     fn finish(mut self, why: &str) {
         self.state.send_replace(State::Closed { why: why.to_owned() });
         let closed = || Err(SendError::Closed(why.to_owned()));
-        self.outbox.drain().for_each(|ticket| ticket.answer(closed()));
+        self.outbox.drain().for_each(|waiter| waiter.complete(closed()));
         self.inputs.drafts.close();
         while let Ok(Draft { permit, reply, .. }) = self.inputs.drafts.try_recv() {
-            Waiter { reply, _permit: permit }.answer(closed());
+            Waiter { reply, _permit: permit }.complete(closed());
         }
         self.emit(Event::Closed { why: why.to_owned() });
         self.events.end();
@@ -350,7 +351,7 @@ impl Service {
 
     fn accept(&mut self, draft: Draft) {
         let Draft { conversation, draft, permit, reply } = draft;
-        let id = self.draw_id();
+        let id = self.allocate_id();
         let request = Request {
             id: Some(format!("m{id}")),
             body: RequestBody::Send { conversation, draft: *draft },
@@ -374,7 +375,7 @@ impl Service {
         }
     }
 
-    fn draw_id(&mut self) -> u64 {
+    fn allocate_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }

@@ -61,7 +61,11 @@ impl Trust {
     }
 
     /// Performs the TLS handshake over `stream` and verifies the certificate against `host`.
-    pub(crate) async fn secure(&self, host: &str, stream: net::Stream) -> io::Result<net::Stream> {
+    pub(crate) async fn handshake(
+        &self,
+        host: &str,
+        stream: net::Stream,
+    ) -> io::Result<net::Stream> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let connector = TlsConnector::from(self.config().await?);

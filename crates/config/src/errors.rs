@@ -58,8 +58,9 @@ impl Diagnostics {
 
 /// Returns a "did you mean" hint if a known name is at most two edits away from `name`.
 pub fn suggest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let (edits, near) = known.into_iter().map(|known| (levenshtein(name, known), known)).min()?;
-    (edits <= 2 && edits < name.chars().count()).then(|| format!("did you mean \"{near}\"?"))
+    let (edits, closest) =
+        known.into_iter().map(|known| (levenshtein(name, known), known)).min()?;
+    (edits <= 2 && edits < name.chars().count()).then(|| format!("did you mean \"{closest}\"?"))
 }
 
 fn levenshtein(a: &str, b: &str) -> usize {

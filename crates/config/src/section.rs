@@ -19,9 +19,9 @@ use crate::{Located, Table};
 /// | `nested()` | a subsection; see [`Nested`] |
 /// | `inline()` | another section whose keys appear in this table |
 ///
-/// `: Default` implements that trait from the declared defaults, and requires `Clone`. Fields in the
-/// `internal` block are not configurable. The `validate` function checks constraints between keys,
-/// and runs only if all values are valid on their own.
+/// `: Default` implements that trait from the declared defaults, and requires `Clone`. Fields in
+/// the `internal` block are not configurable. The `validate` function checks constraints between
+/// keys, and runs only if all values are valid on their own.
 ///
 /// ```
 /// use std::time::Duration;

@@ -35,37 +35,37 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Located<T> {
 /// Parses a document. The spans in the result hold line numbers instead of byte offsets, which is
 /// how line numbers reach [`Located`] through serde.
 pub(crate) fn parse<'a>(text: &'a str, errors: &Diagnostics) -> Option<DeTable<'a>> {
-    let newlines: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-    let line = |span: Range<usize>| newlines.partition_point(|at| *at < span.start) + 1;
+    let newlines: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    let line = |span: Range<usize>| newlines.partition_point(|offset| *offset < span.start) + 1;
     let (root, syntax_errors) = DeTable::parse_recoverable(text);
     for error in &syntax_errors {
         let problem = format!("invalid TOML: {}", error.message());
         errors.add(error.span().map_or(1, line), problem, "see https://toml.io for the syntax");
     }
-    syntax_errors.is_empty().then(|| number_table(root.into_inner(), &line))
+    syntax_errors.is_empty().then(|| table_with_lines(root.into_inner(), &line))
 }
 
-fn number_table<'a>(table: DeTable<'a>, line: &dyn Fn(Range<usize>) -> usize) -> DeTable<'a> {
+fn table_with_lines<'a>(table: DeTable<'a>, line: &dyn Fn(Range<usize>) -> usize) -> DeTable<'a> {
     let entries = table.into_iter().map(|(key, value)| {
-        let at = line(key.span());
-        (Spanned::new(at..at, key.into_inner()), number_value(value, line))
+        let line_no = line(key.span());
+        (Spanned::new(line_no..line_no, key.into_inner()), value_with_lines(value, line))
     });
     entries.collect()
 }
 
-fn number_value<'a>(
+fn value_with_lines<'a>(
     value: Spanned<DeValue<'a>>,
     line: &dyn Fn(Range<usize>) -> usize,
 ) -> Spanned<DeValue<'a>> {
-    let at = line(value.span());
+    let line_no = line(value.span());
     let value = match value.into_inner() {
-        DeValue::Table(table) => DeValue::Table(number_table(table, line)),
+        DeValue::Table(table) => DeValue::Table(table_with_lines(table, line)),
         DeValue::Array(items) => {
-            DeValue::Array(items.into_iter().map(|item| number_value(item, line)).collect())
+            DeValue::Array(items.into_iter().map(|item| value_with_lines(item, line)).collect())
         }
         scalar => scalar,
     };
-    Spanned::new(at..at, value)
+    Spanned::new(line_no..line_no, value)
 }
 
 /// A table of the file that is being read.

@@ -33,7 +33,7 @@ impl Consumers {
             ));
             let term = async {
                 stop.run_until_cancelled(stored.poll()).await;
-                stored.log().over.cancel();
+                stored.log().term_ended.cancel();
             };
             tokio::join!(runners, term);
         }

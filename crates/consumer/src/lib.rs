@@ -32,10 +32,10 @@ use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::{ConversationId, ShardId, Slot, TenantId, UserId};
 
 pub use projected::Projected;
-pub use stored_log::{Followed, follow};
+pub use stored_log::{TailedFrame, follow};
 
 /// Delay before a command that was rejected with a retryable error is sent again.
-const REFUSED_BACKOFF: Duration = Duration::from_secs(1);
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Processes the committed log of one shard during one term of its owner.
 #[async_trait]
@@ -55,7 +55,7 @@ pub trait Consumer: Send {
     /// # Errors
     /// On error the cursor stays before this frame. The consumer is dropped, and a new instance
     /// receives the frame again after a backoff.
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
@@ -103,8 +103,8 @@ impl ConsumerContext {
 
     /// Waits until the frame in `slot` is projected. Also returns when the term ends, in which case
     /// the consumer's further progress is discarded.
-    pub async fn projected(&self, slot: Slot) {
-        let _ = self.projected.clone().reach(slot.next()).await;
+    pub async fn wait_projected(&self, slot: Slot) {
+        let _ = self.projected.clone().wait_for(slot.next()).await;
     }
 
     /// Returns the ID of a user's stream, or `None` if the tenant is unknown.
@@ -161,7 +161,7 @@ impl ConsumerContext {
             match self.request_in(shard, conversation, actor, command).await {
                 Some(Response::Moved(home)) => shard = home.shard,
                 Some(Response::Answered(Err(refusal))) if refusal.code.is_retryable() => {
-                    tokio::time::sleep(REFUSED_BACKOFF).await;
+                    tokio::time::sleep(REJECTED_BACKOFF).await;
                 }
                 Some(Response::Answered(answer)) => return answer,
                 // The core is stopping.
@@ -178,13 +178,13 @@ impl ConsumerContext {
         actor: Actor,
         command: MeshCommand,
     ) -> impl Future<Output = Option<Response>> + Send + use<> {
-        let (answer, answered) = tokio::sync::oneshot::channel();
+        let (response_tx, response_rx) = tokio::sync::oneshot::channel();
         let respond = Box::new(move |response| {
             // The consumer may have been dropped.
-            let _ = answer.send(response);
+            let _ = response_tx.send(response);
         });
         self.shard_client.send(Request { shard, conversation, actor, command, respond });
-        async move { answered.await.ok() }
+        async move { response_rx.await.ok() }
     }
 
     /// Sends a command to the owner of the conversation immediately. The returned future resolves
@@ -195,9 +195,9 @@ impl ConsumerContext {
         actor: Actor,
         command: MeshCommand,
     ) -> impl Future<Output = Result<Answer, Refusal>> + Send + use<> {
-        let answered = self.request_in(conversation.shard, conversation, actor, command);
+        let response_rx = self.request_in(conversation.shard, conversation, actor, command);
         async move {
-            match answered.await {
+            match response_rx.await {
                 Some(Response::Answered(answer)) => answer,
                 Some(Response::Moved(_)) => Err(Refusal::new(
                     wire::ErrorCode::HomeUnavailable,
@@ -215,7 +215,7 @@ type ConsumerFactory = Arc<dyn Fn() -> Box<dyn Consumer> + Send + Sync>;
 /// The set of consumers of a core. Every owner task runs all of them.
 #[derive(Clone, Default)]
 pub struct Consumers {
-    makes: Vec<ConsumerFactory>,
+    factories: Vec<ConsumerFactory>,
 }
 
 impl Consumers {
@@ -224,30 +224,32 @@ impl Consumers {
         Self::default()
     }
 
-    /// Adds a consumer. `make` is called for each shard and term, and again after each failure.
+    /// Adds a consumer. `factory` is called for each shard and term, and again after each failure.
     #[must_use]
     pub fn with<C: Consumer + 'static>(
         mut self,
-        make: impl Fn() -> C + Send + Sync + 'static,
+        factory: impl Fn() -> C + Send + Sync + 'static,
     ) -> Self {
-        self.makes.push(Arc::new(move || Box::new(make())));
+        self.factories.push(Arc::new(move || Box::new(factory())));
         self
     }
 
     /// Adds all consumers of `others`.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
-        self.makes.extend(others.makes);
+        self.factories.extend(others.factories);
         self
     }
 
     /// Splits the set into sets of one consumer, each with its name.
-    pub fn each(&self) -> impl Iterator<Item = (&'static str, Self)> {
-        self.makes.iter().map(|make| (make().name(), Self { makes: vec![make.clone()] }))
+    pub fn split(&self) -> impl Iterator<Item = (&'static str, Self)> {
+        self.factories
+            .iter()
+            .map(|factory| (factory().name(), Self { factories: vec![factory.clone()] }))
     }
 
     /// Returns the cursor names of all consumers.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.makes.iter().map(|make| make().name())
+        self.factories.iter().map(|factory| factory().name())
     }
 }

@@ -31,9 +31,9 @@ use crate::retry::retry_forever;
 const RING_FRAMES_MAX: usize = 256;
 const CURSOR_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before the log is read again after a missing row.
-const HOLE_BACKOFF: Duration = Duration::from_secs(1);
+const GAP_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay before retrying a read that found corrupt data.
-const DAMAGE_BACKOFF: Duration = Duration::from_secs(10);
+const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The committed log of one shard during one term. Cheap to clone.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub struct CommittedLog {
     /// All slots before this one are projected.
     pub projected: Projected,
     /// Cancelled when the term ends.
-    pub over: CancellationToken,
+    pub term_ended: CancellationToken,
     pub store: Arc<dyn Store>,
     /// Whether another node serves the shard, in which case all frames come from the store and none
     /// from the ring buffer.
@@ -58,7 +58,7 @@ pub struct CommittedLog {
 /// The owner's side of a [`CommittedLog`]. Dropping it ends the term for all readers.
 pub struct Publisher {
     ring: broadcast::Sender<Arc<LogFrame>>,
-    _over: DropGuard,
+    _term_guard: DropGuard,
 }
 
 impl Publisher {
@@ -70,20 +70,20 @@ impl Publisher {
         projected: Projected,
     ) -> (Self, CommittedLog) {
         let (ring, _) = broadcast::channel(RING_FRAMES_MAX);
-        let over = CancellationToken::new();
+        let term_ended = CancellationToken::new();
         let log = CommittedLog {
             shard,
             starts,
             epoch,
             committed,
             projected,
-            over: over.clone(),
+            term_ended: term_ended.clone(),
             store,
             is_stored: false,
             pages: Arc::default(),
             ring: ring.downgrade(),
         };
-        (Self { ring, _over: over.drop_guard() }, log)
+        (Self { ring, _term_guard: term_ended.drop_guard() }, log)
     }
 
     /// Publishes a committed frame without waiting. Must be called before the committed mark moves
@@ -113,7 +113,7 @@ pub struct LogTail {
 pub enum Next {
     /// A frame from the ring buffer. Pass it to [`LogTail::advance`].
     Frame(Arc<LogFrame>),
-    /// The ring buffer no longer holds the next frame. Call [`LogTail::page`].
+    /// The ring buffer no longer holds the next frame. Call [`LogTail::read_page`].
     Behind,
     /// The cursor should be written. Call [`LogTail::write_cursor`].
     WriteCursor,
@@ -123,7 +123,8 @@ pub enum Next {
 
 /// The data that follows the reader's cursor.
 pub enum Page {
-    /// Committed log rows. Call [`LogTail::pass`] for each one. If the list is empty, read again.
+    /// Committed log rows. Call [`LogTail::advance_past`] for each one. If the list is empty, read
+    /// again.
     Rows(Vec<(Position, Result<LogFrame, LogFrameError>)>),
     /// A frame rebuilt from the projections for a trimmed part of the log. The cursor does not
     /// move.
@@ -138,12 +139,12 @@ impl LogTail {
         let mark = Mark::Consumer(SmolStr::new_static(name));
         // Subscribe before reading the cursor, so that no frame is missed in between.
         let frames = log.ring.upgrade().map(|ring| ring.subscribe());
-        let written = read_despite_damage(|| log.store.mark(log.shard, &mark)).await;
-        Self { mark: Some(mark), written, frames, ..Self::unnamed(log, written) }
+        let written = retry_read(|| log.store.mark(log.shard, &mark)).await;
+        Self { mark: Some(mark), written, frames, ..Self::at_cursor(log, written) }
     }
 
     /// Opens a reader at a cursor that the caller persists. It reads only from the store.
-    pub(super) fn unnamed(log: CommittedLog, cursor: Option<Position>) -> Self {
+    pub(super) fn at_cursor(log: CommittedLog, cursor: Option<Position>) -> Self {
         let mut tick = tokio::time::interval(CURSOR_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let consumer = Consumer::new(None);
@@ -157,12 +158,12 @@ impl LogTail {
             frames: None,
             tick,
         };
-        tail.go_to(cursor);
+        tail.seek(cursor);
         tail
     }
 
     /// Moves to `cursor`, or to the fork point if the log forked before it.
-    pub fn go_to(&mut self, cursor: Option<Position>) {
+    pub fn seek(&mut self, cursor: Option<Position>) {
         self.consumer = Consumer::new(cursor);
         self.consumer.rewind(&self.log.starts);
     }
@@ -172,15 +173,15 @@ impl LogTail {
         self.consumer.cursor()
     }
 
-    /// Waits for the next action. `room` is whether the reader can accept another frame. Cancel
+    /// Waits for the next action. `has_room` is whether the reader can accept another frame. Cancel
     /// safe.
-    pub async fn next(&mut self, room: bool) -> Next {
+    pub async fn next(&mut self, has_room: bool) -> Next {
         let Some(frames) = &mut self.frames else { return Next::Ended };
         loop {
             // A frame is published before the mark advances. If the mark is ahead and no frame is
             // queued, the ring buffer has dropped one.
             let behind = self.consumer.next_slot() < *self.log.committed.borrow_and_update();
-            if room && behind && frames.is_empty() {
+            if has_room && behind && frames.is_empty() {
                 // Under load, a reader that uses only the store is always behind, but must still
                 // write its cursor.
                 let is_due = self.log.is_stored && self.tick.tick().now_or_never().is_some();
@@ -188,9 +189,9 @@ impl LogTail {
             }
             tokio::select! {
                 biased;
-                () = self.log.over.cancelled() => return Next::Ended,
+                () = self.log.term_ended.cancelled() => return Next::Ended,
                 _ = self.tick.tick() => return Next::WriteCursor,
-                frame = frames.recv(), if room => match frame {
+                frame = frames.recv(), if has_room => match frame {
                     Ok(frame) => return Next::Frame(frame),
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return Next::Ended,
@@ -203,7 +204,7 @@ impl LogTail {
     /// Advances past a frame and returns the previous cursor. Returns `None` if the frame is not
     /// the next one, because it was already read or the ring buffer dropped an earlier frame.
     pub fn advance(&mut self, frame: &LogFrame) -> Option<Position> {
-        (frame.slot == self.consumer.next_slot()).then(|| self.pass(frame.at()))
+        (frame.slot == self.consumer.next_slot()).then(|| self.advance_past(frame.at()))
     }
 
     /// Returns whether `slot` is the next slot to read.
@@ -212,7 +213,7 @@ impl LogTail {
     }
 
     /// Advances past the next row regardless of its content, and returns the previous cursor.
-    pub fn pass(&mut self, at: Position) -> Position {
+    pub fn advance_past(&mut self, at: Position) -> Position {
         let before = self.consumer.cursor();
         self.consumer = Consumer::new(Some(Position { slot: at.slot.next(), ..at }));
         before
@@ -220,19 +221,19 @@ impl LogTail {
 
     /// Reads a page from the store. Does not move the cursor, except when it returns
     /// [`Page::RebuiltAll`]. Sleeps briefly if a log row is missing.
-    pub async fn page(&mut self) -> Page {
+    pub async fn read_page(&mut self) -> Page {
         if let Some(rebuild) = self.rebuild.take() {
-            return self.rebuilt(rebuild).await;
+            return self.next_rebuilt(rebuild).await;
         }
-        let mut reading = self.consumer;
-        let rows = self.log.pages.read(&self.log, reading.next_slot()).await;
+        let mut consumer = self.consumer;
+        let rows = self.log.pages.read(&self.log, consumer.next_slot()).await;
         let committed = Position { epoch: self.log.epoch, slot: *self.log.committed.borrow() };
-        let taken = reading.take(&rows, rows.len() < ROWS_MAX, &self.log.starts, committed);
-        let page = taken.rows.iter().map(|row| (row.at, LogFrame::from_row(row))).collect();
-        match taken.then {
-            ConsumeStatus::Hole(slot) if taken.rows.is_empty() => self.missing(slot).await,
+        let batch = consumer.consume(&rows, rows.len() < ROWS_MAX, &self.log.starts, committed);
+        let page = batch.rows.iter().map(|row| (row.at, LogFrame::from_row(row))).collect();
+        match batch.status {
+            ConsumeStatus::Hole(slot) if batch.rows.is_empty() => self.on_missing_row(slot).await,
             ConsumeStatus::Hole(_)
-            | ConsumeStatus::ReadOn
+            | ConsumeStatus::ReadMore
             | ConsumeStatus::CaughtUp
             | ConsumeStatus::StaleStarts(_) => {
                 self.missing_since = None;
@@ -243,7 +244,7 @@ impl LogTail {
 
     /// Handles a committed slot that is missing from the log, because it is not replicated yet or
     /// has been trimmed.
-    async fn missing(&mut self, slot: Slot) {
+    async fn on_missing_row(&mut self, slot: Slot) {
         let projected = self.log.projected.slot();
         let since = *self.missing_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= REBUILD_AFTER && slot < projected {
@@ -260,11 +261,11 @@ impl LogTail {
                 slot = slot.0,
                 "committed row is missing from the log, retrying"
             );
-            tokio::time::sleep(HOLE_BACKOFF).await;
+            tokio::time::sleep(GAP_BACKOFF).await;
         }
     }
 
-    async fn rebuilt(&mut self, mut rebuild: Rebuild) -> Page {
+    async fn next_rebuilt(&mut self, mut rebuild: Rebuild) -> Page {
         match rebuild.next().await {
             Ok(Some(frame)) => {
                 self.rebuild = Some(rebuild);
@@ -272,13 +273,13 @@ impl LogTail {
             }
             Ok(None) => {
                 self.missing_since = None;
-                self.go_to(Some(rebuild.end()));
+                self.seek(Some(rebuild.end()));
                 Page::RebuiltAll
             }
             Err(error) => {
                 tracing::warn!(shard = %self.log.shard, %error, "failed to rebuild trimmed log rows, retrying");
                 self.rebuild = Some(rebuild);
-                tokio::time::sleep(HOLE_BACKOFF).await;
+                tokio::time::sleep(GAP_BACKOFF).await;
                 Page::Rows(Vec::new())
             }
         }
@@ -300,15 +301,15 @@ impl LogTail {
 
 /// Retries a read until it succeeds. Corrupt data is logged and retried too, because a log reader
 /// can afford to wait.
-pub(super) async fn read_despite_damage<T, F: Future<Output = Result<T, StoreError>>>(
+pub(super) async fn retry_read<T, F: Future<Output = Result<T, StoreError>>>(
     mut read: impl FnMut() -> F,
 ) -> T {
     loop {
         match retry_forever(&mut read).await {
-            Ok(answer) => return answer,
+            Ok(value) => return value,
             Err(error) => {
                 tracing::error!(%error, "read found corrupt data, retrying");
-                tokio::time::sleep(DAMAGE_BACKOFF).await;
+                tokio::time::sleep(CORRUPT_BACKOFF).await;
             }
         }
     }

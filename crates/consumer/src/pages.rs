@@ -7,7 +7,7 @@ use conversation::log::LogRow;
 use tokio::sync::Mutex;
 use wire::Slot;
 
-use super::log_tail::{CommittedLog, read_despite_damage};
+use super::log_tail::{CommittedLog, retry_read};
 
 /// Number of log rows per page.
 pub(super) const ROWS_MAX: usize = 64;
@@ -30,9 +30,9 @@ impl Pages {
             return rows.clone();
         }
         let read = || log.store.read_log(log.shard, from, ROWS_MAX);
-        let rows = Arc::new(read_despite_damage(read).await);
+        let rows = Arc::new(retry_read(read).await);
         metrics::counter!("hearth_log_pages_read_total").increment(1);
-        if is_settled(&rows, from, *log.committed.borrow()) {
+        if is_cacheable(&rows, from, *log.committed.borrow()) {
             latest.push_back((from, rows.clone()));
             if latest.len() > PAGES_MAX {
                 latest.pop_front();
@@ -42,7 +42,7 @@ impl Pages {
     }
 }
 
-fn is_settled(rows: &[LogRow], from: Slot, committed: Slot) -> bool {
+fn is_cacheable(rows: &[LogRow], from: Slot, committed: Slot) -> bool {
     let mut next = from;
     for row in rows {
         if row.at.slot > next {
@@ -67,13 +67,13 @@ mod tests {
             frame: Bytes::new(),
         };
         let full: Vec<_> = (5..5 + ROWS_MAX as u64).map(row).collect();
-        assert!(is_settled(&full, Slot(5), Slot(1_000)));
-        assert!(!is_settled(&full, Slot(5), Slot(6)), "not committed");
-        assert!(!is_settled(&full, Slot(4), Slot(1_000)), "the first row is missing");
-        assert!(!is_settled(&full[..3], Slot(5), Slot(1_000)), "more rows may follow");
-        let mut holed = full;
-        holed.remove(7);
-        holed.push(row(5 + ROWS_MAX as u64));
-        assert!(!is_settled(&holed, Slot(5), Slot(1_000)));
+        assert!(is_cacheable(&full, Slot(5), Slot(1_000)));
+        assert!(!is_cacheable(&full, Slot(5), Slot(6)), "not committed");
+        assert!(!is_cacheable(&full, Slot(4), Slot(1_000)), "the first row is missing");
+        assert!(!is_cacheable(&full[..3], Slot(5), Slot(1_000)), "more rows may follow");
+        let mut with_gap = full;
+        with_gap.remove(7);
+        with_gap.push(row(5 + ROWS_MAX as u64));
+        assert!(!is_cacheable(&with_gap, Slot(5), Slot(1_000)));
     }
 }

@@ -17,8 +17,8 @@ impl Projected {
     /// the slot that readers are waiting for.
     pub fn channel(start: Slot) -> (Self, watch::Sender<Slot>, watch::Receiver<Slot>) {
         let (projected, slot) = watch::channel(start);
-        let (wanted, wanted_in) = watch::channel(start);
-        (Self { slot, wanted: Arc::new(wanted) }, projected, wanted_in)
+        let (wanted, wanted_rx) = watch::channel(start);
+        (Self { slot, wanted: Arc::new(wanted) }, projected, wanted_rx)
     }
 
     pub fn slot(&self) -> Slot {
@@ -26,20 +26,20 @@ impl Projected {
     }
 
     /// Requests that all slots before `slot` be projected without the batching delay.
-    pub fn want(&self, slot: Slot) {
+    pub fn request(&self, slot: Slot) {
         if self.slot() < slot {
             self.wanted.send_if_modified(|wanted| {
-                let is_more = *wanted < slot;
+                let advanced = *wanted < slot;
                 *wanted = slot.max(*wanted);
-                is_more
+                advanced
             });
         }
     }
 
     /// Requests that all slots before `slot` be projected without the batching delay, and waits
     /// until they are. Returns an error if the term ends.
-    pub async fn reach(&mut self, slot: Slot) -> Result<(), watch::error::RecvError> {
-        self.want(slot);
+    pub async fn wait_for(&mut self, slot: Slot) -> Result<(), watch::error::RecvError> {
+        self.request(slot);
         self.slot.wait_for(|projected| *projected >= slot).await.map(|_| ())
     }
 

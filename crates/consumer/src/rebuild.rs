@@ -20,11 +20,11 @@ const CHANGES_PER_READ: usize = 256;
 pub struct Rebuild {
     store: Arc<dyn Store>,
     gap: Gap,
-    met: VecDeque<ConversationRef>,
-    walk: ScanState,
+    candidates: VecDeque<ConversationRef>,
+    scan: ScanState,
     /// The scanned conversations whose receipts are still to be read. Stored receipts have no log
     /// position, so those of every conversation are read.
-    receipts_of: VecDeque<ConversationId>,
+    pending_receipts: VecDeque<ConversationId>,
     reading: Option<Reading>,
     frames: VecDeque<LogFrame>,
     /// The number of frames produced so far.
@@ -41,7 +41,7 @@ enum ScanState {
 /// The state of the conversation that is being read.
 struct Reading {
     conversation: ConversationId,
-    rebuilt: FrameRebuilder,
+    rebuilder: FrameRebuilder,
     /// All changes up to this version have been read.
     ver: u64,
     /// The last version to read.
@@ -67,13 +67,14 @@ impl Rebuild {
             "log rows were trimmed, rebuilding them from the projections"
         );
         metrics::counter!("hearth_consumer_rebuilds_total").increment(1);
-        let (met, receipts_of, frames) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
+        let (candidates, pending_receipts, frames) =
+            (VecDeque::new(), VecDeque::new(), VecDeque::new());
         Self {
             store,
             gap,
-            met,
-            walk: ScanState::NotStarted,
-            receipts_of,
+            candidates,
+            scan: ScanState::NotStarted,
+            pending_receipts,
             reading: None,
             frames,
             count: 0,
@@ -95,15 +96,15 @@ impl Rebuild {
                 return Ok(Some(frame));
             }
             if self.reading.is_some() {
-                self.read_on().await?;
-            } else if let Some(&met) = self.met.front() {
-                self.reading = Some(self.begin(met).await?);
-                self.met.pop_front();
-            } else if let Some(&id) = self.receipts_of.front() {
+                self.read_next_page().await?;
+            } else if let Some(&candidate) = self.candidates.front() {
+                self.reading = Some(self.begin(candidate).await?);
+                self.candidates.pop_front();
+            } else if let Some(&id) = self.pending_receipts.front() {
                 let mut receipts = self.store.reads(id, None).await?;
                 receipts.extend(self.store.delivered(id, None).await?);
-                self.frames.extend(self.gap.with_receipts(receipts));
-                self.receipts_of.pop_front();
+                self.frames.extend(self.gap.receipt_frames(receipts));
+                self.pending_receipts.pop_front();
             } else if !self.scan_page().await? {
                 tracing::info!(
                     shard = %self.gap.shard,
@@ -117,16 +118,19 @@ impl Rebuild {
 
     /// Scans one page of conversations. Returns `false` if the scan is already complete.
     async fn scan_page(&mut self) -> Result<bool, StoreError> {
-        let after = match self.walk {
+        let after = match self.scan {
             ScanState::NotStarted => None,
             ScanState::ResumeAfter(after) => Some(after),
             ScanState::Finished => return Ok(false),
         };
-        let stretch = self.store.conversations(self.gap.shard, after).await?;
-        self.walk = stretch.next.map_or(ScanState::Finished, ScanState::ResumeAfter);
-        self.receipts_of.extend(stretch.met.iter().map(|met| met.head.conversation));
-        self.met.extend(
-            stretch.met.into_iter().filter(|met| met.moved || self.gap.may_hold(&met.head)),
+        let page = self.store.conversations(self.gap.shard, after).await?;
+        self.scan = page.next.map_or(ScanState::Finished, ScanState::ResumeAfter);
+        self.pending_receipts
+            .extend(page.found.iter().map(|candidate| candidate.head.conversation));
+        self.candidates.extend(
+            page.found
+                .into_iter()
+                .filter(|candidate| candidate.moved || self.gap.may_contain(&candidate.head)),
         );
         Ok(true)
     }
@@ -134,9 +138,9 @@ impl Rebuild {
     /// Finds the version at which to start reading a conversation. A moved conversation is read
     /// from its beginning. For others, it steps back page by page until a page begins before the
     /// gap.
-    async fn begin(&self, met: ConversationRef) -> Result<Reading, StoreError> {
-        let (conversation, head_ver) = (met.head.conversation, met.head.head_ver);
-        let mut ver = if met.moved { 0 } else { head_ver };
+    async fn begin(&self, candidate: ConversationRef) -> Result<Reading, StoreError> {
+        let (conversation, head_ver) = (candidate.head.conversation, candidate.head.head_ver);
+        let mut ver = if candidate.moved { 0 } else { head_ver };
         while ver > 0 {
             ver = ver.saturating_sub(CHANGES_PER_READ as u64);
             let first = self.store.placed_changes(conversation, ver, 1).await?;
@@ -144,28 +148,30 @@ impl Rebuild {
                 break;
             }
         }
-        Ok(Reading { conversation, rebuilt: FrameRebuilder::new(conversation), ver, head_ver })
+        Ok(Reading { conversation, rebuilder: FrameRebuilder::new(conversation), ver, head_ver })
     }
 
-    async fn read_on(&mut self) -> Result<(), RebuildError> {
+    async fn read_next_page(&mut self) -> Result<(), RebuildError> {
         let Some(reading) = &mut self.reading else { return Ok(()) };
         let Reading { conversation, ver, head_ver, .. } = *reading;
-        let left = usize::try_from(head_ver - ver).unwrap_or(usize::MAX);
-        if left > 0 {
-            let page =
-                self.store.placed_changes(conversation, ver, left.min(CHANGES_PER_READ)).await?;
+        let remaining = usize::try_from(head_ver - ver).unwrap_or(usize::MAX);
+        if remaining > 0 {
+            let page = self
+                .store
+                .placed_changes(conversation, ver, remaining.min(CHANGES_PER_READ))
+                .await?;
             if page.is_empty() {
                 return Err(RebuildError::Missing { conversation, ver: ver + 1 });
             }
             for (at, change) in page {
                 reading.ver = change.ver;
-                self.frames.extend(reading.rebuilt.take(&self.gap, at, change));
+                self.frames.extend(reading.rebuilder.push(&self.gap, at, change));
             }
         }
         if reading.ver >= head_ver
             && let Some(reading) = self.reading.take()
         {
-            self.frames.extend(reading.rebuilt.end());
+            self.frames.extend(reading.rebuilder.finish());
         }
         Ok(())
     }

@@ -37,21 +37,21 @@ mod tests {
     #[tokio::test]
     async fn transient_errors_are_retried_and_corruption_is_not() {
         let mut failures = 3;
-        let answered = retry_forever(|| {
+        let result = retry_forever(|| {
             failures -= 1;
             std::future::ready(if failures > 0 { Err(StoreError::Unknown) } else { Ok(7) })
         });
-        assert_eq!(answered.await, Ok(7));
-        let damaged = StoreError::Corrupt { region: RegionId(1), what: "x".into() };
+        assert_eq!(result.await, Ok(7));
+        let corrupt = StoreError::Corrupt { region: RegionId(1), detail: "x".into() };
         assert_eq!(
-            retry_forever(|| std::future::ready(Err::<(), _>(damaged.clone()))).await,
-            Err(damaged)
+            retry_forever(|| std::future::ready(Err::<(), _>(corrupt.clone()))).await,
+            Err(corrupt)
         );
-        let began = Instant::now();
+        let started = Instant::now();
         let timeout = Duration::from_millis(50);
-        let never =
+        let timed_out =
             retry_within(timeout, || std::future::ready(Err::<(), _>(StoreError::Unknown))).await;
-        assert_eq!(never, Err(StoreError::Unknown));
-        assert!(began.elapsed() < timeout * 100, "the retries stop after the timeout");
+        assert_eq!(timed_out, Err(StoreError::Unknown));
+        assert!(started.elapsed() < timeout * 100, "the retries stop after the timeout");
     }
 }

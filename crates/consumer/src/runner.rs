@@ -29,7 +29,7 @@ pub const FRAMES_OPEN_DEFAULT: usize = 256;
 /// Receives the status of the consumers of one shard.
 pub trait LagObserver: Send + Sync {
     /// Records how many committed frames a consumer has not finished, and whether it is failing.
-    fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool);
+    fn record_lag(&self, name: &'static str, lag_frames: u64, is_failing: bool);
 }
 
 /// Starts all consumers of a term.
@@ -37,11 +37,11 @@ pub fn start(
     consumers: &Consumers,
     log: &CommittedLog,
     shard_client: &ShardClient,
-    progress: Arc<dyn LagObserver>,
+    observer: Arc<dyn LagObserver>,
     frames_open_max: usize,
     tasks: &Tasks,
 ) {
-    for runner in all(consumers, log, shard_client, Some(&progress), frames_open_max) {
+    for runner in all(consumers, log, shard_client, Some(&observer), frames_open_max) {
         tasks.spawn("consumer", runner);
     }
 }
@@ -51,15 +51,15 @@ pub(super) fn all(
     consumers: &Consumers,
     log: &CommittedLog,
     shard_client: &ShardClient,
-    progress: Option<&Arc<dyn LagObserver>>,
+    observer: Option<&Arc<dyn LagObserver>>,
     frames_open_max: usize,
 ) -> Vec<BoxFuture<'static, ()>> {
     let mut runners = Vec::new();
-    for make in &consumers.makes {
-        let name = make().name();
+    for factory in &consumers.factories {
+        let name = factory().name();
         let runner = Runner {
             name,
-            make: make.clone(),
+            factory: factory.clone(),
             log: log.clone(),
             context: ConsumerContext {
                 shard: log.shard,
@@ -67,7 +67,7 @@ pub(super) fn all(
                 projected: log.projected.clone(),
                 shard_client: shard_client.clone(),
             },
-            progress: progress.cloned(),
+            observer: observer.cloned(),
             frames_open_max: frames_open_max.max(1),
             lag: lag_gauge(name, log.shard),
         };
@@ -82,11 +82,11 @@ pub(super) fn lag_gauge(name: &'static str, shard: ShardId) -> metrics::Gauge {
 
 struct Runner {
     name: &'static str,
-    make: ConsumerFactory,
+    factory: ConsumerFactory,
     log: CommittedLog,
     context: ConsumerContext,
     /// `None` when running outside the shard's owner.
-    progress: Option<Arc<dyn LagObserver>>,
+    observer: Option<Arc<dyn LagObserver>>,
     frames_open_max: usize,
     lag: metrics::Gauge,
 }
@@ -108,14 +108,14 @@ impl Runner {
         // The cursor at the time of the last failure.
         let mut failed_at = None;
         loop {
-            let mut done = Position::default();
-            let attempt = AssertUnwindSafe(self.attempt(&mut done, failed_at)).catch_unwind();
+            let mut cursor = Position::default();
+            let attempt = AssertUnwindSafe(self.attempt(&mut cursor, failed_at)).catch_unwind();
             let failure = match attempt.await {
                 Ok(Ok(())) => return,
                 Ok(Err(failure)) => failure,
                 Err(_) => Failure::Panicked,
             };
-            if failed_at.replace(done) != Some(done) {
+            if failed_at.replace(cursor) != Some(cursor) {
                 backoff.reset();
             }
             metrics::counter!("hearth_consumer_failures_total", "consumer" => self.name)
@@ -123,19 +123,19 @@ impl Runner {
             tracing::error!(
                 consumer = self.name,
                 shard = %self.log.shard,
-                slot = done.slot.0,
+                slot = cursor.slot.0,
                 %failure,
                 "consumer failed, retrying from its cursor"
             );
-            self.report(done, failed_at);
+            self.report(cursor, failed_at);
             tokio::select! {
-                () = self.log.over.cancelled() => return,
+                () = self.log.term_ended.cancelled() => return,
                 () = backoff.pause() => {}
             }
         }
     }
 
-    /// Runs a new consumer instance until it fails or the term ends. Updates `done` with its
+    /// Runs a new consumer instance until it fails or the term ends. Updates `complete` with its
     /// progress.
     async fn attempt(
         &self,
@@ -143,25 +143,27 @@ impl Runner {
         failed_at: Option<Position>,
     ) -> Result<(), Failure> {
         let open = LogTail::open(self.name, self.log.clone());
-        let Some(mut tail) = self.log.over.run_until_cancelled(open).await else { return Ok(()) };
+        let Some(mut tail) = self.log.term_ended.run_until_cancelled(open).await else {
+            return Ok(());
+        };
         *done = tail.cursor();
         let mut work = ActiveConsumer {
             runner: self,
-            consumer: (self.make)(),
+            consumer: (self.factory)(),
             window: Window::default(),
             cursor: done,
             failed_at,
             tick: tokio::time::interval(LAG_INTERVAL),
         };
         work.consumer.begin(&self.context);
-        let ended = tokio::select! {
-            ended = work.follow(&mut tail) => ended,
-            () = self.log.over.cancelled() => Ok(()),
+        let result = tokio::select! {
+            result = work.follow(&mut tail) => result,
+            () = self.log.term_ended.cancelled() => Ok(()),
         };
         let cursor = *work.cursor;
         drop(work);
         tail.write_cursor(cursor).await;
-        ended
+        result
     }
 
     /// Reports the lag. The consumer is reported as failing until the cursor has passed
@@ -170,8 +172,8 @@ impl Runner {
         let lag = self.log.committed.borrow().0.saturating_sub(cursor.slot.0);
         self.lag.set(lag as f64);
         let is_failing = failed_at.is_some_and(|at| cursor <= at);
-        if let Some(progress) = &self.progress {
-            progress.consumer(self.name, lag, is_failing);
+        if let Some(observer) = &self.observer {
+            observer.record_lag(self.name, lag, is_failing);
         }
     }
 }
@@ -191,19 +193,19 @@ struct ActiveConsumer<'a> {
 impl ActiveConsumer<'_> {
     async fn follow(&mut self, tail: &mut LogTail) -> Result<(), Failure> {
         loop {
-            let room = self.window.len() < self.runner.frames_open_max;
+            let has_room = self.window.len() < self.runner.frames_open_max;
             tokio::select! {
                 biased;
                 Some((number, done)) = self.window.running.next() => {
-                    self.window.done(number, done)?;
-                    self.settle(tail.cursor());
+                    self.window.complete(number, done)?;
+                    self.advance_cursor(tail.cursor());
                 }
-                next = tail.next(room) => match next {
+                next = tail.next(has_room) => match next {
                     Next::Frame(frame) => if tail.is_next(frame.slot) {
                         let at = frame.at();
-                        self.take(frame, tail.cursor()).await?;
-                        tail.pass(at);
-                        self.settle(tail.cursor());
+                        self.process_frame(frame, tail.cursor()).await?;
+                        tail.advance_past(at);
+                        self.advance_cursor(tail.cursor());
                     },
                     Next::Behind => self.catch_up(tail).await?,
                     Next::WriteCursor => {
@@ -218,16 +220,16 @@ impl ActiveConsumer<'_> {
 
     /// Reads and processes one page of the log from the store.
     async fn catch_up(&mut self, tail: &mut LogTail) -> Result<(), Failure> {
-        match tail.page().await {
+        match tail.read_page().await {
             Page::Rows(rows) => {
                 for (at, frame) in rows {
-                    self.take(Arc::new(frame?), tail.cursor()).await?;
-                    tail.pass(at);
-                    self.settle(tail.cursor());
+                    self.process_frame(Arc::new(frame?), tail.cursor()).await?;
+                    tail.advance_past(at);
+                    self.advance_cursor(tail.cursor());
                 }
             }
-            Page::Rebuilt(frame) => self.take(Arc::new(frame), tail.cursor()).await?,
-            Page::RebuiltAll => self.settle(tail.cursor()),
+            Page::Rebuilt(frame) => self.process_frame(Arc::new(frame), tail.cursor()).await?,
+            Page::RebuiltAll => self.advance_cursor(tail.cursor()),
         }
         tokio::task::coop::consume_budget().await;
         Ok(())
@@ -235,22 +237,26 @@ impl ActiveConsumer<'_> {
 
     /// Passes a frame to the consumer once the window has room. While waiting, it keeps driving
     /// outstanding work and reporting the lag.
-    async fn take(&mut self, frame: Arc<LogFrame>, before: Position) -> Result<(), Failure> {
+    async fn process_frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        before: Position,
+    ) -> Result<(), Failure> {
         let Self { runner, consumer, window, cursor, failed_at, tick } = self;
         while window.len() >= runner.frames_open_max {
             tokio::select! {
-                Some((number, done)) = window.running.next() => window.done(number, done)?,
+                Some((number, done)) = window.running.next() => window.complete(number, done)?,
                 _ = tick.tick() => runner.report(**cursor, *failed_at),
             }
             **cursor = window.first().unwrap_or(before);
         }
-        let frame = consumer.frame(frame, &runner.context);
+        let frame = consumer.on_frame(frame, &runner.context);
         tokio::pin!(frame);
         let done = loop {
             tokio::select! {
                 biased;
                 Some((number, done)) = window.running.next() => {
-                    window.done(number, done)?;
+                    window.complete(number, done)?;
                     **cursor = window.first().unwrap_or(before);
                 }
                 done = &mut frame => break done?,
@@ -263,9 +269,10 @@ impl ActiveConsumer<'_> {
         Ok(())
     }
 
-    /// Advances the cursor to the first unfinished frame, or to `taken` if all frames are finished.
-    fn settle(&mut self, taken: Position) {
-        *self.cursor = self.window.first().unwrap_or(taken);
+    /// Advances the cursor to the first unfinished frame, or to `read_cursor` if all frames are
+    /// finished.
+    fn advance_cursor(&mut self, read_cursor: Position) {
+        *self.cursor = self.window.first().unwrap_or(read_cursor);
     }
 }
 
@@ -297,7 +304,7 @@ impl Window {
         self.running.push(Box::pin(async move { (number, done.await) }));
     }
 
-    fn done(&mut self, number: u64, outcome: Outcome) -> Outcome {
+    fn complete(&mut self, number: u64, outcome: Outcome) -> Outcome {
         outcome?;
         let index = usize::try_from(number - self.first).unwrap_or(usize::MAX);
         if let Some((_, is_done)) = self.frames.get_mut(index) {
@@ -327,13 +334,13 @@ mod tests {
         for slot in 3..6 {
             window.push(at(slot), Box::pin(std::future::pending()));
         }
-        window.done(1, Ok(())).unwrap();
+        window.complete(1, Ok(())).unwrap();
         assert_eq!((window.first(), window.len()), (Some(at(3)), 3));
-        window.done(0, Ok(())).unwrap();
+        window.complete(0, Ok(())).unwrap();
         assert_eq!((window.first(), window.len()), (Some(at(5)), 1));
-        window.done(2, Err(ConsumerError::Failed("x".into()))).unwrap_err();
+        window.complete(2, Err(ConsumerError::Failed("x".into()))).unwrap_err();
         assert_eq!(window.first(), Some(at(5)), "the cursor must not pass a failed frame");
-        window.done(2, Ok(())).unwrap();
+        window.complete(2, Ok(())).unwrap();
         assert_eq!(window.first(), None);
     }
 }

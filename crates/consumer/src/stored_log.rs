@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use wire::{Durability, Position, ShardId, Slot};
 
-use super::log_tail::{CommittedLog, LogTail, Page, Publisher, read_despite_damage};
+use super::log_tail::{CommittedLog, LogTail, Page, Publisher, retry_read};
 use crate::Projected;
 
 /// Polling interval for a mark that a reader is waiting for.
@@ -31,14 +31,14 @@ const QUORUM_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// region would otherwise miss.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay before a row that failed to decode is read again.
-const DAMAGE_BACKOFF: Duration = Duration::from_secs(10);
+const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 /// Maximum number of frames buffered for the reader of a stream. When the buffer is full, reading
 /// the log pauses.
 const FRAMES_AHEAD_MAX: usize = 16;
 
 /// A committed frame and the log position after it.
 #[derive(Clone, Debug)]
-pub struct Followed {
+pub struct TailedFrame {
     /// The frame. It may be empty, in which case it only advances the cursor.
     pub frame: Arc<LogFrame>,
     /// The position from which to resume after this frame.
@@ -59,7 +59,7 @@ pub fn follow(
     shard: ShardId,
     from: Option<Position>,
     tasks: &Tasks,
-) -> BoxStream<'static, Followed> {
+) -> BoxStream<'static, TailedFrame> {
     let (out, mut followed) = mpsc::channel(FRAMES_AHEAD_MAX);
     // Use a separate task, so that a stream that is not polled cannot keep a store request open.
     tasks.spawn_until_stop("follow", async move {
@@ -86,9 +86,9 @@ pub fn follow(
 async fn send_frames(
     log: &CommittedLog,
     sent: &mut Option<Position>,
-    out: &mpsc::Sender<Followed>,
+    out: &mpsc::Sender<TailedFrame>,
 ) {
-    let mut tail = LogTail::unnamed(log.clone(), *sent);
+    let mut tail = LogTail::at_cursor(log.clone(), *sent);
     let mut committed = log.committed.clone();
     loop {
         let next = tail.cursor().slot;
@@ -106,9 +106,9 @@ async fn send_frames(
     }
 }
 
-async fn read_page(tail: &mut LogTail) -> Vec<Followed> {
-    let followed = |frame, cursor| Followed { frame: Arc::new(frame), cursor };
-    let rows = match tail.page().await {
+async fn read_page(tail: &mut LogTail) -> Vec<TailedFrame> {
+    let followed = |frame, cursor| TailedFrame { frame: Arc::new(frame), cursor };
+    let rows = match tail.read_page().await {
         Page::Rows(rows) => rows,
         Page::Rebuilt(frame) => return vec![followed(frame, tail.cursor())],
         Page::RebuiltAll => {
@@ -122,13 +122,13 @@ async fn read_page(tail: &mut LogTail) -> Vec<Followed> {
     for (at, frame) in rows {
         match frame {
             Ok(frame) => {
-                tail.pass(at);
+                tail.advance_past(at);
                 page.push(followed(frame, tail.cursor()));
             }
             Err(error) => {
                 let (shard, slot) = (tail.log.shard, at.slot.0);
                 tracing::error!(%shard, slot, %error, "failed to decode a log row, retrying");
-                sleep(DAMAGE_BACKOFF).await;
+                sleep(CORRUPT_BACKOFF).await;
                 break;
             }
         }
@@ -141,7 +141,7 @@ async fn read_page(tail: &mut LogTail) -> Vec<Followed> {
 pub(crate) struct StoredLog {
     log: CommittedLog,
     /// This region's replica of the store.
-    here: Arc<dyn Store>,
+    local_store: Arc<dyn Store>,
     committed: watch::Sender<Slot>,
     projected: watch::Sender<Slot>,
     /// A reader is waiting for all slots before this one to be projected.
@@ -152,18 +152,25 @@ pub(crate) struct StoredLog {
 impl StoredLog {
     /// Opens the log, retrying until the store responds.
     pub(crate) async fn open(store: &Arc<dyn Store>, shard: ShardId) -> Self {
-        let lease = read_despite_damage(|| store.lease(shard)).await;
+        let lease = retry_read(|| store.lease(shard)).await;
         let source = match (shard.durability, lease.acting) {
             (Durability::Region, Some(acting)) => store.at(acting.region),
             (Durability::Region, None) | (Durability::MultiRegion, _) => store.clone(),
         };
         let (epoch, _) = lease.starts.last().unwrap_or_default();
-        let (committed, committed_in) = watch::channel(Slot(0));
-        let (projected_in, projected, wanted) = Projected::channel(Slot(0));
+        let (committed, committed_rx) = watch::channel(Slot(0));
+        let (tracker, projected, wanted) = Projected::channel(Slot(0));
         let (publisher, mut log) =
-            Publisher::start(source, shard, (lease.starts, epoch), committed_in, projected_in);
+            Publisher::start(source, shard, (lease.starts, epoch), committed_rx, tracker);
         log.is_stored = true;
-        Self { log, here: store.here(), committed, projected, wanted, _publisher: publisher }
+        Self {
+            log,
+            local_store: store.local(),
+            committed,
+            projected,
+            wanted,
+            _publisher: publisher,
+        }
     }
 
     pub(crate) fn log(&self) -> &CommittedLog {
@@ -174,7 +181,7 @@ impl StoredLog {
     /// its own loop, so that slow responses from an unreachable region do not delay the others.
     pub(crate) async fn poll(&self) {
         tokio::select! {
-            () = self.poll_committed(&self.here, POLL_INTERVAL) => {}
+            () = self.poll_committed(&self.local_store, POLL_INTERVAL) => {}
             () = self.poll_committed(&self.log.store, QUORUM_POLL_INTERVAL) => {}
             () = self.poll_checkpoint() => {}
             () = self.poll_lease(), if self.log.shard.durability == Durability::Region => {}
@@ -182,7 +189,7 @@ impl StoredLog {
     }
 
     async fn poll_committed(&self, store: &Arc<dyn Store>, interval: Duration) {
-        while self.raise(store, Mark::Committed, &self.committed).await {
+        while self.advance_to_mark(store, Mark::Committed, &self.committed).await {
             sleep(interval).await;
         }
     }
@@ -197,7 +204,7 @@ impl StoredLog {
             let _ = committed.wait_for(|committed| *committed > projected).await;
             let is_wanted = wanted.wait_for(|wanted| *wanted > projected);
             let _ = tokio::time::timeout(QUORUM_POLL_INTERVAL, is_wanted).await;
-            if !self.raise(&self.log.store, Mark::Checkpoint, &self.projected).await {
+            if !self.advance_to_mark(&self.log.store, Mark::Checkpoint, &self.projected).await {
                 return;
             }
             sleep(POLL_INTERVAL).await;
@@ -207,7 +214,7 @@ impl StoredLog {
     async fn poll_lease(&self) {
         loop {
             sleep(LEASE_POLL_INTERVAL).await;
-            let lease = self.here.lease(self.log.shard).await;
+            let lease = self.local_store.lease(self.log.shard).await;
             if lease.is_ok_and(|lease| lease.starts != self.log.starts) {
                 return;
             }
@@ -215,7 +222,12 @@ impl StoredLog {
     }
 
     /// Reads a mark and advances `slot` to it. Returns `false` if the mark belongs to a later term.
-    async fn raise(&self, store: &Arc<dyn Store>, mark: Mark, slot: &watch::Sender<Slot>) -> bool {
+    async fn advance_to_mark(
+        &self,
+        store: &Arc<dyn Store>,
+        mark: Mark,
+        slot: &watch::Sender<Slot>,
+    ) -> bool {
         // A failed read is retried by the next poll.
         let Ok(Some(at)) = store.mark(self.log.shard, &mark).await else { return true };
         if at.epoch > self.log.epoch {

@@ -17,7 +17,7 @@ use crate::discovery::{FindError, LocalMesh};
 
 /// Lifetime of the tokens that a command signs for its own connections. It can be short, because
 /// each connection gets a new token.
-const OWN_TTL_S: u64 = 15 * 60;
+const TOKEN_TTL_S: u64 = 15 * 60;
 
 /// Interval at which a client that is connected to another region checks whether its preferred
 /// region is ready again.
@@ -42,8 +42,8 @@ impl Access {
     pub fn open(dir: &Path, tenant: Option<&str>) -> anyhow::Result<Self> {
         let mesh = LocalMesh::find(dir)?;
         let tenant = mesh.tenant(tenant)?;
-        let inside = mesh.regions.iter().filter(|region| region.zones.contains(&tenant.zone));
-        let regions = inside.map(|region| region.name.clone()).collect();
+        let in_zone = mesh.regions.iter().filter(|region| region.zones.contains(&tenant.zone));
+        let regions = in_zone.map(|region| region.name.clone()).collect();
         Ok(Self {
             dir: dir.to_owned(),
             tenant: TenantId::new(&tenant.name)?,
@@ -66,8 +66,8 @@ impl Access {
     /// other regions (in file order, starting after `first`), then the rest. The discovery file is
     /// read on every lookup, because a restarted mesh may listen on other ports.
     pub fn edges_from(&self, first: &str) -> Arc<dyn Endpoints> {
-        let (dir, inside) = (self.dir.clone(), self.regions.clone());
-        Arc::new(EdgesFrom { dir, inside, first: first.to_owned() })
+        let (dir, zone_regions) = (self.dir.clone(), self.regions.clone());
+        Arc::new(EdgesFrom { dir, zone_regions, first: first.to_owned() })
     }
 
     /// Returns the edges of `region` only.
@@ -86,7 +86,8 @@ impl Access {
         let (issuer, tenant, user, device) =
             (self.issuer.clone(), self.tenant.clone(), user.clone(), device.cloned());
         Arc::new(move || {
-            let token = issuer.issue(&tenant, &user, device.as_ref(), OWN_TTL_S, clock::unix_ms());
+            let token =
+                issuer.issue(&tenant, &user, device.as_ref(), TOKEN_TTL_S, clock::unix_ms());
             std::future::ready(Ok::<_, TokenError>(token))
         })
     }
@@ -107,7 +108,7 @@ impl Access {
 /// See [`Access::edges_from`].
 struct EdgesFrom {
     dir: PathBuf,
-    inside: Vec<String>,
+    zone_regions: Vec<String>,
     first: String,
 }
 
@@ -115,7 +116,7 @@ struct EdgesFrom {
 impl Endpoints for EdgesFrom {
     async fn edges(&self) -> Vec<String> {
         let mesh = LocalMesh::find(&self.dir);
-        mesh.map(|mesh| in_order(&mesh, &self.inside, &self.first)).unwrap_or_default()
+        mesh.map(|mesh| ordered_edges(&mesh, &self.zone_regions, &self.first)).unwrap_or_default()
     }
 
     /// Resolves when the preferred region is ready again after an outage, so that its users return
@@ -127,7 +128,8 @@ impl Endpoints for EdgesFrom {
             let Ok(mesh) = LocalMesh::find(&self.dir) else { continue };
             let Ok(region) = mesh.region(&self.first) else { continue };
             let edges = region.edge_urls();
-            if !self.inside.contains(&self.first) || edges.iter().any(|edge| edge == current) {
+            if !self.zone_regions.contains(&self.first) || edges.iter().any(|edge| edge == current)
+            {
                 continue;
             }
             let ready = http.call(Method::GET, &region.admin, "/readyz", "").await;
@@ -148,11 +150,11 @@ pub fn trust(mesh: &LocalMesh) -> anyhow::Result<Trust> {
     Trust::authorities(&pem).with_context(|| name.to_string())
 }
 
-fn in_order(mesh: &LocalMesh, inside: &[String], first: &str) -> Vec<String> {
+fn ordered_edges(mesh: &LocalMesh, zone_regions: &[String], first: &str) -> Vec<String> {
     let start = mesh.regions.iter().position(|region| region.name == first).unwrap_or(0);
     let mut regions: Vec<_> =
         mesh.regions.iter().cycle().skip(start).take(mesh.regions.len()).collect();
-    regions.sort_by_key(|region| (region.name != first, !inside.contains(&region.name)));
+    regions.sort_by_key(|region| (region.name != first, !zone_regions.contains(&region.name)));
     regions.into_iter().flat_map(|region| region.edge_urls()).collect()
 }
 
@@ -172,10 +174,10 @@ pub fn issuer(dir: &Path) -> anyhow::Result<auth::DevIssuer> {
 pub fn tenants(dir: &Path) -> anyhow::Result<Vec<String>> {
     match LocalMesh::find(dir) {
         Ok(mesh) => Ok(mesh.tenants.into_iter().map(|tenant| tenant.name).collect()),
-        Err(FindError::NotRunning { dir: shown }) => {
-            let kept = std::fs::read_to_string(dir.join("world.toml")).ok();
-            let world = kept.and_then(|text| topology::World::parse(&text).ok());
-            let world = world.ok_or(FindError::NotRunning { dir: shown })?;
+        Err(FindError::NotRunning { dir: dir_name }) => {
+            let saved_world = std::fs::read_to_string(dir.join("world.toml")).ok();
+            let world = saved_world.and_then(|text| topology::World::parse(&text).ok());
+            let world = world.ok_or(FindError::NotRunning { dir: dir_name })?;
             Ok(world.tenants.iter().map(|tenant| tenant.id.to_string()).collect())
         }
         Err(error) => Err(error.into()),
@@ -205,8 +207,14 @@ mod tests {
             tenants: vec![],
             ca: None,
         };
-        let inside = ["a", "c", "d"].map(str::to_owned);
-        assert_eq!(in_order(&mesh, &inside, "c"), ["http://c", "http://d", "http://a", "http://b"]);
-        assert_eq!(in_order(&mesh, &inside, "b"), ["http://b", "http://c", "http://d", "http://a"]);
+        let zone_regions = ["a", "c", "d"].map(str::to_owned);
+        assert_eq!(
+            ordered_edges(&mesh, &zone_regions, "c"),
+            ["http://c", "http://d", "http://a", "http://b"]
+        );
+        assert_eq!(
+            ordered_edges(&mesh, &zone_regions, "b"),
+            ["http://b", "http://c", "http://d", "http://a"]
+        );
     }
 }

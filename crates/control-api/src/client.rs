@@ -110,18 +110,18 @@ impl Control {
     }
 
     async fn call<T: DeserializeOwned>(&self, method: Method, path: &str) -> anyhow::Result<T> {
-        let asked = self.http.call(method, &self.mesh.control, path, &self.mesh.control_token);
-        let answer = tokio::time::timeout(CHANGE_TIMEOUT, asked).await;
-        let answer = answer.map_err(|_| {
+        let request = self.http.call(method, &self.mesh.control, path, &self.mesh.control_token);
+        let response = tokio::time::timeout(CHANGE_TIMEOUT, request).await;
+        let response = response.map_err(|_| {
             anyhow::anyhow!("the mesh did not finish within {} s", CHANGE_TIMEOUT.as_secs())
         })?;
-        let (status, body) = answer.map_err(|why| {
+        let (status, body) = response.map_err(|error| {
             anyhow::anyhow!(
-                "the mesh in {} is not responding ({why}): restart it with `hearth up`",
+                "the mesh in {} is not responding ({error}): restart it with `hearth up`",
                 self.dir
             )
         })?;
-        answered("the mesh", status, &body)
+        parse_response("the mesh", status, &body)
     }
 }
 
@@ -150,27 +150,32 @@ impl AdminEndpoint {
         let token = std::fs::read_to_string(token_file)
             .with_context(|| token_file.display().to_string())?;
         let http = Plain::new(Arc::new(net::OsNet));
-        let answer = tokio::time::timeout(
+        let response = tokio::time::timeout(
             COMMAND_TIMEOUT,
             http.call(Method::POST, admin, path, token.trim()),
         )
         .await;
-        let late = || format!("{admin} did not respond within {} s", COMMAND_TIMEOUT.as_secs());
-        let (status, body) = answer
-            .with_context(late)?
-            .map_err(|why| anyhow::anyhow!("request to {admin} failed: {why}"))?;
-        answered(admin, status, &body).map(Some)
+        let timeout_message =
+            || format!("{admin} did not respond within {} s", COMMAND_TIMEOUT.as_secs());
+        let (status, body) = response
+            .with_context(timeout_message)?
+            .map_err(|error| anyhow::anyhow!("request to {admin} failed: {error}"))?;
+        parse_response(admin, status, &body).map(Some)
     }
 }
 
-fn answered<T: DeserializeOwned>(who: &str, status: StatusCode, body: &[u8]) -> anyhow::Result<T> {
+fn parse_response<T: DeserializeOwned>(
+    peer: &str,
+    status: StatusCode,
+    body: &[u8],
+) -> anyhow::Result<T> {
     if status.is_success() {
         return serde_json::from_slice(body).with_context(|| {
-            format!("{who} sent a response that this version of hearth cannot parse")
+            format!("{peer} sent a response that this version of hearth cannot parse")
         });
     }
     match serde_json::from_slice::<ControlProblem>(body) {
         Ok(problem) => anyhow::bail!("{}", problem.message),
-        Err(_) => anyhow::bail!("{who} responded with status {}", status.as_u16()),
+        Err(_) => anyhow::bail!("{peer} responded with status {}", status.as_u16()),
     }
 }

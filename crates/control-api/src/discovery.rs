@@ -128,7 +128,7 @@ pub enum FindError {
     Unreadable { file: String, cause: io::Error },
     /// The discovery file cannot be parsed.
     #[error("{file} is not valid for this version of `hearth up` ({cause}); restart the mesh")]
-    Garbled { file: String, cause: serde_json::Error },
+    Malformed { file: String, cause: serde_json::Error },
 }
 
 impl LocalMesh {
@@ -153,7 +153,7 @@ impl LocalMesh {
             io::ErrorKind::NotFound => FindError::NotRunning { dir: dir.display().to_string() },
             _ => FindError::Unreadable { file: name(), cause },
         })?;
-        serde_json::from_str(&text).map_err(|cause| FindError::Garbled { file: name(), cause })
+        serde_json::from_str(&text).map_err(|cause| FindError::Malformed { file: name(), cause })
     }
 
     /// Replaces the discovery file atomically. The new file is readable only by its owner.
@@ -168,7 +168,7 @@ impl LocalMesh {
     ///
     /// # Errors
     /// Fails if the directory is not writable.
-    pub fn retract(&self, dir: &Path) -> io::Result<()> {
+    pub fn unpublish(&self, dir: &Path) -> io::Result<()> {
         match Self::find(dir) {
             Ok(found) if found.pid == self.pid => fs::remove_file(Self::file(dir)),
             _ => Ok(()),
@@ -258,9 +258,9 @@ mod tests {
         assert_eq!(LocalMesh::find(dir.path()).unwrap().pid, 2);
         let mode = fs::metadata(LocalMesh::file(dir.path())).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        mesh(1).retract(dir.path()).unwrap();
+        mesh(1).unpublish(dir.path()).unwrap();
         assert!(LocalMesh::find(dir.path()).is_ok(), "the file of another process is kept");
-        mesh(2).retract(dir.path()).unwrap();
+        mesh(2).unpublish(dir.path()).unwrap();
         assert!(matches!(LocalMesh::find(dir.path()), Err(FindError::NotRunning { .. })));
     }
 

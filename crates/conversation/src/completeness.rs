@@ -35,12 +35,12 @@ impl ChangeRange {
     pub fn join(self, other: Self) -> Option<([Self; 2], Self)> {
         let touches = other.after_ver <= self.to_ver && self.after_ver <= other.to_ver;
         let before = Self { after_ver: other.after_ver, to_ver: self.after_ver };
-        let behind = Self { after_ver: self.to_ver, to_ver: other.to_ver };
-        let together = Self {
+        let after = Self { after_ver: self.to_ver, to_ver: other.to_ver };
+        let merged = Self {
             after_ver: self.after_ver.min(other.after_ver),
             to_ver: self.to_ver.max(other.to_ver),
         };
-        touches.then_some(([before, behind], together))
+        touches.then_some(([before, after], merged))
     }
 }
 
@@ -59,7 +59,7 @@ impl Revisions {
     /// last change. They are needed because after a fork the region may still have rows from the
     /// abandoned branch of the log.
     #[must_use]
-    pub fn of_all(
+    pub fn from_entries(
         entries: &[ChangeEntry],
         count: usize,
         valid: Option<(&Starts, Epoch)>,
@@ -73,7 +73,7 @@ impl Revisions {
         }
         let mut last_ms = BTreeMap::new();
         for entry in entries {
-            if let ChangeContent::Revised(seq, change) = &entry.what {
+            if let ChangeContent::Revised(seq, change) = &entry.content {
                 last_ms.insert(*seq, change.ts_ms);
             }
         }
@@ -89,13 +89,15 @@ impl Revisions {
     /// Returns whether `messages`, the rows for [`Revisions::seqs`], reflect all of these
     /// revisions.
     #[must_use]
-    pub fn are_in(&self, messages: &[Recorded]) -> bool {
+    pub fn are_applied_to(&self, messages: &[Recorded]) -> bool {
         let revised = messages.iter().filter_map(|change| {
             let message = change.event.message()?;
             Some((message.seq, message.revision.as_ref()?.ts_ms))
         });
         let revised: BTreeMap<u64, u64> = revised.collect();
-        self.last_ms.iter().all(|(seq, ts_ms)| revised.get(seq).is_some_and(|now| now >= ts_ms))
+        self.last_ms
+            .iter()
+            .all(|(seq, ts_ms)| revised.get(seq).is_some_and(|revised_ms| revised_ms >= ts_ms))
     }
 }
 
@@ -143,7 +145,7 @@ mod tests {
     }
 
     fn sent(at: Position, seq: u64) -> ChangeEntry {
-        ChangeEntry { at, what: ChangeContent::Message(seq) }
+        ChangeEntry { at, content: ChangeContent::Message(seq) }
     }
 
     fn edited(at: Position, seq: u64, ts_ms: u64) -> ChangeEntry {
@@ -158,49 +160,49 @@ mod tests {
             detached: Vec::new(),
         };
         let change = Box::new(change(9, ts_ms, Event::Revised(revised)));
-        ChangeEntry { at, what: ChangeContent::Revised(seq, change) }
+        ChangeEntry { at, content: ChangeContent::Revised(seq, change) }
     }
 
     #[test]
     fn joining_ranges_returns_only_the_unchecked_changes() {
-        let part = |after_ver, to_ver| ChangeRange { after_ver, to_ver };
-        let known = part(10, 20);
-        let looked_at = |other: ChangeRange| {
-            let (missing, together) = known.join(other)?;
-            Some((missing.map(ChangeRange::count), together))
+        let range = |after_ver, to_ver| ChangeRange { after_ver, to_ver };
+        let known = range(10, 20);
+        let join = |other: ChangeRange| {
+            let (missing, merged) = known.join(other)?;
+            Some((missing.map(ChangeRange::count), merged))
         };
-        assert_eq!(looked_at(part(5, 22)), Some(([5, 2], part(5, 22))));
-        assert_eq!(looked_at(part(12, 15)), Some(([0, 0], known)));
-        assert_eq!(looked_at(part(20, 21)), Some(([0, 1], part(10, 21))));
-        assert_eq!(looked_at(part(0, 10)), Some(([10, 0], part(0, 20))));
-        assert_eq!((looked_at(part(21, 22)), looked_at(part(0, 9))), (None, None), "a gap");
+        assert_eq!(join(range(5, 22)), Some(([5, 2], range(5, 22))));
+        assert_eq!(join(range(12, 15)), Some(([0, 0], known)));
+        assert_eq!(join(range(20, 21)), Some(([0, 1], range(10, 21))));
+        assert_eq!(join(range(0, 10)), Some(([10, 0], range(0, 20))));
+        assert_eq!((join(range(21, 22)), join(range(0, 9))), (None, None), "a gap");
     }
 
     #[test]
     fn a_range_with_a_missing_change_is_incomplete() {
         let entries = [sent(at(1, 0), 1), sent(at(1, 1), 2)];
-        assert!(Revisions::of_all(&entries, 2, None).is_some());
-        assert_eq!(Revisions::of_all(&entries, 3, None), None);
+        assert!(Revisions::from_entries(&entries, 2, None).is_some());
+        assert_eq!(Revisions::from_entries(&entries, 3, None), None);
     }
 
     #[test]
     fn a_message_must_show_its_last_edit() {
         let entries = [sent(at(1, 0), 1), edited(at(1, 1), 1, 50), edited(at(1, 2), 1, 70)];
-        let revisions = Revisions::of_all(&entries, 3, None).unwrap();
+        let revisions = Revisions::from_entries(&entries, 3, None).unwrap();
         assert_eq!(revisions.seqs(), vec![1]);
-        let shown = |revised_ms| {
+        let is_applied = |revised_ms| {
             let row = change(1, 1, Event::Message(message(1, revised_ms)));
-            revisions.are_in(&[row])
+            revisions.are_applied_to(&[row])
         };
-        assert!(shown(Some(70)) && shown(Some(90)), "a newer revision is also accepted");
-        assert!(!shown(Some(50)) && !shown(None) && !revisions.are_in(&[]));
+        assert!(is_applied(Some(70)) && is_applied(Some(90)), "a newer revision is also accepted");
+        assert!(!is_applied(Some(50)) && !is_applied(None) && !revisions.are_applied_to(&[]));
     }
 
     #[test]
     fn rows_abandoned_by_a_fork_do_not_prove_completeness() {
         let starts: Starts = [(Epoch(1), Slot(0)), (Epoch(2), Slot(5))].into_iter().collect();
         let valid = |entries: &[ChangeEntry], epoch| {
-            Revisions::of_all(entries, entries.len(), Some((&starts, Epoch(epoch)))).is_some()
+            Revisions::from_entries(entries, entries.len(), Some((&starts, Epoch(epoch)))).is_some()
         };
         assert!(valid(&[sent(at(1, 4), 1), sent(at(2, 5), 2)], 2));
         assert!(

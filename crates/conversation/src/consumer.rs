@@ -1,6 +1,6 @@
 //! The cursor of a feed consumer, which decides which log rows the consumer may process (R6).
 //!
-//! A consumer reads the log from its cursor and passes the rows to [`Consumer::take`]. A row is
+//! A consumer reads the log from its cursor and passes the rows to [`Consumer::consume`]. A row is
 //! accepted if and only if its slot is before the committed mark, its epoch owns the slot, and its
 //! epoch is not newer than the mark's. Delivery is at least once, because the cursor is stored
 //! after the rows are processed.
@@ -16,13 +16,13 @@ pub struct Consumer {
     next: Position,
 }
 
-/// The rows accepted by [`Consumer::take`].
+/// The rows accepted by [`Consumer::consume`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedBatch<'a> {
     /// Rows to process, in order.
     pub rows: Vec<&'a LogRow>,
     /// The reason why no further rows were accepted.
-    pub then: ConsumeStatus,
+    pub status: ConsumeStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -30,7 +30,7 @@ pub enum ConsumeStatus {
     /// All committed rows have been consumed.
     CaughtUp,
     /// The page is exhausted. Continue reading from [`Consumer::next_slot`].
-    ReadOn,
+    ReadMore,
     /// A committed row is missing from the page. Read again with a larger quorum.
     Hole(Slot),
     /// The committed mark has an epoch that is not in the given epoch starts. Reload the lease with
@@ -71,24 +71,24 @@ impl Consumer {
     /// Accepts the valid committed rows in `rows` and advances the cursor past them.
     ///
     /// `rows` must start at [`Consumer::next_slot`], include all epochs, and be ordered by (slot,
-    /// epoch). `end` is true if the log has no further rows.
-    pub fn take<'a>(
+    /// epoch). `is_end` is true if the log has no further rows.
+    pub fn consume<'a>(
         &mut self,
         rows: &'a [LogRow],
-        end: bool,
+        is_end: bool,
         starts: &Starts,
         committed: Position,
     ) -> ConsumedBatch<'a> {
-        let known = starts.last().map_or(Epoch(0), |(epoch, _)| epoch);
-        if committed.epoch > known {
+        let last_epoch = starts.last().map_or(Epoch(0), |(epoch, _)| epoch);
+        if committed.epoch > last_epoch {
             return ConsumedBatch {
                 rows: Vec::new(),
-                then: ConsumeStatus::StaleStarts(committed.epoch),
+                status: ConsumeStatus::StaleStarts(committed.epoch),
             };
         }
         self.rewind(starts);
         let limit = starts.bound(committed);
-        let mut taken = Vec::new();
+        let mut accepted = Vec::new();
         for row in rows {
             let Position { epoch, slot } = row.at;
             if slot > self.next.slot || slot >= limit {
@@ -96,17 +96,17 @@ impl Consumer {
             }
             if slot == self.next.slot && starts.owns(row.at) && epoch <= committed.epoch {
                 self.next = Position { epoch, slot: slot.next() };
-                taken.push(row);
+                accepted.push(row);
             }
         }
-        let then = if self.next.slot >= limit {
+        let status = if self.next.slot >= limit {
             ConsumeStatus::CaughtUp
-        } else if end || rows.last().is_some_and(|row| row.at.slot > self.next.slot) {
+        } else if is_end || rows.last().is_some_and(|row| row.at.slot > self.next.slot) {
             ConsumeStatus::Hole(self.next.slot)
         } else {
-            ConsumeStatus::ReadOn
+            ConsumeStatus::ReadMore
         };
-        ConsumedBatch { rows: taken, then }
+        ConsumedBatch { rows: accepted, status }
     }
 }
 
@@ -120,38 +120,42 @@ mod tests {
         Position { epoch: Epoch(epoch), slot: Slot(slot) }
     }
 
-    fn rows(of: &[(u64, u64)]) -> Vec<LogRow> {
-        of.iter()
+    fn rows(pairs: &[(u64, u64)]) -> Vec<LogRow> {
+        pairs
+            .iter()
             .map(|&(epoch, slot)| LogRow { at: at(epoch, slot), frame: Bytes::new() })
             .collect()
     }
 
-    fn starts(of: &[(u64, u64)]) -> Starts {
-        of.iter().map(|&(epoch, start)| (Epoch(epoch), Slot(start))).collect()
+    fn starts(pairs: &[(u64, u64)]) -> Starts {
+        pairs.iter().map(|&(epoch, start)| (Epoch(epoch), Slot(start))).collect()
     }
 
-    fn places(taken: &ConsumedBatch<'_>) -> Vec<(u64, u64)> {
-        taken.rows.iter().map(|row| (row.at.epoch.0, row.at.slot.0)).collect()
+    fn positions(batch: &ConsumedBatch<'_>) -> Vec<(u64, u64)> {
+        batch.rows.iter().map(|row| (row.at.epoch.0, row.at.slot.0)).collect()
     }
 
     #[test]
     fn rows_at_or_past_the_committed_mark_are_not_consumed() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0), (1, 1), (1, 2)]);
-        let taken = consumer.take(&rows, true, &starts(&[(1, 0)]), at(1, 2));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 0), (1, 1)], ConsumeStatus::CaughtUp));
+        let batch = consumer.consume(&rows, true, &starts(&[(1, 0)]), at(1, 2));
+        assert_eq!(
+            (positions(&batch), batch.status),
+            (vec![(1, 0), (1, 1)], ConsumeStatus::CaughtUp)
+        );
         assert_eq!(consumer.cursor(), at(1, 2));
-        let taken = consumer.take(&rows[2..], true, &starts(&[(1, 0)]), at(1, 3));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 2)], ConsumeStatus::CaughtUp));
+        let batch = consumer.consume(&rows[2..], true, &starts(&[(1, 0)]), at(1, 3));
+        assert_eq!((positions(&batch), batch.status), (vec![(1, 2)], ConsumeStatus::CaughtUp));
     }
 
     #[test]
     fn void_rows_are_skipped() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0), (1, 1), (2, 1), (1, 2), (2, 2)]);
-        let taken = consumer.take(&rows, true, &starts(&[(1, 0), (2, 1)]), at(2, 3));
-        assert_eq!(places(&taken), [(1, 0), (2, 1), (2, 2)]);
-        assert_eq!(taken.then, ConsumeStatus::CaughtUp);
+        let batch = consumer.consume(&rows, true, &starts(&[(1, 0), (2, 1)]), at(2, 3));
+        assert_eq!(positions(&batch), [(1, 0), (2, 1), (2, 2)]);
+        assert_eq!(batch.status, ConsumeStatus::CaughtUp);
     }
 
     #[test]
@@ -159,11 +163,17 @@ mod tests {
         let starts = starts(&[(1, 0)]);
         let mut consumer = Consumer::new(None);
         let gap = rows(&[(1, 0), (1, 2)]);
-        let taken = consumer.take(&gap, false, &starts, at(1, 3));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 0)], ConsumeStatus::Hole(Slot(1))));
-        assert_eq!(consumer.take(&[], true, &starts, at(1, 3)).then, ConsumeStatus::Hole(Slot(1)));
+        let batch = consumer.consume(&gap, false, &starts, at(1, 3));
+        assert_eq!((positions(&batch), batch.status), (vec![(1, 0)], ConsumeStatus::Hole(Slot(1))));
+        assert_eq!(
+            consumer.consume(&[], true, &starts, at(1, 3)).status,
+            ConsumeStatus::Hole(Slot(1))
+        );
         let page = rows(&[(1, 1)]);
-        assert_eq!(consumer.take(&page, false, &starts, at(1, 3)).then, ConsumeStatus::ReadOn);
+        assert_eq!(
+            consumer.consume(&page, false, &starts, at(1, 3)).status,
+            ConsumeStatus::ReadMore
+        );
         assert_eq!(consumer.next_slot(), Slot(2));
     }
 
@@ -171,10 +181,10 @@ mod tests {
     fn a_mark_from_an_unknown_epoch_requires_reloading_the_lease() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0)]);
-        let taken = consumer.take(&rows, true, &starts(&[(1, 0)]), at(2, 1));
-        assert_eq!((taken.rows.len(), taken.then), (0, ConsumeStatus::StaleStarts(Epoch(2))));
+        let batch = consumer.consume(&rows, true, &starts(&[(1, 0)]), at(2, 1));
+        assert_eq!((batch.rows.len(), batch.status), (0, ConsumeStatus::StaleStarts(Epoch(2))));
         assert_eq!(
-            consumer.take(&rows, true, &starts(&[]), Position::default()).then,
+            consumer.consume(&rows, true, &starts(&[]), Position::default()).status,
             ConsumeStatus::CaughtUp
         );
     }
@@ -186,11 +196,11 @@ mod tests {
         let old_mark = rows(&[(3, 5)]);
         // The old mark is at slot 9, but its term was truncated at slot 5. It does not commit any
         // row of epoch 3.
-        let taken = consumer.take(&old_mark, true, &forked, at(2, 9));
-        assert_eq!((taken.rows.len(), taken.then), (0, ConsumeStatus::CaughtUp));
+        let batch = consumer.consume(&old_mark, true, &forked, at(2, 9));
+        assert_eq!((batch.rows.len(), batch.status), (0, ConsumeStatus::CaughtUp));
         assert_eq!(consumer.cursor(), at(2, 5));
-        let taken = consumer.take(&old_mark, true, &forked, at(3, 6));
-        assert_eq!(places(&taken), [(3, 5)]);
+        let batch = consumer.consume(&old_mark, true, &forked, at(3, 6));
+        assert_eq!(positions(&batch), [(3, 5)]);
         assert!(!consumer.rewind(&forked), "once");
     }
 

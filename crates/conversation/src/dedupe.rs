@@ -35,7 +35,7 @@ pub struct DedupeEntry {
 impl DedupeEntry {
     /// Returns whether the entry is still within the deduplication window.
     #[must_use]
-    pub fn counts(&self, now_ms: u64) -> bool {
+    pub fn is_live(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.ts_ms) <= DEDUPE_MS
     }
 }
@@ -51,21 +51,21 @@ pub fn fingerprint(draft: &Draft) -> u64 {
         draft;
     // Each part's hash is seeded with the hash of the preceding parts, so different lists of parts
     // never produce the same input.
-    let on = |hash: u64, part: &[u8]| xxh3_64_with_seed(part, hash);
-    let seq = |hash: u64, seq: Option<u64>| on(hash, &seq.map_or([0; 8], u64::to_le_bytes));
+    let mix = |hash: u64, part: &[u8]| xxh3_64_with_seed(part, hash);
+    let seq = |hash: u64, seq: Option<u64>| mix(hash, &seq.map_or([0; 8], u64::to_le_bytes));
     let (kind, parts) = body.parts();
-    let mut hash = parts.into_iter().fold(u64::from(kind), on);
+    let mut hash = parts.into_iter().fold(u64::from(kind), mix);
     hash = seq(hash, *reply_to);
     hash = seq(hash, *thread);
-    hash = on(hash, meta.as_deref().unwrap_or_default().as_bytes());
+    hash = mix(hash, meta.as_deref().unwrap_or_default().as_bytes());
     // The sender supplies only the media ids.
     for attachment in attachments {
-        hash = on(hash.rotate_left(1), attachment.media_id.as_bytes());
+        hash = mix(hash.rotate_left(1), attachment.media_id.as_bytes());
     }
     if !unknown.bytes().is_empty() {
-        hash = on(!hash, unknown.bytes());
+        hash = mix(!hash, unknown.bytes());
     }
-    mentions.iter().fold(hash, |hash, user| on(hash, user.as_str().as_bytes()))
+    mentions.iter().fold(hash, |hash, user| mix(hash, user.as_str().as_bytes()))
 }
 
 /// Returns the [`fingerprint`] of a message as originally sent, even if it has been edited since.
@@ -175,44 +175,44 @@ impl Dedupe {
 
     /// Records the result of a preload. `sent` is `None` if the sender has more sends than the
     /// limit.
-    pub fn preload(&mut self, asked: Preload, sent: Option<&[ClientMsgId]>) {
+    pub fn preload(&mut self, request: Preload, sent: Option<&[ClientMsgId]>) {
         // If the generation changed, sends made during the read may have been evicted.
         let Some(preloaded) =
-            self.preloaded.as_mut().filter(|it| it.generation == asked.generation)
+            self.preloaded.as_mut().filter(|it| it.generation == request.generation)
         else {
             return;
         };
         let ids = sent.unwrap_or_default();
-        self.known.extend(ids.iter().map(|id| key_hash(&asked.sender, id)));
+        self.known.extend(ids.iter().map(|id| key_hash(&request.sender, id)));
         preloaded.count += 1 + ids.len();
-        preloaded.senders.insert(asked.sender, sent.is_some());
+        preloaded.senders.insert(request.sender, sent.is_some());
     }
 
     /// Returns an upper estimate of the memory used, in bytes.
     #[must_use]
     pub fn estimated_bytes(&self) -> usize {
         // Heap space for ids that are too long to be stored inline.
-        const NAMES_BYTES: usize = 96;
+        const ID_HEAP_BYTES: usize = 96;
         let recent = size_of::<(u64, (UserId, ClientMsgId, DedupeEntry))>() + 1;
         let senders = self.preloaded.as_ref().map_or(0, |preloaded| preloaded.senders.len());
         self.recent.capacity() * recent
-            + self.recent.len() * NAMES_BYTES
+            + self.recent.len() * ID_HEAP_BYTES
             + self.order.capacity() * size_of::<u64>()
             + self.known.capacity() * (size_of::<u64>() + 1) * 8 / 7
-            + senders * (2 * size_of::<(UserId, bool)>() + NAMES_BYTES)
+            + senders * (2 * size_of::<(UserId, bool)>() + ID_HEAP_BYTES)
     }
 
     /// Returns the result of this send if it is cached.
     #[must_use]
     pub fn find(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> Option<&DedupeEntry> {
-        let (by, id, seen) = self.recent.get(&key_hash(sender, client_msg_id))?;
-        (by == sender && id == client_msg_id).then_some(seen)
+        let (entry_sender, id, entry) = self.recent.get(&key_hash(sender, client_msg_id))?;
+        (entry_sender == sender && id == client_msg_id).then_some(entry)
     }
 
     /// Caches a send, replacing any earlier one with the same key, and evicts the oldest entry if
     /// the cache is full. If two keys have the same hash, the newer is cached and the older must be
     /// looked up in the store.
-    pub fn remember(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, seen: DedupeEntry) {
+    pub fn insert(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, entry: DedupeEntry) {
         let hash = key_hash(sender, client_msg_id);
         if self.known.len() >= DEDUPE_KNOWN {
             self.known = self.order.iter().copied().collect();
@@ -221,7 +221,7 @@ impl Dedupe {
         }
         self.known.insert(hash);
         // Cloning an id copies inline text or increments a reference count. It does not allocate.
-        if self.recent.insert(hash, (sender.clone(), client_msg_id.clone(), seen)).is_some() {
+        if self.recent.insert(hash, (sender.clone(), client_msg_id.clone(), entry)).is_some() {
             return;
         }
         self.order.push_back(hash);
@@ -234,12 +234,12 @@ impl Dedupe {
 }
 
 /// A pass-through hasher for keys that are already hashes.
-type IdentityHash = BuildHasherDefault<Hashed>;
+type IdentityHash = BuildHasherDefault<IdentityHasher>;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Hashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Hashed {
+impl Hasher for IdentityHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 = xxh3_64_with_seed(bytes, self.0);
     }
@@ -265,7 +265,7 @@ mod tests {
 
     use super::*;
 
-    fn seen(seq: u64) -> DedupeEntry {
+    fn entry(seq: u64) -> DedupeEntry {
         DedupeEntry {
             seq,
             epoch: Epoch(1),
@@ -276,7 +276,7 @@ mod tests {
         }
     }
 
-    fn name(n: usize) -> (UserId, ClientMsgId) {
+    fn send_key(n: usize) -> (UserId, ClientMsgId) {
         (UserId::new(format!("u{}", n % 3)).unwrap(), ClientMsgId::new(format!("m{n}")).unwrap())
     }
 
@@ -284,25 +284,25 @@ mod tests {
     fn an_evicted_send_is_not_treated_as_new() {
         let mut dedupe = Dedupe::complete();
         for n in 0..DEDUPE_RECENT + 10 {
-            let (sender, id) = name(n);
+            let (sender, id) = send_key(n);
             assert!(dedupe.is_surely_new(&sender, &id));
-            dedupe.remember(&sender, &id, seen(n as u64 + 1));
+            dedupe.insert(&sender, &id, entry(n as u64 + 1));
         }
-        let (sender, id) = name(3);
+        let (sender, id) = send_key(3);
         assert_eq!(dedupe.find(&sender, &id), None, "the entry was evicted");
         assert!(!dedupe.is_surely_new(&sender, &id), "its hash is still known");
-        let (sender, id) = name(DEDUPE_RECENT);
+        let (sender, id) = send_key(DEDUPE_RECENT);
         assert_eq!(dedupe.find(&sender, &id).map(|seen| seen.seq), Some(DEDUPE_RECENT as u64 + 1));
     }
 
     #[test]
     fn a_partial_or_overflowed_cache_treats_no_send_as_new() {
-        let (sender, id) = name(999_999);
+        let (sender, id) = send_key(999_999);
         assert!(!Dedupe::partial().is_surely_new(&sender, &id));
         let mut dedupe = Dedupe::complete();
         for n in 0..=DEDUPE_KNOWN {
-            let (sender, id) = name(n);
-            dedupe.remember(&sender, &id, seen(1));
+            let (sender, id) = send_key(n);
+            dedupe.insert(&sender, &id, entry(1));
         }
         assert!(!dedupe.is_surely_new(&sender, &id));
         assert!(dedupe.recent.len() <= DEDUPE_RECENT && dedupe.order.len() <= DEDUPE_RECENT);
@@ -311,13 +311,13 @@ mod tests {
     #[test]
     fn a_preload_covers_sends_made_before_and_during_the_read() {
         let mut dedupe = Dedupe::partial();
-        let ((ann, before), (_, during), (_, new)) = (name(0), name(3), name(6));
-        let asked = dedupe.wants_preload(&ann).unwrap();
-        dedupe.remember(&ann, &during, seen(2));
-        dedupe.preload(asked, Some(std::slice::from_ref(&before)));
+        let ((ann, before), (_, during), (_, new)) = (send_key(0), send_key(3), send_key(6));
+        let request = dedupe.wants_preload(&ann).unwrap();
+        dedupe.insert(&ann, &during, entry(2));
+        dedupe.preload(request, Some(std::slice::from_ref(&before)));
         assert!(dedupe.is_surely_new(&ann, &new));
         assert!(!dedupe.is_surely_new(&ann, &before) && !dedupe.is_surely_new(&ann, &during));
-        let (bob, id) = name(1);
+        let (bob, id) = send_key(1);
         assert!(!dedupe.is_surely_new(&bob, &id), "another sender");
         dedupe.preload(dedupe.wants_preload(&bob).unwrap(), None);
         assert!(!dedupe.is_surely_new(&bob, &id), "the sender exceeds the preload limit");
@@ -327,16 +327,16 @@ mod tests {
     #[test]
     fn a_preload_started_before_an_overflow_is_ignored() {
         let mut dedupe = Dedupe::partial();
-        let (ann, first) = name(0);
+        let (ann, first) = send_key(0);
         let stale = dedupe.wants_preload(&ann).unwrap();
         for n in 0..=DEDUPE_KNOWN {
-            let (sender, id) = name(n);
-            dedupe.remember(&sender, &id, seen(1));
+            let (sender, id) = send_key(n);
+            dedupe.insert(&sender, &id, entry(1));
         }
         dedupe.preload(stale, Some(&[]));
         assert!(!dedupe.is_surely_new(&ann, &first));
         dedupe.preload(dedupe.wants_preload(&ann).unwrap(), Some(&[]));
-        let (_, unprojected) = name(DEDUPE_KNOWN - 1);
+        let (_, unprojected) = send_key(DEDUPE_KNOWN - 1);
         assert!(!dedupe.is_surely_new(&ann, &unprojected), "recent sends are still known");
     }
 
@@ -345,18 +345,18 @@ mod tests {
         let mut dedupe = Dedupe::partial();
         let senders = (0..).map(|n| UserId::new(format!("u{n}")).unwrap());
         for sender in senders {
-            let Some(asked) = dedupe.wants_preload(&sender) else { break };
-            let sent: Vec<_> = (0..asked.limit).map(|n| name(n).1).collect();
-            dedupe.preload(asked, Some(&sent));
+            let Some(request) = dedupe.wants_preload(&sender) else { break };
+            let sent: Vec<_> = (0..request.limit).map(|n| send_key(n).1).collect();
+            dedupe.preload(request, Some(&sent));
         }
         assert!(dedupe.known.len() <= PRELOADED_MAX);
     }
 
     #[test]
     fn entries_expire_after_thirty_days() {
-        assert!(seen(1).counts(1_000 + DEDUPE_MS));
-        assert!(!seen(1).counts(1_001 + DEDUPE_MS));
-        assert!(seen(1).counts(0), "a backward clock step does not expire entries");
+        assert!(entry(1).is_live(1_000 + DEDUPE_MS));
+        assert!(!entry(1).is_live(1_001 + DEDUPE_MS));
+        assert!(entry(1).is_live(0), "a backward clock step does not expire entries");
     }
 
     fn opaque(scheme: &str, content: &'static str) -> Body {

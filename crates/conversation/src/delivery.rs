@@ -46,11 +46,11 @@ pub trait Subscriber: Clone {
     fn has_ended(&self) -> bool;
 
     /// Called when the shard owner has responded and the subscription is accepted or rejected.
-    fn answered(&mut self) {}
+    fn on_response(&mut self) {}
 }
 
 /// The properties of a change that affect its delivery.
-pub trait Delivered {
+pub trait Deliverable {
     fn ver(&self) -> u64;
 
     fn epoch(&self) -> Epoch;
@@ -70,7 +70,7 @@ pub struct Seqs {
     pub after: u64,
 }
 
-impl Delivered for Change {
+impl Deliverable for Change {
     fn ver(&self) -> u64 {
         self.ver
     }
@@ -144,7 +144,7 @@ pub enum Pause {
 
 /// The result of a request to resume live delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejoined {
+pub enum RejoinOutcome {
     /// The subscriber is live again. All changes up to `head` are queued for it.
     Live { head: ChangePosition },
     /// The missing changes are not all buffered, or do not fit in the outbox. The backfill
@@ -170,10 +170,10 @@ pub enum Pushed {
 /// An action that the driver must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<S> {
-    /// The subscriber is paused. Send it the changes after `have`, then let it rejoin.
+    /// The subscriber is paused. Send it the changes after `position`, then let it rejoin.
     Backfill {
         to: S,
-        have: ChangePosition,
+        position: ChangePosition,
         /// If the subscriber was paused because its outbox was full, the seq of the last message
         /// that it does not receive live.
         overflow: Option<u64>,

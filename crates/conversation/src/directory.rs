@@ -2,7 +2,8 @@
 //! given letter.
 //!
 //! Each letter has its own conversation, which has no members. User streams send it a note when a
-//! display name changes. Notes are ordered by [`StreamPosition`], like those for [blocks](crate::people).
+//! display name changes. Notes are ordered by [`StreamPosition`], like those for
+//! [blocks](crate::people).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -19,7 +20,7 @@ pub struct PeopleIndex {
     /// letter are kept, so that an older note is ignored.
     people: BTreeMap<UserId, (SmolStr, StreamPosition)>,
     /// Users by their case-folded names and ids that start with the letter.
-    found_by: BTreeMap<SmolStr, BTreeSet<UserId>>,
+    by_term: BTreeMap<SmolStr, BTreeSet<UserId>>,
 }
 
 /// Returns a user's search terms that start with `letter`.
@@ -38,23 +39,23 @@ impl PeopleIndex {
     /// Builds the index from its projected rows.
     pub(crate) fn load<'a>(listed: impl Iterator<Item = &'a Listed>) -> Self {
         let mut directory = Self::default();
-        listed.for_each(|listed| directory.list(listed));
+        listed.for_each(|listed| directory.insert(listed));
         directory
     }
 
-    pub(crate) fn list(&mut self, listed: &Listed) {
+    pub(crate) fn insert(&mut self, listed: &Listed) {
         let Listed { letter, user, display_name, since } = listed;
         let before = self.people.insert(user.clone(), (display_name.clone(), *since));
         for term in before.iter().flat_map(|(name, _)| terms(*letter, user, name)) {
-            if let Some(users) = self.found_by.get_mut(&term) {
+            if let Some(users) = self.by_term.get_mut(&term) {
                 users.remove(user);
                 if users.is_empty() {
-                    self.found_by.remove(&term);
+                    self.by_term.remove(&term);
                 }
             }
         }
         for term in terms(*letter, user, display_name) {
-            self.found_by.entry(term).or_default().insert(user.clone());
+            self.by_term.entry(term).or_default().insert(user.clone());
         }
     }
 
@@ -67,13 +68,13 @@ impl PeopleIndex {
         self.people.len()
     }
 
-    /// Returns up to `limit` distinct users whose name or id starts with `begins`, ordered by the
+    /// Returns up to `limit` distinct users whose name or id starts with `prefix`, ordered by the
     /// matching term.
     #[must_use]
-    pub fn find(&self, begins: &str, limit: usize) -> Vec<UserId> {
-        let from = (Bound::Included(begins), Bound::Unbounded);
-        let found = self.found_by.range::<str, _>(from);
-        let found = found.take_while(|(term, _)| term.starts_with(begins));
+    pub fn find(&self, prefix: &str, limit: usize) -> Vec<UserId> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        let found = self.by_term.range::<str, _>(from);
+        let found = found.take_while(|(term, _)| term.starts_with(prefix));
         let mut users = Vec::new();
         for user in found.flat_map(|(_, users)| users) {
             if users.len() == limit {
@@ -107,9 +108,9 @@ mod tests {
         let mut directory = PeopleIndex::default();
         for (id, name) in [("u1", "Ann Ström"), ("ann", "Annika"), ("anton", "Bo"), ("u2", "ARNE")]
         {
-            directory.list(&listed(id, name, 1));
+            directory.insert(&listed(id, name, 1));
         }
-        let find = |begins: &str, limit| directory.find(&fold_case(begins), limit);
+        let find = |prefix: &str, limit| directory.find(&fold_case(prefix), limit);
         assert_eq!(find("An", 9), ["ann", "u1", "anton"].map(user), "each once");
         assert_eq!(find("ann s", 9), [user("u1")]);
         assert_eq!(find("a", 2).len(), 2);
@@ -120,10 +121,10 @@ mod tests {
     #[test]
     fn a_renamed_user_is_found_only_by_the_new_name() {
         let mut directory = PeopleIndex::default();
-        directory.list(&listed("u1", "Ann", 1));
-        directory.list(&listed("u1", "Alma", 2));
+        directory.insert(&listed("u1", "Ann", 1));
+        directory.insert(&listed("u1", "Alma", 2));
         assert_eq!((directory.find("ann", 9), directory.find("al", 9)), (vec![], vec![user("u1")]));
-        directory.list(&listed("u1", "Bea", 3));
+        directory.insert(&listed("u1", "Bea", 3));
         assert_eq!((directory.find("a", 9), directory.len()), (vec![], 1));
         assert_eq!(letters(["Ann", "Élodie", "", "anton"]), BTreeSet::from(['a', 'é']));
     }

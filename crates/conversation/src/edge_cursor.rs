@@ -10,15 +10,15 @@ use wire::Epoch;
 
 /// Maximum number of changes buffered while waiting for a gap to be filled. Further changes are
 /// dropped and requested again along with the gap.
-const HELD_MAX: usize = 256;
+const BUFFERED_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EdgeCursor<T> {
     last: u64,
     /// Epoch of the change `last`, if known.
     epoch: Option<Epoch>,
-    held: BTreeMap<u64, (Epoch, T)>,
-    asked: bool,
+    buffered: BTreeMap<u64, (Epoch, T)>,
+    gap_requested: bool,
 }
 
 /// The action to take for a received change.
@@ -38,7 +38,7 @@ pub enum Next<T> {
         /// The last `ver` before the gap.
         after_ver: u64,
         /// False while a request is pending.
-        ask: bool,
+        request: bool,
     },
 }
 
@@ -46,7 +46,7 @@ impl<T> EdgeCursor<T> {
     /// Creates a cursor positioned after change `last`, whose epoch is `epoch` if known.
     #[must_use]
     pub fn after(last: u64, epoch: Option<Epoch>) -> Self {
-        Self { last, epoch, held: BTreeMap::new(), asked: false }
+        Self { last, epoch, buffered: BTreeMap::new(), gap_requested: false }
     }
 
     /// Returns the last `ver` delivered, from which to resume watching after a stream failure.
@@ -73,24 +73,24 @@ impl<T> EdgeCursor<T> {
             return Next::Forked(change);
         }
         if ver > self.last + 1 {
-            if self.held.len() < HELD_MAX {
-                self.held.insert(ver, (epoch, change));
+            if self.buffered.len() < BUFFERED_MAX {
+                self.buffered.insert(ver, (epoch, change));
             }
-            let ask = !self.asked;
-            self.asked = true;
-            return Next::Hole { after_ver: self.last, ask };
+            let request = !self.gap_requested;
+            self.gap_requested = true;
+            return Next::Hole { after_ver: self.last, request };
         }
         (self.last, self.epoch) = (ver, Some(epoch));
         // Epochs never decrease, so buffered changes from an older epoch were lost with a region.
-        self.held.retain(|_, (held, _)| *held >= epoch);
+        self.buffered.retain(|_, (buffered_epoch, _)| *buffered_epoch >= epoch);
         let mut deliver = vec![change];
-        while let Some((epoch, change)) = self.held.remove(&(self.last + 1)) {
+        while let Some((epoch, change)) = self.buffered.remove(&(self.last + 1)) {
             (self.last, self.epoch) = (self.last + 1, Some(epoch));
             deliver.push(change);
         }
-        self.held = self.held.split_off(&(self.last + 1));
-        if self.held.is_empty() {
-            self.asked = false;
+        self.buffered = self.buffered.split_off(&(self.last + 1));
+        if self.buffered.is_empty() {
+            self.gap_requested = false;
         }
         Next::Deliver(deliver)
     }
@@ -98,8 +98,8 @@ impl<T> EdgeCursor<T> {
     /// Handles a gap request that failed or did not fill the gap. If a gap remains, returns the
     /// `ver` after which to request changes next.
     pub fn retry(&mut self) -> Option<u64> {
-        self.asked = !self.held.is_empty();
-        self.asked.then_some(self.last)
+        self.gap_requested = !self.buffered.is_empty();
+        self.gap_requested.then_some(self.last)
     }
 }
 
@@ -123,21 +123,21 @@ mod tests {
     #[test]
     fn a_gap_is_requested_once_and_buffered_changes_are_delivered_in_order() {
         let mut cursor = EdgeCursor::after(0, None);
-        assert_eq!(cursor.offer(3, E, 'c'), Next::Hole { after_ver: 0, ask: true });
-        assert_eq!(cursor.offer(2, E, 'b'), Next::Hole { after_ver: 0, ask: false });
+        assert_eq!(cursor.offer(3, E, 'c'), Next::Hole { after_ver: 0, request: true });
+        assert_eq!(cursor.offer(2, E, 'b'), Next::Hole { after_ver: 0, request: false });
         assert_eq!(cursor.retry(), Some(0), "the gap request failed");
         assert_eq!(cursor.offer(1, E, 'a'), Next::Deliver(vec!['a', 'b', 'c']));
         assert_eq!(cursor.retry(), None);
-        assert_eq!(cursor.offer(5, E, 'e'), Next::Hole { after_ver: 3, ask: true });
+        assert_eq!(cursor.offer(5, E, 'e'), Next::Hole { after_ver: 3, request: true });
     }
 
     #[test]
     fn the_buffer_of_early_changes_is_bounded() {
         let mut cursor = EdgeCursor::after(0, None);
-        for ver in 2..10 * HELD_MAX as u64 {
+        for ver in 2..10 * BUFFERED_MAX as u64 {
             cursor.offer(ver, E, ver);
         }
-        assert!(cursor.held.len() <= HELD_MAX);
+        assert!(cursor.buffered.len() <= BUFFERED_MAX);
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
         let mut cursor = EdgeCursor::after(4, Some(E));
         assert_eq!(cursor.offer(5, E, 'a'), Next::Deliver(vec!['a']));
         assert_eq!(cursor.offer(6, E, 'b'), Next::Deliver(vec!['b']));
-        assert_eq!(cursor.offer(8, E, 'd'), Next::Hole { after_ver: 6, ask: true });
+        assert_eq!(cursor.offer(8, E, 'd'), Next::Hole { after_ver: 6, request: true });
         assert_eq!(
             cursor.offer(5, Epoch(2), 'x'),
             Next::Stale,
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn buffered_changes_of_a_lost_history_are_dropped() {
         let mut cursor = EdgeCursor::after(4, Some(E));
-        assert_eq!(cursor.offer(6, E, 'b'), Next::Hole { after_ver: 4, ask: true });
+        assert_eq!(cursor.offer(6, E, 'b'), Next::Hole { after_ver: 4, request: true });
         assert_eq!(cursor.offer(5, Epoch(4), 'A'), Next::Deliver(vec!['A']));
         assert_eq!(cursor.offer(6, Epoch(4), 'B'), Next::Deliver(vec!['B']));
     }
@@ -183,8 +183,8 @@ mod tests {
             let mut cursor = EdgeCursor::after(0, None);
             let mut delivered = Vec::new();
             for ver in arrivals {
-                if let Next::Deliver(now) = cursor.offer(ver, E, ver) {
-                    delivered.extend(now);
+                if let Next::Deliver(batch) = cursor.offer(ver, E, ver) {
+                    delivered.extend(batch);
                 }
             }
             prop_assert_eq!(delivered, (1..=40).collect::<Vec<_>>());

@@ -194,7 +194,7 @@ impl Inbox {
     }
 
     /// Applies an activity note, unless it adds no information.
-    pub fn note(&mut self, reported: &Activity) {
+    pub fn apply_note(&mut self, reported: &Activity) {
         let Some(join) =
             self.joins.get(&reported.conversation).filter(|join| join.is_new_activity(reported))
         else {
@@ -222,7 +222,7 @@ impl Inbox {
     }
 
     /// Returns the user's current conversations in ID order, starting after `after`.
-    pub fn in_order_of_ids(
+    pub fn iter_by_id(
         &self,
         after: Option<&ConversationId>,
     ) -> impl Iterator<Item = (ConversationId, &Join)> {

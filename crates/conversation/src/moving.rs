@@ -1,4 +1,5 @@
-//! Moves a conversation from one shard to another while it is in use (rules M1-M6 of docs/internals/design-rules.md).
+//! Moves a conversation from one shard to another while it is in use (rules M1-M6 of
+//! docs/internals/design-rules.md).
 //!
 //! The owner of the source shard commits [`Event::MovedOut`](wire::change::Event::MovedOut), and
 //! sequences nothing more for the conversation once that change is appended. When everything up to
@@ -13,14 +14,14 @@
 //! |---|---|
 //! | M1 nothing is sequenced after `MovedOut` | [`Location::serves`], checked by every decision |
 //! | M2 every later owner continues the move; the destination accepts a transfer once | [`Mover`], `Conversation::admit` |
-//! | M3 a transfer is accepted only once all its data is readable at the destination | [`Mover::reach`], checked again by `Conversation::admit` |
-//! | M4 epochs, timestamps and row stamps increase | [`Location::visible`], `MovedIn::epoch_base`, [`crate::projection::project`] |
-//! | M5 single-region: every region has `MovedOut`, then `MovedIn` | [`Mover::reach`], [`Mover::transfer_accepted`] |
+//! | M3 a transfer is accepted only once all its data is readable at the destination | [`Mover::set_readable`], checked again by `Conversation::admit` |
+//! | M4 epochs, timestamps and row stamps increase | [`Location::visible_epoch`], `MovedIn::epoch_base`, [`crate::projection::project`] |
+//! | M5 single-region: every region has `MovedOut`, then `MovedIn` | [`Mover::set_readable`], [`Mover::transfer_accepted`] |
 //! | M6 delivery is by `ver`, and the highest generation wins | [`crate::edge_cursor`], [`supersedes`] |
 //!
 //! The dedupe entry for a send in an earlier shard is looked up where it was projected. That
 //! shard's epoch starts determine whether the row is valid, so a single-region conversation carries
-//! them with it ([`Location::counts`], R4).
+//! them with it ([`Location::is_entry_valid`], R4).
 
 pub mod mover;
 pub mod order;
@@ -78,7 +79,7 @@ pub struct Location {
 impl Location {
     /// Returns the location of a conversation that has never moved.
     #[must_use]
-    pub fn born_in(shard: ShardId) -> Self {
+    pub fn initial(shard: ShardId) -> Self {
         Self {
             placement: Home { generation: 0, shard },
             arrived: true,
@@ -89,7 +90,7 @@ impl Location {
 
     /// Returns the location after a `MovedOut` change.
     #[must_use]
-    pub fn left(change: &Change, out: &MovedOut) -> Self {
+    pub fn after_move_out(change: &Change, out: &MovedOut) -> Self {
         Self {
             placement: out.to,
             arrived: false,
@@ -100,7 +101,7 @@ impl Location {
 
     /// Returns the location after a `MovedIn` change.
     #[must_use]
-    pub fn came(moved: &MovedIn) -> Self {
+    pub fn after_move_in(moved: &MovedIn) -> Self {
         Self {
             placement: moved.here,
             arrived: true,
@@ -118,7 +119,7 @@ impl Location {
     /// Converts an epoch of the conversation's shard to the client-visible epoch. Every epoch after
     /// a move is higher than all epochs before it.
     #[must_use]
-    pub fn visible(&self, epoch: Epoch) -> Epoch {
+    pub fn visible_epoch(&self, epoch: Epoch) -> Epoch {
         Epoch(self.epoch_base.0.saturating_add(epoch.0))
     }
 
@@ -128,19 +129,19 @@ impl Location {
     /// location is therefore reported only after arrival, when every region has the move. Until
     /// then the caller must read it again.
     #[must_use]
-    pub fn is_certain(&self) -> bool {
+    pub fn is_confirmed(&self) -> bool {
         self.arrived || self.placement.shard.durability == Durability::MultiRegion
     }
 
     /// Returns whether a dedupe row belongs to a valid frame (R4), according to the epoch starts of
     /// the shard that sequenced it. `starts` belongs to the current shard.
     #[must_use]
-    pub fn counts(&self, seen: &DedupeEntry, starts: &Starts) -> bool {
-        if seen.epoch > self.epoch_base {
-            return starts.owns(seen.at);
+    pub fn is_entry_valid(&self, entry: &DedupeEntry, starts: &Starts) -> bool {
+        if entry.epoch > self.epoch_base {
+            return starts.owns(entry.at);
         }
         // There is no tenure if the shard never forks, or if the tenure is too old to be retained.
-        self.tenure_of(seen.epoch).is_none_or(|(_, tenure)| was_valid_in(tenure, seen.at))
+        self.tenure_of(entry.epoch).is_none_or(|(_, tenure)| was_valid_in(tenure, entry.at))
     }
 
     /// Returns the tenure that contains a client-visible epoch, and its index.
@@ -155,16 +156,16 @@ impl Location {
     /// the current shard or, during a move, the source shard. Everything sequenced in earlier
     /// shards is final.
     #[must_use]
-    pub fn judge(&self) -> ShardId {
-        let left = self.tenures.last().filter(|_| !self.arrived).map(|tenure| tenure.shard);
-        left.unwrap_or(self.placement.shard)
+    pub fn validating_shard(&self) -> ShardId {
+        let source = self.tenures.last().filter(|_| !self.arrived).map(|tenure| tenure.shard);
+        source.unwrap_or(self.placement.shard)
     }
 
     /// Returns whether a row with this [`stamp`] is valid (R4), for single-region durability.
-    /// `starts` belongs to the shard returned by [`judge`](Self::judge). Returns `None` if the
-    /// row's tenure is too old to be retained.
+    /// `starts` belongs to the shard returned by [`validating_shard`](Self::validating_shard).
+    /// Returns `None` if the row's tenure is too old to be retained.
     #[must_use]
-    pub(crate) fn row_counts(&self, stamp: Position, starts: &Starts) -> Option<bool> {
+    pub(crate) fn is_row_valid(&self, stamp: Position, starts: &Starts) -> Option<bool> {
         let relative_to =
             |base: Epoch| Position { epoch: Epoch(stamp.epoch.0 - base.0), slot: stamp.slot };
         if self.arrived && (stamp.epoch > self.epoch_base || self.tenures.is_empty()) {
@@ -182,7 +183,7 @@ impl Location {
 
     /// Builds the `MovedOut` event for a move to shard `to`. `epoch` is the client-visible epoch of
     /// the conversation's last change.
-    pub(crate) fn leave(
+    pub(crate) fn move_out(
         &self,
         context: DecisionContext<'_>,
         epoch: Epoch,
@@ -251,8 +252,8 @@ fn was_valid_in(tenure: &Tenure, at: Position) -> bool {
 /// Returns whether a newly reported home replaces the known one (M6). Responses from different
 /// shards may arrive in any order.
 #[must_use]
-pub fn supersedes(learned: Home, known: Option<Home>) -> bool {
-    known.is_none_or(|known| learned.generation > known.generation)
+pub fn supersedes(reported: Home, known: Option<Home>) -> bool {
+    known.is_none_or(|known| reported.generation > known.generation)
 }
 
 /// Returns the stamp for the rows of a change whose frame is at `at`.

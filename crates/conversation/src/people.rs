@@ -35,10 +35,10 @@ pub(crate) struct Block {
 /// Returns the privacy summary that edges exchange for these settings and blocks. User ids are
 /// hashed to keep long block lists small.
 #[must_use]
-pub fn privacy(of: &PrivateData) -> Privacy {
-    let mut blocked: Vec<u64> = of.blocked.iter().map(hash).collect();
+pub fn privacy(data: &PrivateData) -> Privacy {
+    let mut blocked: Vec<u64> = data.blocked.iter().map(hash).collect();
     blocked.sort_unstable();
-    Privacy { since: of.since, hides_last_seen: !of.settings.show_last_seen, blocked }
+    Privacy { since: data.since, hides_last_seen: !data.settings.show_last_seen, blocked }
 }
 
 fn hash(user: &UserId) -> u64 {
@@ -48,16 +48,16 @@ fn hash(user: &UserId) -> u64 {
 /// Returns the presence of `user` as shown to `viewer`, given the privacy settings of both. If
 /// either has blocked the other, neither sees the other's presence.
 #[must_use]
-pub fn shown(
+pub fn visible_presence(
     presence: Presence,
-    (user, of_user): (&UserId, &Privacy),
-    (viewer, of_viewer): (&UserId, &Privacy),
+    (user, user_privacy): (&UserId, &Privacy),
+    (viewer, viewer_privacy): (&UserId, &Privacy),
 ) -> Presence {
-    let blocks = |who: &Privacy, whom| {
-        !who.blocked.is_empty() && who.blocked.binary_search(&hash(whom)).is_ok()
+    let blocks = |blocker: &Privacy, target| {
+        !blocker.blocked.is_empty() && blocker.blocked.binary_search(&hash(target)).is_ok()
     };
-    let is_hidden = presence.is_offline() && of_user.hides_last_seen;
-    if is_hidden || blocks(of_user, viewer) || blocks(of_viewer, user) {
+    let is_hidden = presence.is_offline() && user_privacy.hides_last_seen;
+    if is_hidden || blocks(user_privacy, viewer) || blocks(viewer_privacy, user) {
         return Presence::UNKNOWN;
     }
     presence
@@ -73,12 +73,12 @@ impl Person {
         Self { profile, settings, since, blocks: blocks.collect() }
     }
 
-    pub(crate) fn change(&mut self, changed: &ProfileChanged) {
+    pub(crate) fn apply_profile(&mut self, changed: &ProfileChanged) {
         let ProfileChanged { profile, settings, since, .. } = changed.clone();
         (self.profile, self.settings, self.since) = (profile, settings, since);
     }
 
-    pub(crate) fn block(&mut self, blocked: &Blocked) {
+    pub(crate) fn apply_block(&mut self, blocked: &Blocked) {
         let Blocked { user, active, since, .. } = blocked.clone();
         self.blocks.insert(user, Block { active, since });
     }
@@ -108,7 +108,7 @@ impl Person {
     }
 
     /// Returns the number of users who have ever been blocked.
-    pub(crate) fn blocks_known(&self) -> usize {
+    pub(crate) fn block_count(&self) -> usize {
         self.blocks.len()
     }
 
@@ -139,14 +139,16 @@ mod tests {
         let (ann, bob, cem) = (user("ann"), user("bob"), user("cem"));
         let settings = UserSettings { show_last_seen: false, ..UserSettings::default() };
         let blocked = vec![bob.clone(), user("dan")];
-        let of_ann = privacy(&PrivateData { settings, blocked, since: StreamPosition::default() });
+        let ann_privacy =
+            privacy(&PrivateData { settings, blocked, since: StreamPosition::default() });
         let open = Privacy::default();
-        let gone = Presence::Offline { last_seen_ms: 7 };
-        let ann_to = |viewer, presence| shown(presence, (&ann, &of_ann), (viewer, &open));
+        let offline = Presence::Offline { last_seen_ms: 7 };
+        let ann_to =
+            |viewer, presence| visible_presence(presence, (&ann, &ann_privacy), (viewer, &open));
         assert_eq!(ann_to(&bob, Presence::Online), Presence::UNKNOWN);
         assert_eq!(ann_to(&cem, Presence::Online), Presence::Online);
-        assert_eq!(ann_to(&cem, gone), Presence::UNKNOWN);
-        let to_ann = |user| shown(gone, (user, &open), (&ann, &of_ann));
-        assert_eq!((to_ann(&bob), to_ann(&cem)), (Presence::UNKNOWN, gone));
+        assert_eq!(ann_to(&cem, offline), Presence::UNKNOWN);
+        let to_ann = |user| visible_presence(offline, (user, &open), (&ann, &ann_privacy));
+        assert_eq!((to_ann(&bob), to_ann(&cem)), (Presence::UNKNOWN, offline));
     }
 }

@@ -1,5 +1,5 @@
-//! Presence tracking and fan-out (docs/internals/design-rules.md). Presence flows from a user's sessions through the
-//! regions' presence hubs to the watchers.
+//! Presence tracking and fan-out (docs/internals/design-rules.md). Presence flows from a user's
+//! sessions through the regions' presence hubs to the watchers.
 //!
 //! | module | responsibility |
 //! |---|---|

@@ -92,12 +92,12 @@ pub fn project(frame: &LogFrame) -> Vec<StampedRow> {
 pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     let changes: usize = frames.iter().map(|frame| frame.borrow().changes.len()).sum();
     let mut rows = RowBuilder {
-        place: Position::default(),
+        position: Position::default(),
         rows: Vec::with_capacity(6 * changes + 4),
         index: HashMap::new(),
     };
     for frame in frames.iter().map(Borrow::borrow) {
-        rows.place = frame.at();
+        rows.position = frame.at();
         for change in &frame.changes {
             rows.change(change, stamp(change, frame.at()));
         }
@@ -109,7 +109,7 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
 /// Accumulates the rows of one or more frames.
 struct RowBuilder {
     /// Log position of the frame being projected.
-    place: Position,
+    position: Position,
     rows: Vec<StampedRow>,
     /// Indexes into `rows` of the rows that a later change may replace.
     index: HashMap<RowId, usize>,
@@ -128,16 +128,16 @@ impl RowBuilder {
     /// Adds a row, keeping only the newest version for each ID.
     fn put_newest(&mut self, row: StampedRow) {
         match self.index.entry(row.id.clone()) {
-            Entry::Occupied(there) => {
-                let there = &mut self.rows[*there.get()];
+            Entry::Occupied(existing) => {
+                let existing = &mut self.rows[*existing.get()];
                 // A conversation that moves out and back within one frame has changes from two
                 // epochs.
-                if there.stamp <= row.stamp {
-                    *there = row;
+                if existing.stamp <= row.stamp {
+                    *existing = row;
                 }
             }
-            Entry::Vacant(free) => {
-                free.insert(self.rows.len());
+            Entry::Vacant(vacant) => {
+                vacant.insert(self.rows.len());
                 self.rows.push(row);
             }
         }
@@ -175,8 +175,10 @@ impl RowBuilder {
                     self.activity(conversation, last.clone(), at);
                 }
             }
-            Event::MovedOut(out) => self.home(conversation, Location::left(change, out), at),
-            Event::MovedIn(moved) => self.home(conversation, Location::came(moved), at),
+            Event::MovedOut(out) => {
+                self.home(conversation, Location::after_move_out(change, out), at)
+            }
+            Event::MovedIn(moved) => self.home(conversation, Location::after_move_in(moved), at),
             Event::Revised(revised) => self.revised(change, revised, at),
             Event::Reacted(reacted) => self.reacted(change, reacted, at),
             Event::SettingsChanged(changed) => self.settings(change, changed, at),
@@ -200,7 +202,7 @@ impl RowBuilder {
             Event::Unknown(_) => {}
         }
         let content = change_content(change);
-        self.put(&ChangeRow { conversation, ver: change.ver, at: self.place, content }, at);
+        self.put(&ChangeRow { conversation, ver: change.ver, at: self.position, content }, at);
         let (epoch, ts_ms) = (change.epoch, change.ts_ms);
         self.put(&HeadRow { conversation, head_ver: change.ver, epoch, ts_ms, at }, at);
     }
@@ -226,7 +228,7 @@ impl RowBuilder {
         let conversation = change.conversation;
         let (seq, ts_ms) = (message.seq, change.ts_ms);
         self.put(&LastMessageRow { conversation, seq, ts_ms, at }, at);
-        self.seen(change, (seq, fingerprint_of_message(message)), at);
+        self.dedupe(change, (seq, fingerprint_of_message(message)), at);
         let user = message.sender.clone();
         self.put(&ReadCursorRow { conversation, user, read_seq: seq }, at);
         self.mentions(conversation, message, at);
@@ -237,12 +239,12 @@ impl RowBuilder {
     }
 
     /// Adds the dedupe row from which retries of this change's request are answered.
-    fn seen(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
+    fn dedupe(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
         let Change { conversation, ver, epoch, ts_ms, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
-            let seen = DedupeEntry { seq, epoch, ts_ms, fingerprint, at: self.place, ver };
+            let entry = DedupeEntry { seq, epoch, ts_ms, fingerprint, at: self.position, ver };
             let (sender, client_msg_id) = (user.clone(), client_msg_id.clone());
-            self.put(&DedupeRow { conversation, sender, client_msg_id, seen }, at);
+            self.put(&DedupeRow { conversation, sender, client_msg_id, entry }, at);
         }
     }
 
@@ -271,7 +273,7 @@ impl RowBuilder {
         if let Some(pins) = &revised.pins {
             self.pins(conversation, pins, at);
         }
-        self.seen(change, (seq, revised.fingerprint), at);
+        self.dedupe(change, (seq, revised.fingerprint), at);
     }
 
     fn reacted(&mut self, change: &Change, reacted: &Reacted, at: Position) {
@@ -280,7 +282,7 @@ impl RowBuilder {
         let (seq, user, active, count) = (*seq, by.clone(), *active, *count);
         self.put(&ReactionRow { conversation, seq, emoji: emoji.clone(), count }, at);
         self.put(&ReactorRow { conversation, seq, emoji: emoji.clone(), user, active }, at);
-        self.seen(change, (seq, reacted.fingerprint), at);
+        self.dedupe(change, (seq, reacted.fingerprint), at);
     }
 
     fn pins(&mut self, conversation: ConversationId, pins: &[u64], at: Position) {
@@ -359,7 +361,9 @@ impl RowBuilder {
 fn change_content(change: &Recorded) -> Content {
     match &change.event {
         Event::Message(message) => Content::Message(message.seq),
-        Event::Revised(revised) => Content::Revised(revised.message.seq, bare(change, revised)),
+        Event::Revised(revised) => {
+            Content::Revised(revised.message.seq, encode_without_content(change, revised))
+        }
         Event::Created(_)
         | Event::MembersChanged(_)
         | Event::Joined(_)
@@ -381,7 +385,7 @@ fn change_content(change: &Recorded) -> Content {
 }
 
 /// Encodes the change without the message content, which is stored in the message's own row.
-fn bare(change: &Change, revised: &Revised) -> Bytes {
+fn encode_without_content(change: &Change, revised: &Revised) -> Bytes {
     let message = without_content(revised.message.clone());
     let event = Event::Revised(Revised { message, ..revised.clone() });
     Change { event, ..change.clone() }.to_bytes().into()

@@ -33,7 +33,7 @@ impl Gap {
     /// Returns whether a conversation that has never moved and has this head may have changes in
     /// the gap.
     #[must_use]
-    pub fn may_hold(&self, head: &HeadRow) -> bool {
+    pub fn may_contain(&self, head: &HeadRow) -> bool {
         !self.is_before(head.at)
     }
 
@@ -45,14 +45,14 @@ impl Gap {
 
     /// Returns whether `at` is in the gap. Rows written by older versions have no position, and are
     /// assumed to be in it.
-    fn holds(&self, at: Position) -> bool {
+    fn contains(&self, at: Position) -> bool {
         at == Position::default()
             || (self.starts.owns(at) && self.from <= at.slot && at.slot < self.until)
     }
 
     /// Packs receipts into frames at the last slot of the gap. Receipts are ordered by their own
     /// seq, so their position does not matter.
-    pub fn with_receipts(
+    pub fn receipt_frames(
         &self,
         mut receipts: Vec<Receipt>,
     ) -> impl Iterator<Item = LogFrame> + use<> {
@@ -93,11 +93,11 @@ impl FrameRebuilder {
 
     /// Adds the next change in `ver` order, with its log position. Returns the previous frame if it
     /// is now complete and lies in the gap.
-    pub fn take(&mut self, gap: &Gap, at: Position, change: Recorded) -> Option<LogFrame> {
+    pub fn push(&mut self, gap: &Gap, at: Position, change: Recorded) -> Option<LogFrame> {
         if let Event::MovedIn(moved) = &change.event {
             self.shard = moved.here.shard;
         }
-        if self.shard != gap.shard || !gap.holds(at) {
+        if self.shard != gap.shard || !gap.contains(at) {
             return self.open.take();
         }
         if let Some(open) = self.open.as_mut().filter(|open| open.at() == at) {
@@ -116,7 +116,7 @@ impl FrameRebuilder {
 
     /// Returns the last frame, once all changes have been supplied.
     #[must_use]
-    pub fn end(self) -> Option<LogFrame> {
+    pub fn finish(self) -> Option<LogFrame> {
         self.open
     }
 }
@@ -156,12 +156,12 @@ mod tests {
 
     /// Returns the position of each rebuilt frame and the `ver`s in it.
     fn frames(changes: Vec<(Position, Recorded)>) -> Vec<(Position, Vec<u64>)> {
-        let mut rebuilt = FrameRebuilder::new(id());
+        let mut rebuilder = FrameRebuilder::new(id());
         let mut frames: Vec<_> = changes
             .into_iter()
-            .filter_map(|(at, change)| rebuilt.take(&gap(), at, change))
+            .filter_map(|(at, change)| rebuilder.push(&gap(), at, change))
             .collect();
-        frames.extend(rebuilt.end());
+        frames.extend(rebuilder.finish());
         frames
             .iter()
             .map(|frame| (frame.at(), frame.changes.iter().map(|change| change.ver).collect()))
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn changes_at_one_position_form_one_frame_and_only_the_gap_is_rebuilt() {
-        let places = [
+        let positions = [
             at(1, 3),
             at(1, 4),
             at(1, 5),
@@ -181,7 +181,7 @@ mod tests {
             at(2, 14),
             at(2, 15),
         ];
-        let changes = (1..).zip(places).map(|(ver, at)| (at, change(ver, None))).collect();
+        let changes = (1..).zip(positions).map(|(ver, at)| (at, change(ver, None))).collect();
         let expected = vec![
             (at(1, 5), vec![3, 4]),
             (at(1, 9), vec![5]),
@@ -193,23 +193,19 @@ mod tests {
 
     #[test]
     fn rows_of_a_lost_term_are_skipped_and_rows_without_a_position_are_included() {
-        let places = [Position::default(), at(1, 12), at(2, 12)];
-        let changes = (1..).zip(places).map(|(ver, at)| (at, change(ver, None))).collect();
+        let positions = [Position::default(), at(1, 12), at(2, 12)];
+        let changes = (1..).zip(positions).map(|(ver, at)| (at, change(ver, None))).collect();
         assert_eq!(frames(changes), vec![(Position::default(), vec![1]), (at(2, 12), vec![3])]);
     }
 
     #[test]
     fn only_changes_from_this_shards_log_are_rebuilt_for_a_moved_conversation() {
-        let placed = |n, shard| Home { generation: n, shard };
-        let out = |n, to| {
-            Some(Event::MovedOut(MovedOut {
-                to: placed(n, shard(to)),
-                head_seq: 0,
-                tenures: vec![],
-            }))
+        let home = |n, shard| Home { generation: n, shard };
+        let moved_out = |n, to| {
+            Some(Event::MovedOut(MovedOut { to: home(n, shard(to)), head_seq: 0, tenures: vec![] }))
         };
-        let came = |n, from, here| {
-            let here = placed(n, shard(here));
+        let moved_in = |n, from, here| {
+            let here = home(n, shard(here));
             Some(Event::MovedIn(MovedIn {
                 here,
                 from: shard(from),
@@ -219,11 +215,11 @@ mod tests {
         };
         let changes = vec![
             (at(1, 5), change(1, None)),
-            (at(1, 6), change(2, out(1, 2))),
+            (at(1, 6), change(2, moved_out(1, 2))),
             // The same slot numbers in the other shard's log are unrelated.
-            (at(1, 7), change(3, came(1, 1, 2))),
-            (at(1, 8), change(4, out(2, 1))),
-            (at(2, 11), change(5, came(2, 2, 1))),
+            (at(1, 7), change(3, moved_in(1, 1, 2))),
+            (at(1, 8), change(4, moved_out(2, 1))),
+            (at(2, 11), change(5, moved_in(2, 2, 1))),
             (at(2, 11), change(6, None)),
         ];
         assert_eq!(
@@ -235,14 +231,14 @@ mod tests {
     #[test]
     fn a_conversation_unchanged_since_before_the_gap_is_skipped() {
         let head = |at| HeadRow { conversation: id(), head_ver: 3, epoch: Epoch(1), ts_ms: 1, at };
-        assert!(!gap().may_hold(&head(at(1, 4))));
-        assert!(gap().may_hold(&head(at(1, 5))));
-        assert!(gap().may_hold(&head(at(2, 20))), "it may also have earlier changes");
+        assert!(!gap().may_contain(&head(at(1, 4))));
+        assert!(gap().may_contain(&head(at(1, 5))));
+        assert!(gap().may_contain(&head(at(2, 20))), "it may also have earlier changes");
         assert!(
-            gap().may_hold(&head(at(2, 4))),
+            gap().may_contain(&head(at(2, 4))),
             "a head from a lost term proves nothing about earlier changes"
         );
-        assert!(gap().may_hold(&head(Position::default())));
+        assert!(gap().may_contain(&head(Position::default())));
         assert_eq!(gap().end(), at(2, 15));
     }
 }

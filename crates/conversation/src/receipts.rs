@@ -61,7 +61,7 @@ pub struct ReceiptUpdate {
     /// Receipts to commit to the log.
     pub receipts: Vec<Receipt>,
     /// The signal to send to watchers, or `None` if it would contain nothing new.
-    pub signalled: Option<SignalDelivery>,
+    pub delivery: Option<SignalDelivery>,
     /// Maximum number of users who receive the signal.
     pub audience: usize,
 }
@@ -82,7 +82,7 @@ impl KnownCursors {
 
     /// Advances a user's cursors. Returns whether each of these advanced: the read cursor, the
     /// device's delivery cursor, and the delivery cursor across all devices.
-    pub(crate) fn raise(
+    pub(crate) fn advance(
         &mut self,
         user: &UserId,
         device: Option<&DeviceId>,
@@ -97,36 +97,36 @@ impl KnownCursors {
             Some(cursors) => cursors,
             None => self.users.entry(user.clone()).or_default(),
         };
-        let of_device = cursors.devices.entry(device_number(device)).or_insert_with(|| {
+        let device_cursor = cursors.devices.entry(device_number(device)).or_insert_with(|| {
             self.devices += 1;
             0
         });
-        let rises = |cursor: &mut u64| {
+        let advance = |cursor: &mut u64| {
             let is_higher = *cursor < reported.seq;
             *cursor = reported.seq.max(*cursor);
             is_higher
         };
-        let read = reported.read && rises(&mut cursors.read);
-        [read, rises(of_device), rises(&mut cursors.delivered)]
+        let read = reported.read && advance(&mut cursors.read);
+        [read, advance(device_cursor), advance(&mut cursors.delivered)]
     }
 }
 
 /// Combines `receipts` into the read and delivery positions of `members`, ordered by user, as shown
 /// to `reader`.
 #[must_use]
-pub fn of_members<'a>(
+pub fn member_receipts<'a>(
     members: impl IntoIterator<Item = &'a UserId>,
     receipts: Vec<Receipt>,
     reader: &UserId,
 ) -> Vec<MemberReceipts> {
-    let nothing = |user: &UserId| MemberReceipts {
+    let empty = |user: &UserId| MemberReceipts {
         user_id: user.clone(),
         read_seq: Some(0),
         delivered_seq: 0,
         devices: Vec::new(),
     };
     let mut found: BTreeMap<UserId, MemberReceipts> =
-        members.into_iter().map(|user| (user.clone(), nothing(user))).collect();
+        members.into_iter().map(|user| (user.clone(), empty(user))).collect();
     for Receipt { user, read, device, seq, private, .. } in receipts {
         let Some(member) = found.get_mut(&user) else { continue };
         member.delivered_seq = seq.max(member.delivered_seq);

@@ -65,7 +65,7 @@ impl<T> RequestQueue<T> {
 
     /// Serves a new request immediately if the queue is empty, and otherwise appends it. `serve`
     /// returns the request as an error if it has to wait. Returns whether the request was queued.
-    pub fn arrive(&mut self, request: T, serve: Option<impl FnOnce(T) -> Result<(), T>>) -> bool {
+    pub fn submit(&mut self, request: T, serve: Option<impl FnOnce(T) -> Result<(), T>>) -> bool {
         let request = match serve {
             Some(serve) if self.waiting.is_empty() => match serve(request) {
                 Ok(()) => {
@@ -117,14 +117,14 @@ impl<T> RequestQueue<T> {
 
     /// Returns whether the caller must add the queue to the list of queues to process, which is the
     /// case if it is non-empty and not listed yet. If so, marks it as listed.
-    pub fn list(&mut self) -> bool {
-        let list = !self.is_listed && !self.waiting.is_empty();
-        self.is_listed |= list;
-        list
+    pub fn mark_listed(&mut self) -> bool {
+        let needs_listing = !self.is_listed && !self.waiting.is_empty();
+        self.is_listed |= needs_listing;
+        needs_listing
     }
 
     /// Records that the queue was removed from the list of queues to process.
-    pub fn unlist(&mut self) {
+    pub fn mark_unlisted(&mut self) {
         self.is_listed = false;
     }
 }
@@ -133,15 +133,15 @@ impl<T> RequestQueue<T> {
 mod tests {
     use super::*;
 
-    type Served = fn(u8) -> Result<(), u8>;
+    type ServeFn = fn(u8) -> Result<(), u8>;
 
     #[test]
     fn a_request_is_served_immediately_only_if_the_queue_is_empty() {
         let mut queue = RequestQueue::new(0);
-        assert!(!queue.arrive(1, Some(|_| Ok(()))));
-        assert!(queue.arrive(2, Some(Err)));
-        assert!(queue.arrive(3, Some(|_| -> Result<(), u8> { unreachable!("2 is first") })));
-        assert!(queue.arrive(4, None::<Served>));
+        assert!(!queue.submit(1, Some(|_| Ok(()))));
+        assert!(queue.submit(2, Some(Err)));
+        assert!(queue.submit(3, Some(|_| -> Result<(), u8> { unreachable!("2 is first") })));
+        assert!(queue.submit(4, None::<ServeFn>));
         assert_eq!(queue.tickets(), 1..4);
         assert!(!queue.serve_first(Err));
         let mut order = Vec::new();
@@ -156,8 +156,8 @@ mod tests {
     #[test]
     fn a_ticket_matches_only_its_own_waiting_request() {
         let mut queue = RequestQueue::new(0);
-        queue.arrive('a', None::<fn(char) -> Result<(), char>>);
-        queue.arrive('b', None::<fn(char) -> Result<(), char>>);
+        queue.submit('a', None::<fn(char) -> Result<(), char>>);
+        queue.submit('b', None::<fn(char) -> Result<(), char>>);
         assert_eq!(queue.get_mut(1), Some(&mut 'b'));
         queue.serve_first(|_| Ok(()));
         assert_eq!(queue.get_mut(0), None, "served");
@@ -170,11 +170,11 @@ mod tests {
     #[test]
     fn a_queue_is_listed_once_and_only_while_non_empty() {
         let mut queue = RequestQueue::new(0);
-        assert!(!queue.list());
-        queue.arrive(1, None::<Served>);
-        assert!(queue.list());
-        assert!(!queue.list());
-        queue.unlist();
-        assert!(queue.list());
+        assert!(!queue.mark_listed());
+        queue.submit(1, None::<ServeFn>);
+        assert!(queue.mark_listed());
+        assert!(!queue.mark_listed());
+        queue.mark_unlisted();
+        assert!(queue.mark_listed());
     }
 }

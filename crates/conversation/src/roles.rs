@@ -44,27 +44,27 @@ pub fn change_members<M>(
     members: &BTreeMap<UserId, M>,
     role_of: impl Fn(&M) -> Role,
     by: &UserId,
-    wish: MembershipRequest<'_>,
+    request: MembershipRequest<'_>,
     head_seq: u64,
 ) -> Result<Option<MembersChanged>, Refusal> {
-    let mine = role_of(members.get(by).ok_or_else(not_a_member)?);
-    let named = wish.add.len() + wish.remove.len() + wish.roles.len();
-    if named == 0 {
+    let actor_role = role_of(members.get(by).ok_or_else(not_a_member)?);
+    let user_count = request.add.len() + request.remove.len() + request.roles.len();
+    if user_count == 0 {
         return Err(Refusal::new(
             ErrorCode::BadRequest,
             "the request lists no user to add, remove or assign a role to",
         ));
     }
-    if named > MEMBERS_PER_CHANGE {
+    if user_count > MEMBERS_PER_CHANGE {
         return Err(Refusal::new(
             ErrorCode::TooLarge,
             format!("the request lists more than {MEMBERS_PER_CHANGE} users"),
         ));
     }
-    let add: BTreeSet<&UserId> = wish.add.iter().collect();
-    let remove: BTreeSet<&UserId> = wish.remove.iter().collect();
+    let add: BTreeSet<&UserId> = request.add.iter().collect();
+    let remove: BTreeSet<&UserId> = request.remove.iter().collect();
     let mut roles = BTreeMap::new();
-    for (user, role) in wish.roles {
+    for (user, role) in request.roles {
         if *roles.entry(user).or_insert(*role) != *role {
             return Err(contradiction());
         }
@@ -72,7 +72,7 @@ pub fn change_members<M>(
     if remove.iter().any(|user| add.contains(user) || roles.contains_key(user)) {
         return Err(contradiction());
     }
-    allowed(members, &role_of, by, mine, &add, &remove, &roles)?;
+    check_permissions(members, &role_of, by, actor_role, &add, &remove, &roles)?;
 
     let mut changed = MembersChanged {
         by: by.clone(),
@@ -103,11 +103,11 @@ pub fn change_members<M>(
         return Ok(None);
     }
     check_size(kind, count)?;
-    keeps_an_owner(members, &role_of, &changed)?;
+    check_owner_remains(members, &role_of, &changed)?;
     Ok(Some(changed))
 }
 
-/// Returns the membership change for `by` leaving a group. `standing` returns a member's role and
+/// Returns the membership change for `by` leaving a group. `seniority` returns a member's role and
 /// the first seq that counts as unread for them.
 ///
 /// # Errors
@@ -115,22 +115,22 @@ pub fn change_members<M>(
 pub fn leave<M>(
     kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
-    standing: impl Fn(&M) -> (Role, u64),
+    seniority: impl Fn(&M) -> (Role, u64),
     by: &UserId,
     head_seq: u64,
 ) -> Result<MembersChanged, Refusal> {
-    let role_of = |member| standing(member).0;
-    let mine = role_of(members.get(by).ok_or_else(not_a_member)?);
+    let role_of = |member| seniority(member).0;
+    let actor_role = role_of(members.get(by).ok_or_else(not_a_member)?);
     // Scan the other members only when an owner leaves, because there may be a million of them.
     let others = members.iter().filter(|(user, _)| *user != by);
     let senior = || {
         others.min_by_key(|(_, member)| {
-            let (role, joined_seq) = standing(member);
+            let (role, joined_seq) = seniority(member);
             (Reverse(role), joined_seq)
         })
     };
-    let senior = (mine == Role::Owner).then(senior).flatten();
-    let heir = match senior.map(|(user, member)| (user, role_of(member))) {
+    let senior = (actor_role == Role::Owner).then(senior).flatten();
+    let successor = match senior.map(|(user, member)| (user, role_of(member))) {
         None | Some((_, Role::Owner)) => None,
         Some((_, Role::Member)) if kind == ConversationKind::Channel => {
             let message = "would leave the channel without an owner: appoint an admin first";
@@ -142,7 +142,7 @@ pub fn leave<M>(
         by: by.clone(),
         added: Vec::new(),
         removed: vec![by.clone()],
-        roles: heir.into_iter().collect(),
+        roles: successor.into_iter().collect(),
         head_seq,
         member_count: u32::try_from(members.len() - 1).unwrap_or(u32::MAX),
         invite: None,
@@ -152,31 +152,31 @@ pub fn leave<M>(
 /// Checks the member limit of a group or channel.
 pub(crate) fn check_size(kind: ConversationKind, members: usize) -> Result<(), Refusal> {
     let is_channel = kind == ConversationKind::Channel;
-    let (what, most) =
+    let (noun, limit) =
         if is_channel { ("channel", CHANNEL_MEMBERS) } else { ("group", GROUP_MEMBERS) };
-    if members > most {
+    if members > limit {
         return Err(Refusal::new(
             ErrorCode::TooLarge,
-            format!("a {what} has at most {most} members"),
+            format!("a {noun} has at most {limit} members"),
         ));
     }
     Ok(())
 }
 
-fn allowed<M>(
+fn check_permissions<M>(
     members: &BTreeMap<UserId, M>,
     role_of: &impl Fn(&M) -> Role,
     by: &UserId,
-    mine: Role,
+    actor_role: Role,
     add: &BTreeSet<&UserId>,
     remove: &BTreeSet<&UserId>,
     roles: &BTreeMap<&UserId, Role>,
 ) -> Result<(), Refusal> {
-    if !add.is_empty() && mine < Role::Admin {
+    if !add.is_empty() && actor_role < Role::Admin {
         return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners can add members"));
     }
     for user in remove.iter().filter(|user| **user != by) {
-        match (mine, members.get(*user).map(role_of)) {
+        match (actor_role, members.get(*user).map(role_of)) {
             (Role::Owner, _) | (Role::Admin, None | Some(Role::Member)) => {}
             (Role::Admin, _) => {
                 return Err(Refusal::new(
@@ -196,48 +196,49 @@ fn allowed<M>(
         match members.get(*user).map(role_of) {
             // New members get this role by default.
             None if add.contains(user) && *role == Role::Member => {}
-            None if add.contains(user) => owner_only(mine)?,
+            None if add.contains(user) => require_owner(actor_role)?,
             None => {
                 // Check the permission first, or the error would reveal a channel's members to a
                 // reader.
-                owner_only(mine)?;
+                require_owner(actor_role)?;
                 return Err(Refusal::new(
                     ErrorCode::BadRequest,
                     "cannot assign a role to a user who is not a member",
                 ));
             }
-            Some(_) if *user == by && *role <= mine => {}
-            Some(_) => owner_only(mine)?,
+            Some(_) if *user == by && *role <= actor_role => {}
+            Some(_) => require_owner(actor_role)?,
         }
     }
     Ok(())
 }
 
-fn keeps_an_owner<M>(
+fn check_owner_remains<M>(
     members: &BTreeMap<UserId, M>,
     role_of: &impl Fn(&M) -> Role,
     changed: &MembersChanged,
 ) -> Result<(), Refusal> {
-    let mut losing = changed.removed.iter().chain(changed.roles.iter().map(|(user, _)| user));
-    if !losing.any(|user| members.get(user).map(role_of) == Some(Role::Owner)) {
+    let mut affected = changed.removed.iter().chain(changed.roles.iter().map(|(user, _)| user));
+    if !affected.any(|user| members.get(user).map(role_of) == Some(Role::Owner)) {
         return Ok(());
     }
-    let given = changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner);
-    let kept = || {
+    let owner_added =
+        changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner);
+    let owner_remains = || {
         members.iter().any(|(user, member)| {
             role_of(member) == Role::Owner
                 && changed.removed.binary_search(user).is_err()
                 && changed.roles.binary_search_by(|(other, _)| other.cmp(user)).is_err()
         })
     };
-    if changed.member_count > 0 && !given && !kept() {
+    if changed.member_count > 0 && !owner_added && !owner_remains() {
         return Err(Refusal::new(ErrorCode::BadRequest, "would leave the group without an owner"));
     }
     Ok(())
 }
 
-fn owner_only(mine: Role) -> Result<(), Refusal> {
-    if mine == Role::Owner {
+fn require_owner(actor_role: Role) -> Result<(), Refusal> {
+    if actor_role == Role::Owner {
         Ok(())
     } else {
         Err(Refusal::new(ErrorCode::Forbidden, "only owners can grant and revoke roles"))
@@ -277,63 +278,68 @@ mod tests {
             .into()
     }
 
-    fn ask(
+    fn request(
         by: &str,
         add: &str,
         remove: &str,
         roles: &[(&str, Role)],
     ) -> Result<Option<MembersChanged>, ErrorCode> {
         let roles: Vec<_> = roles.iter().map(|&(name, role)| (user(name), role)).collect();
-        let wish = MembershipRequest { add: &users(add), remove: &users(remove), roles: &roles };
-        change_members(Group, &group(), |role| *role, &user(by), wish, 9)
+        let request = MembershipRequest { add: &users(add), remove: &users(remove), roles: &roles };
+        change_members(Group, &group(), |role| *role, &user(by), request, 9)
             .map_err(|refusal| refusal.code)
     }
 
     #[test]
     fn the_permission_table_is_enforced() {
         use Role::{Admin, Member, Owner};
-        let forbidden = |asked: Result<_, ErrorCode>| assert_eq!(asked, Err(ErrorCode::Forbidden));
-        let done =
-            |asked: Result<Option<MembersChanged>, ErrorCode>| assert!(asked.unwrap().is_some());
-        forbidden(ask("cat", "eve", "", &[]));
-        forbidden(ask("cat", "ann", "", &[]));
-        done(ask("bob", "eve", "", &[]));
-        done(ask("ann", "eve", "", &[]));
+        let forbidden =
+            |result: Result<_, ErrorCode>| assert_eq!(result, Err(ErrorCode::Forbidden));
+        let permitted =
+            |result: Result<Option<MembersChanged>, ErrorCode>| assert!(result.unwrap().is_some());
+        forbidden(request("cat", "eve", "", &[]));
+        forbidden(request("cat", "ann", "", &[]));
+        permitted(request("bob", "eve", "", &[]));
+        permitted(request("ann", "eve", "", &[]));
 
-        forbidden(ask("cat", "", "dan", &[]));
-        done(ask("bob", "", "dan", &[]));
-        forbidden(ask("bob", "", "ann", &[]));
-        done(ask("ann", "", "bob", &[]));
-        done(ask("cat", "", "cat", &[]));
-        done(ask("bob", "", "bob", &[]));
+        forbidden(request("cat", "", "dan", &[]));
+        permitted(request("bob", "", "dan", &[]));
+        forbidden(request("bob", "", "ann", &[]));
+        permitted(request("ann", "", "bob", &[]));
+        permitted(request("cat", "", "cat", &[]));
+        permitted(request("bob", "", "bob", &[]));
 
-        forbidden(ask("cat", "", "", &[("cat", Admin)]));
-        forbidden(ask("bob", "", "", &[("cat", Admin)]));
-        forbidden(ask("bob", "", "", &[("bob", Owner)]));
-        forbidden(ask("bob", "eve", "", &[("eve", Admin)]));
-        done(ask("bob", "eve", "", &[("eve", Member)]));
-        done(ask("bob", "", "", &[("bob", Member)]));
-        done(ask("ann", "", "", &[("cat", Admin), ("bob", Owner)]));
-        done(ask("ann", "eve", "", &[("eve", Owner)]));
+        forbidden(request("cat", "", "", &[("cat", Admin)]));
+        forbidden(request("bob", "", "", &[("cat", Admin)]));
+        forbidden(request("bob", "", "", &[("bob", Owner)]));
+        forbidden(request("bob", "eve", "", &[("eve", Admin)]));
+        permitted(request("bob", "eve", "", &[("eve", Member)]));
+        permitted(request("bob", "", "", &[("bob", Member)]));
+        permitted(request("ann", "", "", &[("cat", Admin), ("bob", Owner)]));
+        permitted(request("ann", "eve", "", &[("eve", Owner)]));
     }
 
     #[test]
     fn a_non_member_cannot_change_the_members() {
-        assert_eq!(ask("eve", "eve", "", &[]), Err(ErrorCode::NotAMember));
-        assert_eq!(ask("eve", "", "eve", &[]), Err(ErrorCode::NotAMember));
+        assert_eq!(request("eve", "eve", "", &[]), Err(ErrorCode::NotAMember));
+        assert_eq!(request("eve", "", "eve", &[]), Err(ErrorCode::NotAMember));
     }
 
     #[test]
     fn only_effective_changes_are_reported_and_they_are_sorted() {
-        let changed =
-            ask("ann", "fay eve cat eve", "dan zed", &[("bob", Role::Admin), ("cat", Role::Admin)]);
+        let changed = request(
+            "ann",
+            "fay eve cat eve",
+            "dan zed",
+            &[("bob", Role::Admin), ("cat", Role::Admin)],
+        );
         let changed = changed.unwrap().unwrap();
         assert_eq!(changed.added, [(user("eve"), Role::Member), (user("fay"), Role::Member)]);
         assert_eq!(changed.removed, users("dan"));
         assert_eq!(changed.roles, [(user("cat"), Role::Admin)]);
         assert_eq!((changed.by, changed.head_seq), (user("ann"), 9));
         assert_eq!(
-            ask("ann", "cat", "zed", &[("bob", Role::Admin)]),
+            request("ann", "cat", "zed", &[("bob", Role::Admin)]),
             Ok(None),
             "the request changes nothing"
         );
@@ -342,12 +348,12 @@ mod tests {
     #[test]
     fn a_non_empty_group_always_has_an_owner() {
         let bad = Err(ErrorCode::BadRequest);
-        assert_eq!(ask("ann", "", "ann", &[]), bad);
-        assert_eq!(ask("ann", "", "", &[("ann", Role::Member)]), bad);
-        assert!(ask("ann", "", "ann", &[("bob", Role::Owner)]).is_ok());
-        assert!(ask("ann", "", "", &[("ann", Role::Member), ("bob", Role::Owner)]).is_ok());
-        assert!(ask("ann", "eve", "ann", &[("eve", Role::Owner)]).is_ok());
-        assert!(ask("ann", "", "ann bob cat dan", &[]).is_ok(), "nobody is left");
+        assert_eq!(request("ann", "", "ann", &[]), bad);
+        assert_eq!(request("ann", "", "", &[("ann", Role::Member)]), bad);
+        assert!(request("ann", "", "ann", &[("bob", Role::Owner)]).is_ok());
+        assert!(request("ann", "", "", &[("ann", Role::Member), ("bob", Role::Owner)]).is_ok());
+        assert!(request("ann", "eve", "ann", &[("eve", Role::Owner)]).is_ok());
+        assert!(request("ann", "", "ann bob cat dan", &[]).is_ok(), "nobody is left");
     }
 
     #[test]
@@ -355,7 +361,7 @@ mod tests {
         let members = |list: &[(&str, Role, u64)]| -> BTreeMap<UserId, (Role, u64)> {
             list.iter().map(|&(name, role, seq)| (user(name), (role, seq))).collect()
         };
-        let heirs = |list: &[(&str, Role, u64)], by: &str| {
+        let successors = |list: &[(&str, Role, u64)], by: &str| {
             let left = leave(Group, &members(list), |member| *member, &user(by), 9).unwrap();
             assert_eq!((left.removed, left.head_seq), (users(by), 9));
             assert_eq!(left.member_count as usize, list.len() - 1);
@@ -364,14 +370,14 @@ mod tests {
         use Role::{Admin, Member, Owner};
         let group = [("ann", Owner, 1), ("bob", Member, 1), ("cat", Admin, 7), ("dan", Admin, 4)];
         assert_eq!(
-            heirs(&group, "ann"),
+            successors(&group, "ann"),
             [(user("dan"), Owner)],
             "an admin takes precedence over a member"
         );
-        assert_eq!(heirs(&group[..2], "ann"), [(user("bob"), Owner)]);
-        assert_eq!(heirs(&group, "bob"), [], "an owner is left");
-        assert_eq!(heirs(&[("ann", Owner, 1), ("eve", Owner, 2)], "ann"), []);
-        assert_eq!(heirs(&group[..1], "ann"), [], "nobody is left");
+        assert_eq!(successors(&group[..2], "ann"), [(user("bob"), Owner)]);
+        assert_eq!(successors(&group, "bob"), [], "an owner is left");
+        assert_eq!(successors(&[("ann", Owner, 1), ("eve", Owner, 2)], "ann"), []);
+        assert_eq!(successors(&group[..1], "ann"), [], "nobody is left");
         let non_member = leave(Group, &members(&group), |member| *member, &user("eve"), 9);
         assert_eq!(non_member.unwrap_err().code, ErrorCode::NotAMember);
     }
@@ -379,17 +385,17 @@ mod tests {
     #[test]
     fn contradictory_requests_and_roles_for_non_members_are_rejected() {
         let bad = Err(ErrorCode::BadRequest);
-        assert_eq!(ask("ann", "", "", &[]), bad);
-        assert_eq!(ask("ann", "eve", "eve", &[]), bad);
-        assert_eq!(ask("ann", "", "bob", &[("bob", Role::Member)]), bad);
-        assert_eq!(ask("ann", "", "", &[("bob", Role::Member), ("bob", Role::Owner)]), bad);
-        assert_eq!(ask("ann", "", "", &[("eve", Role::Admin)]), bad);
+        assert_eq!(request("ann", "", "", &[]), bad);
+        assert_eq!(request("ann", "eve", "eve", &[]), bad);
+        assert_eq!(request("ann", "", "bob", &[("bob", Role::Member)]), bad);
+        assert_eq!(request("ann", "", "", &[("bob", Role::Member), ("bob", Role::Owner)]), bad);
+        assert_eq!(request("ann", "", "", &[("eve", Role::Admin)]), bad);
     }
 
     #[test]
     fn the_sizes_of_changes_and_groups_are_limited() {
         let many = (0..MEMBERS_PER_CHANGE + 1).map(|n| format!("u{n} ")).collect::<String>();
-        assert_eq!(ask("ann", &many, "", &[]), Err(ErrorCode::TooLarge));
+        assert_eq!(request("ann", &many, "", &[]), Err(ErrorCode::TooLarge));
         let full: BTreeMap<_, _> =
             (0..GROUP_MEMBERS).map(|n| (user(&format!("u{n}")), Role::Owner)).collect();
         let add = |add: &str, remove: &str| {

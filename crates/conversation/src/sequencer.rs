@@ -103,22 +103,22 @@ pub enum Replayed {
     /// All of the changes were valid and have been applied.
     All,
     /// The remaining changes are invalid and were not applied.
-    Cut,
+    Truncated,
     /// The epoch starts of this shard are required. Load them and call `replay` again to apply the
     /// remaining changes.
-    Needs(ShardId),
+    NeedsStarts(ShardId),
 }
 
 /// The result of deciding a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Commit these changes, in order, in a single frame. The response is [`Outcome::of`] the last
-    /// one. There are several changes if a note creates a user stream, or if invites are revoked
-    /// because their creator is removed.
+    /// Commit these changes, in order, in a single frame. The response is [`Outcome::from_change`]
+    /// the last one. There are several changes if a note creates a user stream, or if invites are
+    /// revoked because their creator is removed.
     Commit(Vec<Change>),
     /// The command has already taken effect.
-    Already(Outcome),
-    Refuse(Refusal),
+    AlreadyApplied(Outcome),
+    Reject(Refusal),
     /// The conversation is in another shard or is moving there. The response must wait for
     /// [`crate::moving::Mover::may_redirect`].
     Moved(Home),
@@ -159,7 +159,7 @@ impl Outcome {
 
     /// Returns the outcome of the command that produced `change`.
     #[must_use]
-    pub fn of(change: &Change) -> Self {
+    pub fn from_change(change: &Change) -> Self {
         match &change.event {
             Event::Message(message) => Self::acked(change, message.seq),
             Event::Revised(revised) => Self::acked(change, revised.message.seq),
@@ -207,7 +207,7 @@ impl Conversation {
     pub fn empty(id: ConversationId) -> Self {
         Self {
             id,
-            location: Location::born_in(id.shard),
+            location: Location::initial(id.shard),
             facts: None,
             members: BTreeMap::new(),
             head_seq: 0,
@@ -231,7 +231,7 @@ impl Conversation {
     #[must_use]
     pub fn load(id: ConversationId, rows: LoadedConversation) -> Self {
         let Some(head) = rows.head else { return Self::empty(id) };
-        let members = LoadedSegment { members: rows.members, roles: rows.roles }.present();
+        let members = LoadedSegment { members: rows.members, roles: rows.roles }.current_members();
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         // A conversation without messages has no sends in the store, so the cache is complete.
         let dedupe = if head_seq == 0 { Dedupe::complete() } else { Dedupe::partial() };
@@ -239,7 +239,7 @@ impl Conversation {
             id,
             location: rows
                 .placement
-                .map_or_else(|| Location::born_in(id.shard), |row| row.location),
+                .map_or_else(|| Location::initial(id.shard), |row| row.location),
             facts: rows.facts.map(|row| Facts { tenant: row.tenant, name: row.name, by: row.by }),
             members: members.collect(),
             head_seq,
@@ -262,7 +262,7 @@ impl Conversation {
     /// Adds a segment of members to a channel that is being loaded. No command may be decided until
     /// all segments are loaded.
     pub fn load_segment(&mut self, segment: LoadedSegment) {
-        self.members.extend(segment.present());
+        self.members.extend(segment.current_members());
     }
 
     /// Applies changes that follow the current state without gaps, validating each against the
@@ -277,16 +277,16 @@ impl Conversation {
     ) -> Replayed {
         let head_ver = self.head_ver;
         for (at, change) in changes.iter().filter(|(_, change)| change.ver > head_ver) {
-            let comes = matches!(change.event, Event::MovedIn(_));
+            let is_move_in = matches!(change.event, Event::MovedIn(_));
             let shard = self.location.placement.shard;
             if *at != Position::default() {
-                let Some(starts) = starts.get(&shard) else { return Replayed::Needs(shard) };
+                let Some(starts) = starts.get(&shard) else { return Replayed::NeedsStarts(shard) };
                 if !starts.is_current_or_newer(*at) {
-                    return Replayed::Cut;
+                    return Replayed::Truncated;
                 }
             }
-            if comes == self.location.arrived || self.apply(change, *at).is_err() {
-                return Replayed::Cut;
+            if is_move_in == self.location.arrived || self.apply(change, *at).is_err() {
+                return Replayed::Truncated;
             }
         }
         Replayed::All
@@ -319,32 +319,32 @@ impl Conversation {
             }
             Event::Active(active) => {
                 let inbox = Arc::make_mut(&mut self.inbox);
-                active.conversations.iter().for_each(|reported| inbox.note(reported));
+                active.conversations.iter().for_each(|reported| inbox.apply_note(reported));
             }
-            Event::MovedOut(out) => self.location = Location::left(change, out),
-            Event::MovedIn(moved) => self.location = Location::came(moved),
+            Event::MovedOut(out) => self.location = Location::after_move_out(change, out),
+            Event::MovedIn(moved) => self.location = Location::after_move_in(moved),
             Event::Revised(revised) => {
-                self.remember(change, (revised.message.seq, revised.fingerprint), at);
-                self.targets.revised(change, revised);
+                self.record_dedupe(change, (revised.message.seq, revised.fingerprint), at);
+                self.targets.on_revised(change, revised);
                 if let Some(pins) = &revised.pins {
                     self.pins.clone_from(pins);
                 }
             }
             Event::Reacted(reacted) => {
-                self.remember(change, (reacted.seq, reacted.fingerprint), at);
-                self.targets.reacted(change, reacted);
+                self.record_dedupe(change, (reacted.seq, reacted.fingerprint), at);
+                self.targets.on_reacted(change, reacted);
             }
             Event::SettingsChanged(changed) => self.settings.apply(change, changed),
             Event::Pinned(pinned) => self.pins.clone_from(&pinned.pins),
             Event::InvitesChanged(changed) => {
                 changed.invites.iter().for_each(|invite| self.invites.apply(invite));
             }
-            Event::ProfileChanged(changed) => self.person.change(changed),
-            Event::Blocked(blocked) => self.person.block(blocked),
+            Event::ProfileChanged(changed) => self.person.apply_profile(changed),
+            Event::Blocked(blocked) => self.person.apply_block(blocked),
             Event::Configured(configured) => {
                 Arc::make_mut(&mut self.inbox).configure(configured);
             }
-            Event::Listed(listed) => self.directory.list(listed),
+            Event::Listed(listed) => self.directory.insert(listed),
             Event::Stored(stored) => self.table.apply(stored.clone()),
             // An event from a newer node still advances `ver`.
             Event::Unknown(_) => {}
@@ -367,18 +367,18 @@ impl Conversation {
 
     fn apply_message(&mut self, change: &Change, message: &Message, at: Position) {
         self.head_seq = message.seq;
-        self.remember(change, (message.seq, fingerprint_of_message(message)), at);
+        self.record_dedupe(change, (message.seq, fingerprint_of_message(message)), at);
         if let (Some(root), Some(reply_no)) = (message.draft.thread, message.reply_no) {
-            self.targets.replied(change, root, reply_no);
+            self.targets.on_reply(change, root, reply_no);
         }
     }
 
     /// Records the dedupe entry used to respond to a retry of the request that produced `change`.
-    fn remember(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
+    fn record_dedupe(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
         let Change { epoch, ts_ms, ver, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
-            let seen = DedupeEntry { seq, epoch, ts_ms, fingerprint, at, ver };
-            self.dedupe.remember(user, client_msg_id, seen);
+            let entry = DedupeEntry { seq, epoch, ts_ms, fingerprint, at, ver };
+            self.dedupe.insert(user, client_msg_id, entry);
         }
     }
 
@@ -408,8 +408,8 @@ impl Conversation {
     /// another user's stream. Returns `not_a_member` if the user is not a member.
     pub fn readable_by(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
         if self.id.kind == ConversationKind::User {
-            let own = self.id.unique == ConversationId::user_key(tenant, user);
-            return if own { Ok(()) } else { Err(not_found()) };
+            let is_own = self.id.unique == ConversationId::user_key(tenant, user);
+            return if is_own { Ok(()) } else { Err(not_found()) };
         }
         self.facts_for(tenant)?;
         if self.members.contains_key(user) { Ok(()) } else { Err(roles::not_a_member()) }
@@ -423,7 +423,7 @@ impl Conversation {
     ///
     /// # Errors
     /// Returns the home that the conversation is in or is moving to.
-    pub fn served_from(&self, shard: ShardId) -> Result<(), Home> {
+    pub fn check_served_by(&self, shard: ShardId) -> Result<(), Home> {
         if self.location.serves(shard) { Ok(()) } else { Err(self.location.placement) }
     }
 
@@ -435,8 +435,8 @@ impl Conversation {
     /// Returns whether a dedupe entry from the store belongs to a valid frame (R4). `starts`
     /// belongs to the conversation's current shard.
     #[must_use]
-    pub fn counts(&self, seen: &DedupeEntry, starts: &Starts) -> bool {
-        self.location.counts(seen, starts)
+    pub fn is_entry_valid(&self, entry: &DedupeEntry, starts: &Starts) -> bool {
+        self.location.is_entry_valid(entry, starts)
     }
 }
 

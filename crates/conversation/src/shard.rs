@@ -1,5 +1,5 @@
-//! The shard ownership protocol (docs/internals/design-rules.md), as state machines without I/O. Each returns the
-//! next operation to perform, and the driver passes back the result.
+//! The shard ownership protocol (docs/internals/design-rules.md), as state machines without I/O.
+//! Each returns the next operation to perform, and the driver passes back the result.
 //!
 //! A core that should own a shard drives a [`takeover::Takeover`] until it yields a [`Term`],
 //! creates an [`owner::Owner`] from it, and serves until it is stopped. Owners exchange no

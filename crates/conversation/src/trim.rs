@@ -113,12 +113,12 @@ mod tests {
     /// examined.
     fn trimmed(from: u64, passed: u64, times: &[u64], keep_since: u64) -> (u64, usize) {
         let mut search = Search::new(Slot(from), Slot(passed));
-        let mut looks = 0;
+        let mut probes = 0;
         while let Some(slot) = search.next() {
             search.on(slot, times[slot.0 as usize] < keep_since);
-            looks += 1;
+            probes += 1;
         }
-        (search.found().0, looks)
+        (search.found().0, probes)
     }
 
     #[test]
@@ -128,9 +128,9 @@ mod tests {
             for keep_since in 0..70 {
                 let old = times.partition_point(|time| *time < keep_since) as u64;
                 for from in [0, passed / 2, passed] {
-                    let (found, looks) = trimmed(from, passed, &times, keep_since);
+                    let (found, probes) = trimmed(from, passed, &times, keep_since);
                     assert_eq!(found, old.clamp(from, passed), "{from} {passed} {keep_since}");
-                    assert!(looks <= 9, "examined {looks} rows");
+                    assert!(probes <= 9, "examined {probes} rows");
                 }
             }
         }

@@ -53,13 +53,13 @@ fn a_message_costs_no_more_instructions_and_allocations_than_it_did() {
         .unwrap();
     };
     let limits = [("instructions", INSTRUCTIONS), ("allocations", ALLOCATIONS)];
-    let each = [0, 1].map(|at| (long[at] - short[at]) / (FRAMES * MESSAGES_PER_FRAME) as f64);
-    println!("per message: {:.0} instructions, {:.1} allocations", each[0], each[1]);
-    for (each, (what, (known, margin))) in each.into_iter().zip(limits) {
-        assert!(each > 0.0, "no {what} were counted");
+    let per_message = [0, 1].map(|i| (long[i] - short[i]) / (FRAMES * MESSAGES_PER_FRAME) as f64);
+    println!("per message: {:.0} instructions, {:.1} allocations", per_message[0], per_message[1]);
+    for (per_message, (metric, (baseline, margin))) in per_message.into_iter().zip(limits) {
+        assert!(per_message > 0.0, "no {metric} were counted");
         assert!(
-            each <= known * (1.0 + margin),
-            "{each:.1} {what} per message; the baseline is {known}"
+            per_message <= baseline * (1.0 + margin),
+            "{per_message:.1} {metric} per message; the baseline is {baseline}"
         );
     }
 }
@@ -71,9 +71,10 @@ fn counts(frames: u64) -> Option<[f64; 2]> {
         let mut valgrind = Command::new("valgrind");
         valgrind.args(options).arg(std::env::current_exe().unwrap()).arg("--ignored");
         let output = valgrind.env(FRAMES_VARIABLE, frames.to_string()).output().ok()?;
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{told}");
-        let (_, after) = told.split_once(label).unwrap_or_else(|| panic!("no {label} in {told}"));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}");
+        let (_, after) =
+            stderr.split_once(label).unwrap_or_else(|| panic!("no {label} in {stderr}"));
         after.split_whitespace().next()?.replace(',', "").parse().ok()
     };
     let instructions = count(&["--tool=callgrind", "--callgrind-out-file=/dev/null"], "refs:")?;
@@ -97,10 +98,11 @@ fn commit(frames: u64) {
         changes.iter().for_each(|change| group.apply(change, Position { epoch, slot }).unwrap());
         changes.into_iter().map(Recorded::from)
     };
-    let founding = UserCommand::CreateGroup { name: "tea".into(), members: Vec::new() };
-    decide(founding.into(), Slot(0)).for_each(drop);
+    let create = UserCommand::CreateGroup { name: "tea".into(), members: Vec::new() };
+    decide(create.into(), Slot(0)).for_each(drop);
     for slot in (1..=frames).map(Slot) {
-        let sends = (0..MESSAGES_PER_FRAME).map(|n| sent(id, &actor, &format!("m-{}-{n}", slot.0)));
+        let sends =
+            (0..MESSAGES_PER_FRAME).map(|n| send_command(id, &actor, &format!("m-{}-{n}", slot.0)));
         let changes = sends.flat_map(|command| decide(command, slot)).collect();
         let frame = LogFrame { epoch, slot, ts_ms: now_ms, changes, receipts: Vec::new() };
         black_box((frame.to_bytes(), project(&frame)));
@@ -108,13 +110,13 @@ fn commit(frames: u64) {
         {
             let Event::Message(message) = &fed.event else { panic!("expected a message event") };
             let payload = MessagePayload::new(&fed, message);
-            black_box(Envelope::of_change(&fed, "message.new", payload).to_json());
+            black_box(Envelope::for_change(&fed, "message.new", payload).to_json());
         }
     }
 }
 
 /// Builds a client's send frame and converts it to the command that the owner receives.
-fn sent(id: ConversationId, actor: &Actor, name: &str) -> wire::command::Command {
+fn send_command(id: ConversationId, actor: &Actor, name: &str) -> wire::command::Command {
     let body = "x".repeat(256);
     let text = format!(
         r#"{{"type":"message.send","conversation_id":"{id}","client_msg_id":"{name}","payload":{{"body":"{body}"}}}}"#

@@ -84,12 +84,12 @@ fn setting() -> impl Strategy<Value = Setting> {
 }
 
 /// Generates commands that change a group's settings or manage and use its invites.
-fn agreement() -> impl Strategy<Value = UserCommand> {
+fn settings_or_invite() -> impl Strategy<Value = UserCommand> {
     let key = || (0..3u8).prop_map(|n| [n; 16]);
     prop_oneof![
         3 => proptest::collection::vec(setting(), 1..3).prop_map(UserCommand::ChangeSettings),
-        2 => (key(), 1..4u32, 5..40u64).prop_map(|(key, most, ttl_ms)| UserCommand::Invite {
-            key, max_uses: Some(most), ttl_ms,
+        2 => (key(), 1..4u32, 5..40u64).prop_map(|(key, uses, ttl_ms)| UserCommand::Invite {
+            key, max_uses: Some(uses), ttl_ms,
         }),
         3 => key().prop_map(|key| UserCommand::Join { key }),
         1 => proptest::option::of(key()).prop_map(|key| UserCommand::RevokeInvites { key }),
@@ -101,24 +101,25 @@ fn agreement() -> impl Strategy<Value = UserCommand> {
 fn command() -> impl Strategy<Value = (u8, Command)> {
     let change =
         (users(), users(), proptest::collection::vec(((0..5u8).prop_map(user), role()), 0..2));
-    let about = |n: u8| ConversationId { unique: [n; 16], ..conversation(ConversationKind::Group) };
+    let group_id =
+        |n: u8| ConversationId { unique: [n; 16], ..conversation(ConversationKind::Group) };
     let command = prop_oneof![
         6 => draft().prop_map(|draft| UserCommand::Send(draft).into()),
         2 => change.prop_map(|(add, remove, roles)| UserCommand::ChangeMembers { add, remove, roles }.into()),
-        3 => agreement().prop_map(Command::from),
+        3 => settings_or_invite().prop_map(Command::from),
         1 => users().prop_map(|members| UserCommand::CreateGroup { name: "tea".into(), members }.into()),
         1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteJoined {
-            conversation: about(n), name: None, joined_seq: at_ver, at_ver,
+            conversation: group_id(n), name: None, joined_seq: at_ver, at_ver,
         }.into()),
         1 => (0..3u8, 0..9u64, 0..3u64).prop_map(move |(n, seq, more)| MeshCommand::NoteActive {
             conversations: vec![Activity {
-                conversation: about(n), seq, ts_ms: 900 + seq, until_ms: 900 + seq + more,
+                conversation: group_id(n), seq, ts_ms: 900 + seq, until_ms: 900 + seq + more,
             }],
         }.into()),
         1 => (0..2u16).prop_map(|n| MeshCommand::Move { to: shard(n) }.into()),
         2 => (0..3u8, any::<bool>()).prop_map(move |(n, pinned)| {
             let change = ConversationSettingsChange { pinned: Some(pinned), ..Default::default() };
-            UserCommand::Configure { conversation: about(n), change }.into()
+            UserCommand::Configure { conversation: group_id(n), change }.into()
         }),
         1 => (1..4u8, any::<bool>()).prop_map(|(n, active)| {
             UserCommand::Block { user: user(n), active, since: None }.into()
@@ -127,7 +128,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
             let display_name = Some(format!("{n}").into());
             UserCommand::ChangeProfile(ProfileChange { display_name, ..Default::default() }).into()
         }),
-        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: about(n), at_ver }.into()),
+        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: group_id(n), at_ver }.into()),
     ];
     (0..4u8, command)
 }
@@ -140,7 +141,7 @@ struct Run {
     frames: Vec<LogFrame>,
 }
 
-fn moment(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
+fn context(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
     let epoch = Epoch(if shard.n == 0 { 40 } else { 1 } + n / 7);
     DecisionContext {
         now_ms: if shard.n == 0 { 1_000 } else { 900 } + n,
@@ -174,25 +175,25 @@ fn run(commands: Vec<(u8, Command)>) -> Run {
                     | UserCommand::ChangeProfile(_)
             )
         ));
-        let moment = moment(run.states[index].location().placement.shard, n as u64, &starts);
+        let moment = context(run.states[index].location().placement.shard, n as u64, &starts);
         let actor = Actor { tenant: tenant(), user: user(by), device: None };
         let Decision::Commit(changes) = run.states[index].decide(moment, &actor, command, None)
         else {
             continue;
         };
         run.commit(index, moment, changes);
-        run.take_in(n as u64);
+        run.finish_move(n as u64);
     }
     run
 }
 
 impl Run {
-    fn commit(&mut self, index: usize, moment: DecisionContext<'_>, changes: Vec<Change>) {
+    fn commit(&mut self, index: usize, context: DecisionContext<'_>, changes: Vec<Change>) {
         // The shards use separate slot ranges, so the slot shows whether the last frame belongs to
         // this shard and can be extended.
-        let base = if moment.shard.n == 0 { 0 } else { 500 };
+        let base = if context.shard.n == 0 { 0 } else { 500 };
         let fits = |frame: &&mut LogFrame| {
-            frame.epoch == moment.epoch
+            frame.epoch == context.epoch
                 && (frame.slot.0 >= 500) == (base == 500)
                 && frame.changes.len() < 3
         };
@@ -201,9 +202,9 @@ impl Run {
             Some(frame) => frame,
             None => {
                 self.frames.push(LogFrame {
-                    epoch: moment.epoch,
+                    epoch: context.epoch,
                     slot,
-                    ts_ms: moment.now_ms,
+                    ts_ms: context.now_ms,
                     changes: vec![],
                     receipts: vec![],
                 });
@@ -218,7 +219,7 @@ impl Run {
 
     /// Completes a pending move: the destination shard loads the group from its projections and
     /// accepts it.
-    fn take_in(&mut self, n: u64) {
+    fn finish_move(&mut self, n: u64) {
         let group = &self.states[0];
         let location = group.location();
         if location.arrived {
@@ -229,9 +230,10 @@ impl Run {
         let loaded = Conversation::load(group.id(), table.load(group.id()));
         let to = location.placement;
         let (from, ver) = (shard(1 - to.shard.n), group.head_ver());
-        let offer = Offer { conversation: group.id(), n: to.generation, ver, from, to: to.shard };
+        let offer =
+            Offer { conversation: group.id(), generation: to.generation, ver, from, to: to.shard };
         let starts = Starts::default();
-        let moment = moment(to.shard, n, &starts);
+        let moment = context(to.shard, n, &starts);
         let Decision::Commit(changes) = loaded.admit(moment, offer) else { panic!("not admitted") };
         self.commit(0, moment, changes);
     }
@@ -248,10 +250,10 @@ fn replay(state: &mut Conversation, frames: &[LogFrame]) {
 
 /// Returns the observable state, including the result of a non-member joining with each invite key.
 /// Dedupe state is compared separately, through retries.
-fn shown(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
+fn observable(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
     let view = state.view(RegionId(1), None, None);
     let starts = Starts::default();
-    let moment = moment(state.location().placement.shard, 30, &starts);
+    let moment = context(state.location().placement.shard, 30, &starts);
     let outsider = Actor { tenant: tenant(), user: user(9), device: None };
     let join = |n| {
         let command = UserCommand::Join { key: [n; 16] };
@@ -273,7 +275,7 @@ struct Table(HashMap<RowId, StampedRow>);
 
 impl Table {
     fn write(&mut self, row: StampedRow) {
-        let newer = self.0.get(&row.id).is_none_or(|there| there.stamp <= row.stamp);
+        let newer = self.0.get(&row.id).is_none_or(|existing| existing.stamp <= row.stamp);
         if newer {
             self.0.insert(row.id.clone(), row);
         }
@@ -383,7 +385,7 @@ proptest! {
             replay(&mut replayed, &run.frames[..cut]);
             // Replay the rest with an overlap. Changes that were already applied are skipped.
             replay(&mut replayed, &run.frames[cut.saturating_sub(overlap)..]);
-            prop_assert_eq!(shown(&replayed), shown(state));
+            prop_assert_eq!(observable(&replayed), observable(state));
         }
     }
 
@@ -396,7 +398,7 @@ proptest! {
         for state in &run.states {
             let mut loaded = Conversation::load(state.id(), table.load(state.id()));
             replay(&mut loaded, &run.frames[cut..]);
-            prop_assert_eq!(shown(&loaded), shown(state));
+            prop_assert_eq!(observable(&loaded), observable(state));
         }
     }
 
@@ -466,21 +468,21 @@ proptest! {
         let loaded = Conversation::load(state.id(), table.load(state.id()));
         for row in table.0.values() {
             let Partition::Sender(id, sender) = &row.id.partition else { continue };
-            let seen = row.read::<DedupeRow>().unwrap();
-            let partition = Partition::bucket(*id, seen.seq);
-            let at = RowId { partition, kind: Kind::Message, key: ClusteringKey::Number(seen.seq) };
+            let entry = row.read::<DedupeRow>().unwrap();
+            let partition = Partition::bucket(*id, entry.seq);
+            let at = RowId { partition, kind: Kind::Message, key: ClusteringKey::Number(entry.seq) };
             let change = table.0[&at].read::<MessageRow>().unwrap().into_change();
             let Event::Message(message) = change.event else { panic!("no message") };
             let actor = Actor { tenant: tenant(), user: sender.clone(), device: None };
             let retry = Command::User(UserCommand::Send(message.draft));
             prop_assert!(loaded.needs_dedupe_lookup(&actor, &retry));
             let starts = Starts::default();
-            let moment = moment(loaded.location().placement.shard, 2_000, &starts);
-            let decision = loaded.decide(moment, &actor, retry, Some(&seen));
-            let Decision::Already(hearth_conversation::sequencer::Outcome::Ack(ack)) = decision else {
+            let moment = context(loaded.location().placement.shard, 2_000, &starts);
+            let decision = loaded.decide(moment, &actor, retry, Some(&entry));
+            let Decision::AlreadyApplied(hearth_conversation::sequencer::Outcome::Ack(ack)) = decision else {
                 return Err(TestCaseError::fail(format!("{decision:?}")));
             };
-            prop_assert_eq!((ack.seq, ack.epoch, ack.duplicate), (seen.seq, seen.epoch, true));
+            prop_assert_eq!((ack.seq, ack.epoch, ack.duplicate), (entry.seq, entry.epoch, true));
         }
     }
 

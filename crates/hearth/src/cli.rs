@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 use cli_io::out;
-use cli_io::runtime::wait_for;
+use cli_io::runtime::block_on;
 use server::{export_command, local_mesh, node_process};
 
 use crate::commands::{admin, check, console, conversation, region, sessions, sim, token};
@@ -106,12 +106,12 @@ impl Cli {
             Command::Replay(options) => bench::replay::run(options),
             Command::Bench(options) => bench::run(options, env!("HEARTH_COMMIT")),
             Command::Capacity(options) => bench::capacity::run(&options),
-            Command::Console(options) => wait_for(console::run(options)),
-            Command::Region(command) => wait_for(region::region(command)),
-            Command::Conversation(command) => wait_for(conversation::run(command)),
-            Command::Sessions(command) => wait_for(sessions::run(command)),
-            Command::Node(command) => wait_for(region::node(command)),
-            Command::Link(command) => wait_for(region::link(command)),
+            Command::Console(options) => block_on(console::run(options)),
+            Command::Region(command) => block_on(region::region(command)),
+            Command::Conversation(command) => block_on(conversation::run(command)),
+            Command::Sessions(command) => block_on(sessions::run(command)),
+            Command::Node(command) => block_on(region::node(command)),
+            Command::Link(command) => block_on(region::link(command)),
             Command::Topology(command) => check::run(&command),
             Command::Sim(options) => sim::run(options),
             Command::Core(options) => node_process::core(&options),

@@ -27,7 +27,7 @@ fn main() -> ExitCode {
         Err(error) => {
             out::print_error(&error);
             if let Some(interrupted) = error.downcast_ref::<Interrupted>() {
-                interrupted.die();
+                interrupted.terminate_process();
             }
             ExitCode::FAILURE
         }

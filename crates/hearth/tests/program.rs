@@ -11,10 +11,11 @@ fn hearth(args: &[&str]) -> Output {
 
 #[test]
 fn help_and_version_go_to_stdout_and_succeed() {
-    for (args, wanted) in [(["--help"], "hearth up"), (["--version"], env!("CARGO_PKG_VERSION"))] {
+    for (args, expected) in [(["--help"], "hearth up"), (["--version"], env!("CARGO_PKG_VERSION"))]
+    {
         let output = hearth(&args);
         assert_eq!(output.status.code(), Some(0));
-        assert!(String::from_utf8(output.stdout).unwrap().contains(wanted), "{args:?}");
+        assert!(String::from_utf8(output.stdout).unwrap().contains(expected), "{args:?}");
         assert!(output.stderr.is_empty(), "{args:?}");
     }
 }
@@ -24,7 +25,7 @@ fn an_unknown_command_is_rejected_in_one_line_with_exit_code_2() {
     let output = hearth(&["juggle"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(output.stdout.is_empty());
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(told.lines().count(), 1, "{told}");
-    assert!(told.contains("juggle"), "{told}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    assert!(stderr.contains("juggle"), "{stderr}");
 }

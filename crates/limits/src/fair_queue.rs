@@ -12,7 +12,7 @@ const QUANTUM_BYTES: usize = 16 * 1024;
 
 /// A fair queue of items from members `M` of groups `G`, such as the users of tenants.
 pub struct FairQueue<G, M, T> {
-    groups: Ring<G, Ring<M, Line<T>>>,
+    groups: Ring<G, Ring<M, Fifo<T>>>,
     len: usize,
     len_max: usize,
     bytes_max: usize,
@@ -29,8 +29,8 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
     pub fn push(&mut self, (group, member): (G, M), item: T, bytes: usize) {
         // A queue with zero bytes is treated as empty.
         let bytes = bytes.max(1);
-        let members = self.groups.at(group);
-        members.at(member).push(item, bytes);
+        let members = self.groups.queue_for(group);
+        members.queue_for(member).push(item, bytes);
         members.bytes += bytes;
         self.groups.bytes += bytes;
         self.len += 1;
@@ -39,21 +39,21 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
     /// Returns whether the queue exceeds its limits. A single item may exceed the byte limit, since
     /// it could never be queued otherwise.
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub fn is_over_limit(&self) -> bool {
         self.len > 1 && (self.len > self.len_max || self.groups.bytes > self.bytes_max)
     }
 
     /// If the queue exceeds its limits, removes the newest item of the member with the most bytes
-    /// in the group with the most bytes, provided that `may_lose` allows it for that group.
-    pub fn shed(&mut self, may_lose: impl Fn(&G) -> bool) -> Option<T> {
-        if !self.is_over() {
+    /// in the group with the most bytes, provided that `may_shed` allows it for that group.
+    pub fn shed(&mut self, may_shed: impl Fn(&G) -> bool) -> Option<T> {
+        if !self.is_over_limit() {
             return None;
         }
         // Never shed from a smaller group in place of the largest one.
-        let group = self.groups.with_most().filter(may_lose)?;
-        let item = self.groups.within(&group, |members| {
-            let member = members.with_most()?;
-            members.within(&member, Line::pop_last)
+        let group = self.groups.largest().filter(may_shed)?;
+        let item = self.groups.remove_from(&group, |members| {
+            let member = members.largest()?;
+            members.remove_from(&member, Fifo::pop_last)
         });
         self.len -= usize::from(item.is_some());
         item
@@ -66,12 +66,12 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
         item
     }
 
-    /// Removes and returns the items that match `is_chosen`, preserving each member's order.
-    pub fn take_out(&mut self, mut is_chosen: impl FnMut(&T) -> bool) -> Vec<T> {
+    /// Removes and returns the items that match `predicate`, preserving each member's order.
+    pub fn extract_if(&mut self, mut predicate: impl FnMut(&T) -> bool) -> Vec<T> {
         let mut taken = Vec::new();
         for members in self.groups.queues.values_mut() {
-            for line in members.0.queues.values_mut() {
-                line.0.take_out(&mut is_chosen, &mut taken);
+            for fifo in members.0.queues.values_mut() {
+                fifo.0.extract_if(&mut predicate, &mut taken);
             }
             members.0.drop_empty();
         }
@@ -97,25 +97,25 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
 trait Queue {
     type Item;
     /// Returns the size of the next item in bytes.
-    fn head(&mut self) -> Option<usize>;
+    fn head_bytes(&mut self) -> Option<usize>;
     fn pop(&mut self) -> Option<Self::Item>;
     /// Returns the total size of the queued items in bytes.
     fn bytes(&self) -> usize;
 }
 
 /// The items of one user, in order.
-struct Line<T> {
+struct Fifo<T> {
     items: VecDeque<(T, usize)>,
     bytes: usize,
 }
 
-impl<T> Default for Line<T> {
+impl<T> Default for Fifo<T> {
     fn default() -> Self {
         Self { items: VecDeque::new(), bytes: 0 }
     }
 }
 
-impl<T> Line<T> {
+impl<T> Fifo<T> {
     fn push(&mut self, item: T, bytes: usize) {
         self.items.push_back((item, bytes));
         self.bytes += bytes;
@@ -127,9 +127,9 @@ impl<T> Line<T> {
         Some(item)
     }
 
-    fn take_out(&mut self, is_chosen: &mut impl FnMut(&T) -> bool, taken: &mut Vec<T>) {
+    fn extract_if(&mut self, predicate: &mut impl FnMut(&T) -> bool, taken: &mut Vec<T>) {
         for (item, bytes) in std::mem::take(&mut self.items) {
-            if is_chosen(&item) {
+            if predicate(&item) {
                 self.bytes -= bytes;
                 taken.push(item);
             } else {
@@ -139,10 +139,10 @@ impl<T> Line<T> {
     }
 }
 
-impl<T> Queue for Line<T> {
+impl<T> Queue for Fifo<T> {
     type Item = T;
 
-    fn head(&mut self) -> Option<usize> {
+    fn head_bytes(&mut self) -> Option<usize> {
         self.items.front().map(|(_, bytes)| *bytes)
     }
 
@@ -162,34 +162,34 @@ impl<T> Queue for Line<T> {
 struct Ring<K, Q> {
     queues: BTreeMap<K, (Q, usize)>,
     /// Keys of the non-empty queues, in service order.
-    turns: VecDeque<K>,
+    active: VecDeque<K>,
     bytes: usize,
 }
 
 impl<K, Q> Default for Ring<K, Q> {
     fn default() -> Self {
-        Self { queues: BTreeMap::new(), turns: VecDeque::new(), bytes: 0 }
+        Self { queues: BTreeMap::new(), active: VecDeque::new(), bytes: 0 }
     }
 }
 
 impl<K: Ord + Clone, Q: Queue + Default> Ring<K, Q> {
     /// Returns the queue for `key`, creating it at the end of the round if needed. The caller must
     /// push an item into it.
-    fn at(&mut self, key: K) -> &mut Q {
+    fn queue_for(&mut self, key: K) -> &mut Q {
         if !self.queues.contains_key(&key) {
-            self.turns.push_back(key.clone());
+            self.active.push_back(key.clone());
         }
         &mut self.queues.entry(key).or_default().0
     }
 
     /// Returns the key of the queue with the most bytes.
-    fn with_most(&self) -> Option<K> {
+    fn largest(&self) -> Option<K> {
         let queues = self.queues.iter();
         queues.max_by_key(|(_, (queue, _))| queue.bytes()).map(|(key, _)| key.clone())
     }
 
     /// Removes an item from the queue for `key` using `take`, and updates the totals.
-    fn within<T>(&mut self, key: &K, take: impl FnOnce(&mut Q) -> Option<T>) -> Option<T> {
+    fn remove_from<T>(&mut self, key: &K, take: impl FnOnce(&mut Q) -> Option<T>) -> Option<T> {
         let (queue, _) = self.queues.get_mut(key)?;
         let before = queue.bytes();
         let item = take(queue);
@@ -197,15 +197,15 @@ impl<K: Ord + Clone, Q: Queue + Default> Ring<K, Q> {
         self.bytes -= before - left;
         if left == 0 {
             self.queues.remove(key);
-            self.turns.retain(|turn| turn != key);
+            self.active.retain(|other| other != key);
         }
         item
     }
 
     fn drop_empty(&mut self) {
         self.queues.retain(|_, (queue, _)| queue.bytes() > 0);
-        let Self { queues, turns, bytes } = self;
-        turns.retain(|key| queues.contains_key(key));
+        let Self { queues, active, bytes } = self;
+        active.retain(|key| queues.contains_key(key));
         *bytes = queues.values().map(|(queue, _)| queue.bytes()).sum();
     }
 }
@@ -213,28 +213,28 @@ impl<K: Ord + Clone, Q: Queue + Default> Ring<K, Q> {
 impl<K: Ord + Clone, Q: Queue + Default> Queue for Ring<K, Q> {
     type Item = Q::Item;
 
-    fn head(&mut self) -> Option<usize> {
+    fn head_bytes(&mut self) -> Option<usize> {
         loop {
-            let (queue, allowance) = self.queues.get_mut(self.turns.front()?)?;
-            let bytes = queue.head()?;
+            let (queue, allowance) = self.queues.get_mut(self.active.front()?)?;
+            let bytes = queue.head_bytes()?;
             if bytes <= *allowance {
                 return Some(bytes);
             }
             *allowance += QUANTUM_BYTES;
-            self.turns.rotate_left(1);
+            self.active.rotate_left(1);
         }
     }
 
     fn pop(&mut self) -> Option<Q::Item> {
-        let bytes = self.head()?;
-        let key = self.turns.front()?.clone();
+        let bytes = self.head_bytes()?;
+        let key = self.active.front()?.clone();
         let (queue, allowance) = self.queues.get_mut(&key)?;
         *allowance -= bytes;
         let item = queue.pop();
         self.bytes -= bytes;
         if queue.bytes() == 0 {
             self.queues.remove(&key);
-            self.turns.pop_front();
+            self.active.pop_front();
         }
         item
     }
@@ -251,10 +251,14 @@ mod tests {
     use super::*;
 
     /// Tenant, user and request number.
-    type Asked = (u8, u8, usize);
+    type Request = (u8, u8, usize);
 
-    fn push(queue: &mut FairQueue<u8, u8, Asked>, asked: Asked, bytes: usize) -> Option<Asked> {
-        queue.push((asked.0, asked.1), asked, bytes);
+    fn push(
+        queue: &mut FairQueue<u8, u8, Request>,
+        request: Request,
+        bytes: usize,
+    ) -> Option<Request> {
+        queue.push((request.0, request.1), request, bytes);
         queue.shed(|_| true)
     }
 
@@ -297,9 +301,9 @@ mod tests {
         queue.push((1, 1), 'b', 100);
         queue.push((2, 1), 'c', 1);
         assert_eq!(queue.shed(|group| *group == 2), None, "the smaller group is not shed instead");
-        assert!(queue.is_over());
+        assert!(queue.is_over_limit());
         assert_eq!(queue.pop(), Some('a'));
-        assert!(!queue.is_over());
+        assert!(!queue.is_over_limit());
     }
 
     proptest! {
@@ -318,18 +322,18 @@ mod tests {
                 }
                 prop_assert!(queue.len() <= 50);
             }
-            out.extend(queue.take_out(|(tenant, ..)| *tenant == 1));
+            out.extend(queue.extract_if(|(tenant, ..)| *tenant == 1));
             let (len, mut rest) = (queue.len(), 0);
             while let Some(item) = queue.pop() {
                 out.push(item);
                 rest += 1;
             }
             prop_assert_eq!((len, queue.len(), queue.groups.bytes()), (rest, 0, 0));
-            prop_assert!(queue.groups.queues.is_empty() && queue.groups.turns.is_empty());
+            prop_assert!(queue.groups.queues.is_empty() && queue.groups.active.is_empty());
             for tenant in 0..3 {
                 for user in 0..4 {
-                    let of = |item: &&Asked| (item.0, item.1) == (tenant, user);
-                    let order: Vec<usize> = out.iter().filter(of).map(|item| item.2).collect();
+                    let is_from_user = |item: &&Request| (item.0, item.1) == (tenant, user);
+                    let order: Vec<usize> = out.iter().filter(is_from_user).map(|item| item.2).collect();
                     prop_assert!(order.is_sorted(), "{:?}", order);
                 }
             }

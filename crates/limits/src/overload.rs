@@ -89,9 +89,9 @@ impl Overload {
     }
 
     /// Records that an item of work was dequeued after waiting for `delay`.
-    pub fn waited(&mut self, delay: Duration, now_ms: u64) {
+    pub fn on_dequeue(&mut self, delay: Duration, now_ms: u64) {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-        self.idle(now_ms.saturating_sub(delay_ms));
+        self.on_idle(now_ms.saturating_sub(delay_ms));
         // End only one interval, however long the wait was: a single process stall is not overload.
         if now_ms.saturating_sub(self.since_ms) >= INTERVAL_MS {
             self.end_interval(delay);
@@ -101,11 +101,11 @@ impl Overload {
     }
 
     /// Records that the queue is empty.
-    pub fn idle(&mut self, now_ms: u64) {
-        let over = now_ms.saturating_sub(self.since_ms) / INTERVAL_MS;
-        self.since_ms += over * INTERVAL_MS;
+    pub fn on_idle(&mut self, now_ms: u64) {
+        let elapsed = now_ms.saturating_sub(self.since_ms) / INTERVAL_MS;
+        self.since_ms += elapsed * INTERVAL_MS;
         // Further idle intervals would have no effect.
-        for _ in 0..over.min(self.order.len() as u64 + 1) {
+        for _ in 0..elapsed.min(self.order.len() as u64 + 1) {
             self.end_interval(Duration::ZERO);
         }
     }
@@ -113,10 +113,10 @@ impl Overload {
     /// Ends the current interval. `delay` is used if no work was dequeued in it.
     fn end_interval(&mut self, delay: Duration) {
         self.delay = self.shortest.take().unwrap_or(delay);
-        self.shed = self.next();
+        self.shed = self.next_level();
     }
 
-    fn next(&self) -> usize {
+    fn next_level(&self) -> usize {
         let (shed, rest) = self.order.split_at(self.shed);
         if rest.first().is_some_and(|next| self.delay > next.delay_max()) {
             self.shed + 1
@@ -167,10 +167,10 @@ mod tests {
         let mut shed = Vec::new();
         for _ in 0..intervals {
             for _ in 0..INTERVAL_MS / 10 {
-                overload.waited(Duration::from_millis(delay_ms), *now_ms);
+                overload.on_dequeue(Duration::from_millis(delay_ms), *now_ms);
                 *now_ms += 10;
             }
-            overload.idle(*now_ms);
+            overload.on_idle(*now_ms);
             shed.push(overload.shed().len());
         }
         shed
@@ -210,7 +210,7 @@ mod tests {
         for _ in 0..100 {
             for n in 0..INTERVAL_MS / 10 {
                 let delay_ms = if n == 7 { 5 } else { 2_000 };
-                overload.waited(Duration::from_millis(delay_ms), now);
+                overload.on_dequeue(Duration::from_millis(delay_ms), now);
                 now += 10;
             }
             assert_eq!(overload.shed(), []);
@@ -220,24 +220,24 @@ mod tests {
     #[test]
     fn each_long_wait_counts_as_one_interval_and_idle_time_restores_work() {
         let mut overload = Overload::new(Work::ALL, 0);
-        for turn in 1..=6 {
-            overload.waited(Duration::from_secs(2), turn * 2_000);
-            assert_eq!(overload.shed().len() as u64, turn);
+        for round in 1..=6 {
+            overload.on_dequeue(Duration::from_secs(2), round * 2_000);
+            assert_eq!(overload.shed().len() as u64, round);
         }
-        overload.idle(12_000 + 2 * INTERVAL_MS);
+        overload.on_idle(12_000 + 2 * INTERVAL_MS);
         assert_eq!(
             overload.shed().len(),
             5,
             "the first of the two intervals still had a long delay"
         );
-        overload.idle(u64::MAX);
+        overload.on_idle(u64::MAX);
         assert_eq!((overload.shed().len(), overload.delay()), (0, Duration::ZERO));
     }
 
     #[test]
     fn a_single_stall_sheds_only_typing_and_only_briefly() {
         let (mut overload, mut now) = (Overload::new(Work::ALL, 0), 60_000);
-        overload.waited(Duration::from_secs(60), now);
+        overload.on_dequeue(Duration::from_secs(60), now);
         assert_eq!(overload.shed(), [Work::Typing]);
         assert_eq!(serve(&mut overload, &mut now, 1, 2), [0, 0]);
     }

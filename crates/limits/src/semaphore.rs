@@ -52,8 +52,8 @@ impl<K: Hash + Eq> KeyedSemaphore<K> {
 }
 
 impl<K: Hash + Eq> Permit<K> {
-    /// Keeps the permit acquired until [`KeyedSemaphore::release`]. This saves memory for long-lived
-    /// holders that can reconstruct the key.
+    /// Keeps the permit acquired until [`KeyedSemaphore::release`]. This saves memory for
+    /// long-lived holders that can reconstruct the key.
     pub fn forget(mut self) {
         self.key = None;
     }

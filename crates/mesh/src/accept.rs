@@ -28,13 +28,13 @@ pub(crate) async fn accept(ctx: Arc<NodeContext>) {
         };
         let task = ctx.clone();
         ctx.spawn("handshake", async move {
-            let within = task.timings.dial;
-            match timeout(within, admit(&task, incoming)).await {
+            let limit = task.timings.dial;
+            match timeout(limit, admit(&task, incoming)).await {
                 Ok(Ok(())) => {}
                 // Nodes with a bad certificate or a mismatched world end up here. So can any
                 // unauthenticated client, which is why this log line is rate limited.
                 Ok(Err(error)) => {
-                    if task.log_refusal() {
+                    if task.should_log_refusal() {
                         tracing::warn!(node = %task.node, %from, %error, "connection refused");
                     }
                 }
@@ -49,7 +49,7 @@ pub(crate) async fn accept(ctx: Arc<NodeContext>) {
 
 async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialError> {
     let connection = incoming.await?;
-    let peer = proven(&connection)?;
+    let peer = verified_id(&connection)?;
     if peer == ctx.node {
         // The dialer has this node's own id: it is either this process or a duplicate of it.
         connection.close(codes::PROTOCOL, b"the dialer has this node's own id");
@@ -65,16 +65,16 @@ async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialErr
         connection.close(codes::PROTOCOL, b"the first stream must be the control stream");
         return Err(HandshakeError::Missing.into());
     }
-    let theirs = handshake::recv_hello(ctx, &connection, &peer, &mut control).await?;
-    let ours = handshake::hello(ctx, theirs.connection, ctx.peers.lost(&peer));
+    let peer_hello = handshake::recv_hello(ctx, &connection, &peer, &mut control).await?;
+    let own_hello = handshake::hello(ctx, peer_hello.connection, ctx.peers.last_lost_id(&peer));
     let dialled_by_smaller = peer < ctx.node;
-    let link = Link::new(peer, connection, theirs.connection, dialled_by_smaller, &theirs);
-    handshake::send_hello(&mut control, None, ours).await?;
-    dial::install(ctx, link, control, &theirs, theirs.lost);
+    let link = Link::new(peer, connection, peer_hello.connection, dialled_by_smaller, &peer_hello);
+    handshake::send_hello(&mut control, None, own_hello).await?;
+    dial::install(ctx, link, control, &peer_hello, peer_hello.lost);
     Ok(())
 }
 
 /// Returns the peer's node id from the certificate that TLS verified.
-fn proven(connection: &Connection) -> Result<NodeId, IdentityError> {
-    tls::proven(review::peer_chain(connection).as_deref())
+fn verified_id(connection: &Connection) -> Result<NodeId, IdentityError> {
+    tls::verified_id(review::peer_chain(connection).as_deref())
 }

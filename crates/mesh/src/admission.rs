@@ -8,11 +8,12 @@ use wire::NodeId;
 
 use crate::proof;
 
-/// The operator's node allowlist and certificate revocation list. See [`crate::Mesh::admit`].
+/// The operator's node allowlist and certificate revocation list. See
+/// [`crate::Mesh::set_admission`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Admission {
     /// The nodes allowed in the mesh. `None` allows any node with a valid certificate.
-    pub named: Option<BTreeSet<NodeId>>,
+    pub allowlist: Option<BTreeSet<NodeId>>,
     /// Serial numbers of revoked certificates, in lowercase hexadecimal without leading zeros.
     pub revoked: BTreeSet<String>,
 }
@@ -31,7 +32,7 @@ pub struct InvalidSerial {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotAdmitted {
     #[error("{0} is not on the allowlist: add it to nodes.toml on every node and reload")]
-    Unnamed(NodeId),
+    NotListed(NodeId),
     #[error("certificate {serial} of {node} is revoked: issue a new one")]
     Revoked { node: NodeId, serial: String },
     #[error("the certificate of {0} is no longer trusted")]
@@ -44,7 +45,7 @@ impl Admission {
     ///
     /// # Errors
     /// Returns the first line that is not a valid serial number.
-    pub fn revoked_in(list: &str) -> Result<BTreeSet<String>, InvalidSerial> {
+    pub fn parse_revoked(list: &str) -> Result<BTreeSet<String>, InvalidSerial> {
         let mut serials = BTreeSet::new();
         for (line, text) in (1..).zip(list.lines()) {
             let serial = text.split('#').next().unwrap_or_default().trim();
@@ -61,8 +62,8 @@ impl Admission {
     }
 
     /// Returns whether the allowlist permits `node`.
-    pub(crate) fn names(&self, node: &NodeId) -> bool {
-        self.named.as_ref().is_none_or(|named| named.contains(node))
+    pub(crate) fn allows(&self, node: &NodeId) -> bool {
+        self.allowlist.as_ref().is_none_or(|allowlist| allowlist.contains(node))
     }
 
     /// Checks a node against the allowlist and its certificate against the revocation list.
@@ -71,8 +72,8 @@ impl Admission {
         node: &NodeId,
         certificate: Option<&CertificateDer<'_>>,
     ) -> Result<(), NotAdmitted> {
-        if !self.names(node) {
-            return Err(NotAdmitted::Unnamed(node.clone()));
+        if !self.allows(node) {
+            return Err(NotAdmitted::NotListed(node.clone()));
         }
         let serial = certificate.and_then(|certificate| proof::serial_of(certificate).ok());
         match serial.filter(|serial| self.revoked.contains(serial)) {
@@ -90,14 +91,14 @@ mod tests {
     #[test]
     fn a_revocation_list_accepts_openssl_notation_and_comments() {
         let list = "# stolen in May\n00:0A:bc # r2/edge/7\n\n7f\n";
-        assert_eq!(Admission::revoked_in(list), Ok(["abc", "7f"].map(str::to_owned).into()));
+        assert_eq!(Admission::parse_revoked(list), Ok(["abc", "7f"].map(str::to_owned).into()));
         assert_eq!(
-            Admission::revoked_in("00"),
+            Admission::parse_revoked("00"),
             Ok(["0".to_owned()].into()),
             "zero is a valid serial number"
         );
         let wrong = InvalidSerial { line: 2, text: "R2/edge/7".to_owned() };
-        assert_eq!(Admission::revoked_in("7f\nR2/edge/7"), Err(wrong));
+        assert_eq!(Admission::parse_revoked("7f\nR2/edge/7"), Err(wrong));
     }
 
     #[test]
@@ -106,9 +107,9 @@ mod tests {
         let pem = MeshCa::create().unwrap().issue(&node).unwrap();
         let leaf = pem.chain.first();
         assert_eq!(Admission::default().check(&node, leaf), Ok(()));
-        let mut admission = Admission { named: Some(BTreeSet::new()), ..Admission::default() };
-        assert_eq!(admission.check(&node, leaf), Err(NotAdmitted::Unnamed(node.clone())));
-        admission.named = Some([node.clone()].into());
+        let mut admission = Admission { allowlist: Some(BTreeSet::new()), ..Admission::default() };
+        assert_eq!(admission.check(&node, leaf), Err(NotAdmitted::NotListed(node.clone())));
+        admission.allowlist = Some([node.clone()].into());
         assert_eq!(admission.check(&node, leaf), Ok(()));
         admission.revoked.insert(proof::serial_of(leaf.unwrap()).unwrap());
         assert!(matches!(admission.check(&node, leaf), Err(NotAdmitted::Revoked { .. })));

@@ -28,7 +28,7 @@ const CLOCK_SLACK: Duration = Duration::from_secs(60 * 60);
 pub enum CaError {
     /// A key or certificate could not be generated, or could not be parsed from PEM.
     #[error("mesh authority: {0}")]
-    Make(#[from] rcgen::Error),
+    Rcgen(#[from] rcgen::Error),
 }
 
 /// The mesh's certificate authority. Anyone with its key can impersonate any node.
@@ -178,10 +178,10 @@ impl Identity {
 /// Parses all certificates in `pem`. Fails if there are none.
 fn certificates(
     pem: &str,
-    what: &'static str,
+    part: &'static str,
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    found.ok().filter(|found| !found.is_empty()).ok_or(IdentityError::Pem(what))
+    found.ok().filter(|found| !found.is_empty()).ok_or(IdentityError::Pem(part))
 }
 
 /// Returns the node id in the first certificate in `pem`.
@@ -222,12 +222,12 @@ mod tests {
 
     #[test]
     fn an_authority_round_trips_through_pem_and_issues_certificates_with_the_node_id() {
-        let made = MeshCa::create().unwrap();
-        let ca = MeshCa::load(made.cert_pem(), &made.key_pem()).unwrap();
+        let created = MeshCa::create().unwrap();
+        let ca = MeshCa::load(created.cert_pem(), &created.key_pem()).unwrap();
         let node: NodeId = "r3/edge/west-1".parse().unwrap();
         let identity = ca.issue(&node).unwrap();
         assert_eq!(identity.node().unwrap(), node);
-        assert_eq!(identity.authorities, [made.cert]);
+        assert_eq!(identity.authorities, [created.cert]);
         let pem = ca.issue_pem(&node, 90).unwrap();
         assert_eq!(
             Identity::from_pem(&pem.cert, &pem.key, ca.cert_pem()).unwrap().node().unwrap(),

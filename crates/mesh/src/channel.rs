@@ -30,7 +30,7 @@ use crate::raw_stream::{Pipe, RawStream};
 /// Number of buffered bytes at which a sender flushes automatically.
 pub const FEED_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of chunks per read from a stream.
-const CHUNKS_AT_ONCE: usize = 32;
+const READ_CHUNKS_MAX: usize = 32;
 /// Timeout for shutting down the TLS session of a relayed channel.
 const TLS_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,15 +51,15 @@ impl Channel {
         recv: RecvStream,
         link: Option<LinkGuard>,
     ) -> Self {
-        let ends = Ends { peer, relay: None, _held: ShutdownGuard::Link(link) };
-        Self::new(ends, Out::Quic(send), Inflow::Quic(recv))
+        let shared = Shared { peer, relay: None, _guard: ShutdownGuard::Link(link) };
+        Self::new(shared, Writer::Quic(send), Reader::Quic(recv))
     }
 
     pub(crate) fn relayed(peer: NodeId, tunnel: Tunnel, link: LinkGuard) -> Self {
         let relay = Some(link.peer().clone());
-        let ends = Ends { peer, relay, _held: ShutdownGuard::Link(Some(link)) };
+        let shared = Shared { peer, relay, _guard: ShutdownGuard::Link(Some(link)) };
         let (read, write) = tokio::io::split(tunnel);
-        Self::new(ends, Out::Tls(write), Inflow::Tls(read, BytesMut::new()))
+        Self::new(shared, Writer::Tls(write), Reader::Tls(read, BytesMut::new()))
     }
 
     /// Creates both ends of a channel within this node. Each end holds a token of `open`, which
@@ -69,21 +69,26 @@ impl Channel {
         open: &TaskTracker,
         stop: &CancellationToken,
     ) -> (Self, Self) {
-        let (there, arriving) = loopback::lane(stop.clone());
-        let (back, returning) = loopback::lane(stop.clone());
+        let (a_write, b_read) = loopback::pipe(stop.clone());
+        let (b_write, a_read) = loopback::pipe(stop.clone());
         let end = |write, read| {
-            let held = ShutdownGuard::Loopback(open.token());
-            let ends = Ends { peer: node.clone(), relay: None, _held: held };
-            Self::new(ends, Out::Loopback(write), Inflow::Loopback(read))
+            let guard = ShutdownGuard::Loopback(open.token());
+            let shared = Shared { peer: node.clone(), relay: None, _guard: guard };
+            Self::new(shared, Writer::Loopback(write), Reader::Loopback(read))
         };
-        (end(there, returning), end(back, arriving))
+        (end(a_write, a_read), end(b_write, b_read))
     }
 
-    fn new(ends: Ends, out: Out, inflow: Inflow) -> Self {
-        let (ends, outbox) = (Arc::new(ends), Outbox::default());
+    fn new(shared: Shared, writer: Writer, reader: Reader) -> Self {
+        let (shared, outbox) = (Arc::new(shared), Outbox::default());
         Self {
-            sender: Sender { ends: ends.clone(), out: Some(out), outbox, shared_features: None },
-            receiver: Receiver { ends, inflow, inbox: Inbox::default() },
+            sender: Sender {
+                shared: shared.clone(),
+                writer: Some(writer),
+                outbox,
+                shared_features: None,
+            },
+            receiver: Receiver { shared, reader, inbox: Inbox::default() },
         }
     }
 
@@ -97,7 +102,7 @@ impl Channel {
     /// Returns the peer's id, which its certificate authenticates even on a relayed channel.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
-        &self.sender.ends.peer
+        &self.sender.shared.peer
     }
 
     /// Returns whether the channel is relayed through a third region.
@@ -109,7 +114,7 @@ impl Channel {
     /// Returns the relay node, if any. The relay sees only ciphertext.
     #[must_use]
     pub fn relay(&self) -> Option<&NodeId> {
-        self.sender.ends.relay.as_ref()
+        self.sender.shared.relay.as_ref()
     }
 
     /// Splits the channel into halves that separate tasks can use.
@@ -140,9 +145,11 @@ impl Channel {
 
     /// Returns the underlying QUIC stream, to relay it or to run end-to-end TLS over it.
     pub(crate) fn into_raw(mut self) -> Option<RawStream> {
-        let ahead = self.receiver.inbox.rest();
-        match (self.sender.out.take(), self.receiver.inflow) {
-            (Some(Out::Quic(send)), Inflow::Quic(recv)) => Some(RawStream { send, recv, ahead }),
+        let buffered = self.receiver.inbox.take_all();
+        match (self.sender.writer.take(), self.receiver.reader) {
+            (Some(Writer::Quic(send)), Reader::Quic(recv)) => {
+                Some(RawStream { send, recv, buffered })
+            }
             _ => None,
         }
     }
@@ -156,10 +163,10 @@ impl Channel {
 
 /// State shared by both halves.
 #[derive(Debug)]
-struct Ends {
+struct Shared {
     peer: NodeId,
     relay: Option<NodeId>,
-    _held: ShutdownGuard,
+    _guard: ShutdownGuard,
 }
 
 /// Delays a graceful shutdown while the channel is in use.
@@ -170,7 +177,7 @@ enum ShutdownGuard {
     Loopback(#[expect(dead_code, reason = "held until dropped")] TaskTrackerToken),
 }
 
-enum Out {
+enum Writer {
     Quic(SendStream),
     Tls(WriteHalf<Tunnel>),
     Loopback(WriteEnd),
@@ -181,9 +188,9 @@ enum Out {
 /// Dropping it finishes the stream: the peer receives all flushed frames, then `None`. Frames that
 /// were fed but not flushed are lost.
 pub struct Sender {
-    ends: Arc<Ends>,
+    shared: Arc<Shared>,
     /// `None` once the stream has been reset or passed to [`Sender::end`].
-    out: Option<Out>,
+    writer: Option<Writer>,
     outbox: Outbox,
     /// The features that both ends support.
     shared_features: Option<Features>,
@@ -193,15 +200,15 @@ impl Sender {
     /// Returns the peer's id.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
-        &self.ends.peer
+        &self.shared.peer
     }
 
-    /// Returns the feature that a frame `needs` if either end does not support it. Such a frame
+    /// Returns the feature that a frame `required` if either end does not support it. Such a frame
     /// must not be sent. If the peer's features are unknown, returns `None` and leaves it to the
     /// peer to reject the frame.
     #[must_use]
-    pub fn lacks(&self, needs: Option<Feature>) -> Option<Feature> {
-        self.shared_features.as_ref()?.missing(needs)
+    pub fn missing_feature(&self, required: Option<Feature>) -> Option<Feature> {
+        self.shared_features.as_ref()?.missing(required)
     }
 
     /// Buffers one frame for the next [`Sender::flush`]. Flushes immediately once
@@ -216,7 +223,7 @@ impl Sender {
             return Err(SendError::TooLarge(frame.len()));
         }
         self.outbox.push(frame);
-        if self.outbox.waiting() >= FEED_BYTES_MAX { self.flush().await } else { Ok(()) }
+        if self.outbox.buffered() >= FEED_BYTES_MAX { self.flush().await } else { Ok(()) }
     }
 
     /// Writes all buffered frames to the transport, waiting if the peer is not reading. Cancel
@@ -226,15 +233,15 @@ impl Sender {
     /// On [`SendError::Broken`], the channel is closed, and the peer may or may not have received
     /// the last frames.
     pub async fn flush(&mut self) -> Result<(), SendError> {
-        while self.outbox.waiting() > 0 {
+        while self.outbox.buffered() > 0 {
             let chunks = self.outbox.chunks();
-            match self.out.as_mut() {
-                Some(Out::Quic(stream)) => {
+            match self.writer.as_mut() {
+                Some(Writer::Quic(stream)) => {
                     let written =
                         stream.write_chunks(chunks).await.map_err(|error| broken_write(&error))?;
                     self.outbox.written(written.chunks, written.bytes);
                 }
-                Some(Out::Tls(stream)) => {
+                Some(Writer::Tls(stream)) => {
                     let first = &mut chunks[0];
                     let bytes = stream
                         .write(first)
@@ -244,14 +251,14 @@ impl Sender {
                     let whole = usize::from(first.is_empty());
                     self.outbox.written(whole, bytes);
                 }
-                Some(Out::Loopback(lane)) => {
-                    let (whole, bytes) = lane.write(chunks).await.map_err(SendError::Broken)?;
+                Some(Writer::Loopback(pipe)) => {
+                    let (whole, bytes) = pipe.write(chunks).await.map_err(SendError::Broken)?;
                     self.outbox.written(whole, bytes);
                 }
                 None => return Err(SendError::Broken("the stream is already closed".to_owned())),
             }
         }
-        if let Some(Out::Tls(stream)) = &mut self.out {
+        if let Some(Writer::Tls(stream)) = &mut self.writer {
             stream.flush().await.map_err(|error| SendError::Broken(error.to_string()))?;
         }
         Ok(())
@@ -297,39 +304,40 @@ impl Sender {
     }
 
     fn reset_with(&mut self, code: VarInt) {
-        match self.out.take() {
-            Some(Out::Quic(mut stream)) => {
+        match self.writer.take() {
+            Some(Writer::Quic(mut stream)) => {
                 let _ = stream.reset(code);
             }
-            Some(Out::Loopback(lane)) => lane.reset(code),
+            Some(Writer::Loopback(pipe)) => pipe.reset(code),
             // A relayed stream is simply dropped. The peer detects the missing TLS `close_notify`.
-            Some(Out::Tls(_)) | None => {}
+            Some(Writer::Tls(_)) | None => {}
         }
     }
 
     /// Finishes the stream in the background. The link stays in use until the peer acknowledges it.
     fn end(&mut self) {
-        let (Some(out), Ok(runtime)) = (self.out.take(), tokio::runtime::Handle::try_current())
+        let (Some(writer), Ok(runtime)) =
+            (self.writer.take(), tokio::runtime::Handle::try_current())
         else {
             return;
         };
-        let ends = self.ends.clone();
-        match out {
-            Out::Quic(mut stream) => {
+        let shared = self.shared.clone();
+        match writer {
+            Writer::Quic(mut stream) => {
                 if stream.finish().is_ok() {
                     runtime.spawn(async move {
                         let _ = stream.stopped().await;
-                        drop(ends);
+                        drop(shared);
                     });
                 }
             }
-            Out::Tls(mut stream) => {
+            Writer::Tls(mut stream) => {
                 runtime.spawn(async move {
                     let _ = tokio::time::timeout(TLS_CLOSE_TIMEOUT, stream.shutdown()).await;
-                    drop(ends);
+                    drop(shared);
                 });
             }
-            Out::Loopback(lane) => lane.finish(),
+            Writer::Loopback(pipe) => pipe.finish(),
         }
     }
 }
@@ -342,7 +350,7 @@ impl Drop for Sender {
 
 impl std::fmt::Debug for Sender {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sender").field("peer", &self.ends.peer).finish_non_exhaustive()
+        f.debug_struct("Sender").field("peer", &self.shared.peer).finish_non_exhaustive()
     }
 }
 
@@ -354,7 +362,7 @@ fn broken_write(error: &WriteError) -> SendError {
     })
 }
 
-enum Inflow {
+enum Reader {
     Quic(RecvStream),
     Tls(ReadHalf<Tunnel>, BytesMut),
     Loopback(ReadEnd),
@@ -362,8 +370,8 @@ enum Inflow {
 
 /// The receiving half of a channel. Dropping it signals the peer to stop sending.
 pub struct Receiver {
-    ends: Arc<Ends>,
-    inflow: Inflow,
+    shared: Arc<Shared>,
+    reader: Reader,
     inbox: Inbox,
 }
 
@@ -371,7 +379,7 @@ impl Receiver {
     /// Returns the peer's id.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
-        &self.ends.peer
+        &self.shared.peer
     }
 
     /// Receives the next frame, or `None` once the peer has finished the stream. Cancel safe. A
@@ -400,16 +408,16 @@ impl Receiver {
                 }
             }
             if !self.read().await? {
-                return if self.inbox.is_empty() { Ok(None) } else { Err(RecvError::Torn) };
+                return if self.inbox.is_empty() { Ok(None) } else { Err(RecvError::Truncated) };
             }
         }
     }
 
     /// Reads more data into the buffer. Returns `false` at the end of the stream.
     async fn read(&mut self) -> Result<bool, RecvError> {
-        match &mut self.inflow {
-            Inflow::Quic(stream) => {
-                let mut chunks = [const { Bytes::new() }; CHUNKS_AT_ONCE];
+        match &mut self.reader {
+            Reader::Quic(stream) => {
+                let mut chunks = [const { Bytes::new() }; READ_CHUNKS_MAX];
                 match stream.read_chunks(&mut chunks).await {
                     Ok(Some(count)) => {
                         chunks.into_iter().take(count).for_each(|chunk| self.inbox.put(chunk))
@@ -418,14 +426,14 @@ impl Receiver {
                     Err(error) => return Err(broken_read(&error)),
                 }
             }
-            Inflow::Tls(stream, buffer) => {
+            Reader::Tls(stream, buffer) => {
                 buffer.reserve(16 * 1024);
-                if stream.read_buf(buffer).await.map_err(|error| torn_tunnel(&error))? == 0 {
+                if stream.read_buf(buffer).await.map_err(|error| tunnel_error(&error))? == 0 {
                     return Ok(false);
                 }
                 self.inbox.put(buffer.split().freeze());
             }
-            Inflow::Loopback(lane) => match lane.read().await.map_err(RecvError::Broken)? {
+            Reader::Loopback(pipe) => match pipe.read().await.map_err(RecvError::Broken)? {
                 Some(chunks) => chunks.into_iter().for_each(|chunk| self.inbox.put(chunk)),
                 None => return Ok(false),
             },
@@ -434,20 +442,20 @@ impl Receiver {
     }
 
     fn stop_with(&mut self, code: VarInt) {
-        match &mut self.inflow {
-            Inflow::Quic(stream) => {
+        match &mut self.reader {
+            Reader::Quic(stream) => {
                 let _ = stream.stop(code);
             }
-            Inflow::Loopback(lane) => lane.stop(code),
+            Reader::Loopback(pipe) => pipe.stop(code),
             // The sender finds out when the TLS session ends.
-            Inflow::Tls(..) => {}
+            Reader::Tls(..) => {}
         }
     }
 }
 
 impl std::fmt::Debug for Receiver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Receiver").field("peer", &self.ends.peer).finish_non_exhaustive()
+        f.debug_struct("Receiver").field("peer", &self.shared.peer).finish_non_exhaustive()
     }
 }
 
@@ -459,9 +467,9 @@ fn broken_read(error: &ReadError) -> RecvError {
     })
 }
 
-fn torn_tunnel(error: &io::Error) -> RecvError {
+fn tunnel_error(error: &io::Error) -> RecvError {
     if error.kind() == io::ErrorKind::UnexpectedEof {
-        RecvError::Torn
+        RecvError::Truncated
     } else {
         RecvError::Broken(error.to_string())
     }

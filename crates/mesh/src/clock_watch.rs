@@ -8,12 +8,12 @@ use tokio::time::MissedTickBehavior;
 use crate::context::NodeContext;
 
 /// Clock skew above which a warning is logged, in milliseconds.
-const WARN_FROM: i64 = 10_000;
+const WARN_SKEW_MS: i64 = 10_000;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns how far this machine's clock is ahead of the lower median of all clocks, in milliseconds
 /// (negative if it is behind). `others` holds each peer's clock minus ours.
-fn ahead(others: impl IntoIterator<Item = i64>) -> i64 {
+fn skew_ms(others: impl IntoIterator<Item = i64>) -> i64 {
     let mut differences: Vec<i64> = others.into_iter().chain([0]).collect();
     differences.sort_unstable();
     -differences[(differences.len() - 1) / 2]
@@ -23,32 +23,32 @@ fn ahead(others: impl IntoIterator<Item = i64>) -> i64 {
 pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut is_off = false;
+    let mut is_skewed = false;
     loop {
         ticks.tick().await;
         let links = ctx.peers.links();
-        let leapt = ctx.wall_clock.sample();
-        if leapt != 0 {
+        let jump_ms = ctx.wall_clock.sample();
+        if jump_ms != 0 {
             // The peers' clocks have not jumped, so adjust their recorded offsets.
-            links.iter().for_each(|link| link.clock_has_leapt(leapt));
+            links.iter().for_each(|link| link.on_clock_jump(jump_ms));
             metrics::counter!("hearth_clock_leaps_total").increment(1);
             tracing::warn!(
                 node = %ctx.node,
-                leapt_ms = leapt,
+                leapt_ms = jump_ms,
                 "this machine's wall clock jumped, or the machine was suspended"
             );
         }
         let differences = links.iter().filter(|link| link.is_healthy());
-        let ahead = ahead(differences.filter_map(|link| link.clock_difference()));
+        let ahead = skew_ms(differences.filter_map(|link| link.clock_difference()));
         ctx.wall_clock.correct(ahead);
         #[expect(
             clippy::cast_precision_loss,
             reason = "realistic millisecond offsets fit in an f64"
         )]
         metrics::gauge!("hearth_clock_ahead_seconds").set(ahead as f64 / 1000.0);
-        if is_off != (ahead.abs() > WARN_FROM) {
-            is_off = !is_off;
-            if is_off {
+        if is_skewed != (ahead.abs() > WARN_SKEW_MS) {
+            is_skewed = !is_skewed;
+            if is_skewed {
                 tracing::warn!(
                     node = %ctx.node,
                     ahead_ms = ahead,
@@ -70,12 +70,12 @@ mod tests {
 
     #[test]
     fn an_outlier_clock_is_detected_and_does_not_affect_other_nodes() {
-        assert_eq!(ahead([]), 0, "there are no peers to compare with");
-        assert_eq!(ahead([-DAY, -DAY + 30, -DAY - 10]), DAY, "the local clock is a day ahead");
-        assert_eq!(ahead([DAY, DAY, DAY]), -DAY, "the local clock is a day behind");
-        assert_eq!(ahead([DAY, 5, -3]), 0, "one peer's clock is ahead");
-        assert_eq!(ahead([-DAY, 5, -3, 2]), 0, "one peer reports a clock that is behind");
-        assert_eq!(ahead([-DAY]), DAY, "the earlier of two clocks wins");
-        assert_eq!(ahead([DAY]), 0);
+        assert_eq!(skew_ms([]), 0, "there are no peers to compare with");
+        assert_eq!(skew_ms([-DAY, -DAY + 30, -DAY - 10]), DAY, "the local clock is a day ahead");
+        assert_eq!(skew_ms([DAY, DAY, DAY]), -DAY, "the local clock is a day behind");
+        assert_eq!(skew_ms([DAY, 5, -3]), 0, "one peer's clock is ahead");
+        assert_eq!(skew_ms([-DAY, 5, -3, 2]), 0, "one peer reports a clock that is behind");
+        assert_eq!(skew_ms([-DAY]), DAY, "the earlier of two clocks wins");
+        assert_eq!(skew_ms([DAY]), 0);
     }
 }

@@ -5,7 +5,7 @@ use quinn::VarInt;
 /// The link was closed because the node is shutting down.
 pub(crate) const SHUTDOWN: VarInt = VarInt::from_u32(1);
 /// The link was rejected because the claimed node id does not match the certificate.
-pub(crate) const CLAIM: VarInt = VarInt::from_u32(2);
+pub(crate) const ID_MISMATCH: VarInt = VarInt::from_u32(2);
 /// The link was closed in favor of another link to the same node.
 pub(crate) const SUPERSEDED: VarInt = VarInt::from_u32(3);
 /// The link or stream was closed because the peer violated the protocol.
@@ -14,7 +14,7 @@ pub(crate) const PROTOCOL: VarInt = VarInt::from_u32(4);
 /// revoked.
 pub(crate) const NOT_ADMITTED: VarInt = VarInt::from_u32(5);
 /// The link was rejected because a newer incarnation of the same node is connected.
-pub(crate) const OUTLIVED: VarInt = VarInt::from_u32(6);
+pub(crate) const STALE_INCARNATION: VarInt = VarInt::from_u32(6);
 /// The link was rejected because the node's world (topology file) has different founding values.
 pub(crate) const WORLD_MISMATCH: VarInt = VarInt::from_u32(7);
 /// The link was rejected because the node's clock is at least a day ahead.
@@ -37,10 +37,10 @@ pub(crate) fn name(code: VarInt) -> String {
     let code = u32::try_from(code.into_inner()).unwrap_or(u32::MAX);
     match VarInt::from_u32(code) {
         SHUTDOWN => "the node is shutting down".to_owned(),
-        CLAIM => "the claimed node id does not match the certificate".to_owned(),
+        ID_MISMATCH => "the claimed node id does not match the certificate".to_owned(),
         SUPERSEDED => "superseded by another link".to_owned(),
         NOT_ADMITTED => "not admitted".to_owned(),
-        OUTLIVED => "a newer incarnation of the node is connected".to_owned(),
+        STALE_INCARNATION => "a newer incarnation of the node is connected".to_owned(),
         WORLD_MISMATCH => "the worlds have different founding values".to_owned(),
         CLOCK => "the node's clock is too far ahead".to_owned(),
         PROTOCOL => "protocol violation".to_owned(),

@@ -88,7 +88,7 @@ impl NodeContext {
     }
 
     /// Returns whether the rate limit allows logging another rejection.
-    pub(crate) fn log_refusal(&self) -> bool {
+    pub(crate) fn should_log_refusal(&self) -> bool {
         self.refusals.lock().take()
     }
 
@@ -102,7 +102,7 @@ impl NodeContext {
     }
 
     /// Returns whether `node` is draining.
-    pub(crate) fn drains(&self, node: &NodeId) -> bool {
+    pub(crate) fn is_draining(&self, node: &NodeId) -> bool {
         self.membership.borrow().nodes.get(node).is_some_and(|state| state.draining)
     }
 
@@ -124,7 +124,7 @@ impl NodeContext {
 
     /// Queues an incoming channel to be accepted. Rejects it if its purpose is unknown or the queue
     /// is full.
-    pub(crate) fn arrive(&self, arrival: Arrival) {
+    pub(crate) fn enqueue_incoming(&self, arrival: Arrival) {
         if let (peer, Purpose::Unknown(unknown), _) = &arrival {
             let kind = unknown.kind;
             tracing::warn!(node = %self.node, %peer, kind, "rejecting a channel with an unknown purpose");

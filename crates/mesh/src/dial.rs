@@ -73,7 +73,7 @@ impl DialError {
 /// Adds a peer from the operator's configuration, and starts dialing it if it is new.
 pub(crate) fn add_static(ctx: &Arc<NodeContext>, node: &NodeId, addr: SocketAddr) {
     if ctx.peers.add_static(node, addr) {
-        ctx.spawn("dial", keep(ctx.clone(), node.clone()));
+        ctx.spawn("dial", maintain_link(ctx.clone(), node.clone()));
     }
 }
 
@@ -85,19 +85,19 @@ pub(crate) fn add_learned(
     incarnation: u64,
     addr: SocketAddr,
 ) {
-    if ctx.admission().names(node) && ctx.peers.add_learned(node, incarnation, addr) {
-        ctx.spawn("dial", keep(ctx.clone(), node.clone()));
+    if ctx.admission().allows(node) && ctx.peers.add_learned(node, incarnation, addr) {
+        ctx.spawn("dial", maintain_link(ctx.clone(), node.clone()));
     }
 }
 
 /// Maintains a link to `peer` until the node stops or the peer is removed.
-pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
-    let wanted = ctx.peers.wanted(&peer);
+pub(crate) async fn maintain_link(ctx: Arc<NodeContext>, peer: NodeId) {
+    let wanted = ctx.peers.dial_signal(&peer);
     let mut backoff = Backoff::new(ctx.timings.redial_min, ctx.timings.redial_max);
     let mut last_seen = Instant::now();
     loop {
         wait_for_link_loss(&ctx, &peer).await;
-        if !ctx.admission().names(&peer) {
+        if !ctx.admission().allows(&peer) {
             ctx.peers.remove(&peer);
             tracing::info!(node = %ctx.node, %peer, "peer was removed from the allowlist, no longer dialing it");
             return;
@@ -120,7 +120,7 @@ pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
                 last_seen = Instant::now();
             }
             Err(error) => {
-                if ctx.peers.failed(&peer, error.to_string()) {
+                if ctx.peers.on_dial_failed(&peer, error.to_string()) {
                     let node = &ctx.node;
                     if error.is_refusal() {
                         tracing::warn!(%node, %peer, %error, "link refused, retrying");
@@ -157,8 +157,8 @@ async fn wait_for_link(ctx: &NodeContext, peer: &NodeId, at_most: Duration) {
 }
 
 async fn dial(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
-    let within = ctx.timings.dial;
-    timeout(within, connect(ctx, peer)).await.map_err(|_| DialError::Timeout(within))?
+    let limit = ctx.timings.dial;
+    timeout(limit, connect(ctx, peer)).await.map_err(|_| DialError::Timeout(limit))?
 }
 
 async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
@@ -167,16 +167,17 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
     config.transport_config(ctx.transport.clone());
     let connection = ctx.endpoint.connect_with(config, addr, tls::SERVER_NAME)?.await?;
     review::admit(ctx, peer, &connection)?;
-    let done = exchange_hellos(ctx, peer, &connection).await;
+    let result = exchange_hellos(ctx, peer, &connection).await;
     match connection.close_reason() {
         // The peer's close reason is more informative than the stream error.
-        Some(ConnectionError::ApplicationClosed(close)) if done.is_err() => {
-            if close.error_code == codes::OUTLIVED {
-                ctx.peer_feedback.outlived(String::from_utf8_lossy(&close.reason).into_owned());
+        Some(ConnectionError::ApplicationClosed(close)) if result.is_err() => {
+            if close.error_code == codes::STALE_INCARNATION {
+                ctx.peer_feedback
+                    .on_superseded(String::from_utf8_lossy(&close.reason).into_owned());
             }
             Err(ConnectionError::ApplicationClosed(close).into())
         }
-        _ => done,
+        _ => result,
     }
 }
 
@@ -188,11 +189,11 @@ async fn exchange_hellos(
     let (send, recv) = connection.open_bi().await?;
     let mut control = Channel::direct(peer.clone(), send, recv, None);
     let id = ctx.random();
-    let hello = handshake::hello(ctx, id, ctx.peers.lost(peer));
+    let hello = handshake::hello(ctx, id, ctx.peers.last_lost_id(peer));
     handshake::send_hello(&mut control, Some(&StreamHeader::Control), hello).await?;
-    let theirs = handshake::recv_hello(ctx, connection, peer, &mut control).await?;
-    let link = Link::new(peer.clone(), connection.clone(), id, ctx.node < *peer, &theirs);
-    install(ctx, link, control, &theirs, None);
+    let peer_hello = handshake::recv_hello(ctx, connection, peer, &mut control).await?;
+    let link = Link::new(peer.clone(), connection.clone(), id, ctx.node < *peer, &peer_hello);
+    install(ctx, link, control, &peer_hello, None);
     Ok(())
 }
 
@@ -218,27 +219,27 @@ pub(crate) fn install(
     ctx: &Arc<NodeContext>,
     link: Link,
     control: Channel,
-    theirs: &Hello,
+    peer_hello: &Hello,
     lost: Option<u64>,
 ) {
     let link = Arc::new(link);
     let installed = ctx.peers.install(&link, lost);
     match installed {
         Installed::Superseded => ctx.spawn("retire", link.clone().retire()),
-        Installed::Kept(_) | Installed::KeptForDead(_) => {
+        Installed::Active(_) | Installed::ReplacedDead(_) => {
             match installed {
-                Installed::Kept(Some(replaced)) => ctx.spawn("retire", replaced.retire()),
+                Installed::Active(Some(replaced)) => ctx.spawn("retire", replaced.retire()),
                 // Close the dead link now, so that its users do not have to wait for a timeout.
-                Installed::KeptForDead(dead) => {
+                Installed::ReplacedDead(dead) => {
                     warn_of_duplicate(ctx, &dead, &link);
                     dead.connection.close(codes::SUPERSEDED, b"superseded")
                 }
                 _ => {}
             }
             let (peer, rtt) = (&link.peer, link.rtt());
-            let (features, draining) = (&theirs.features, theirs.draining);
+            let (features, draining) = (&peer_hello.features, peer_hello.draining);
             tracing::info!(node = %ctx.node, %peer, ?rtt, %features, draining, "link up");
-            add_learned(ctx, peer, theirs.incarnation, theirs.addr);
+            add_learned(ctx, peer, peer_hello.incarnation, peer_hello.addr);
             ctx.gossip.link_up(peer);
         }
     }

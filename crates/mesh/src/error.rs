@@ -25,12 +25,12 @@ pub enum OpenError {
     #[error("{0}: no address known")]
     Unknown(NodeId),
     /// The peer could not be reached in time, either directly or through a third region.
-    #[error("{peer}: unreachable: {why}")]
+    #[error("{peer}: unreachable: {reason}")]
     Unreachable {
         /// The peer that could not be reached.
         peer: NodeId,
         /// The error from the last attempt.
-        why: String,
+        reason: String,
     },
     /// This node's mesh has stopped.
     #[error("the mesh has stopped")]
@@ -58,7 +58,7 @@ pub enum RecvError {
     TooLarge(usize),
     /// The stream ended inside a frame.
     #[error("the stream ended inside a frame")]
-    Torn,
+    Truncated,
     /// The peer has reset the stream, or the link is lost.
     #[error("the channel is broken: {0}")]
     Broken(String),

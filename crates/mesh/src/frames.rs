@@ -19,7 +19,7 @@ pub(crate) struct Outbox {
     chunks: VecDeque<Bytes>,
     /// The buffer that collects length prefixes and small frames.
     tail: BytesMut,
-    waiting: usize,
+    buffered: usize,
 }
 
 impl Outbox {
@@ -33,7 +33,7 @@ impl Outbox {
             self.tail = BytesMut::with_capacity(TAIL_BYTES);
         }
         self.tail.put_u32(length);
-        self.waiting += PREFIX + frame.len();
+        self.buffered += PREFIX + frame.len();
         if small {
             self.tail.put_slice(&frame);
         } else {
@@ -43,8 +43,8 @@ impl Outbox {
     }
 
     /// Returns the number of buffered bytes.
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting
+    pub(crate) fn buffered(&self) -> usize {
+        self.buffered
     }
 
     /// Returns all buffered chunks in order, for a vectored write. Report the result with
@@ -58,7 +58,7 @@ impl Outbox {
     /// must already have advanced a partially written chunk.
     pub(crate) fn written(&mut self, chunks: usize, bytes: usize) {
         self.chunks.drain(..chunks);
-        self.waiting -= bytes;
+        self.buffered -= bytes;
     }
 
     fn seal(&mut self) {
@@ -72,7 +72,7 @@ impl Outbox {
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     chunks: VecDeque<Bytes>,
-    held: usize,
+    buffered: usize,
 }
 
 /// A length prefix exceeds the limit. The rest of the stream cannot be decoded.
@@ -83,14 +83,14 @@ impl Inbox {
     /// Appends the next bytes of the stream.
     pub(crate) fn put(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
-            self.held += chunk.len();
+            self.buffered += chunk.len();
             self.chunks.push_back(chunk);
         }
     }
 
     /// Returns whether no bytes are buffered.
     pub(crate) fn is_empty(&self) -> bool {
-        self.held == 0
+        self.buffered == 0
     }
 
     /// Returns the next complete frame, if any.
@@ -99,7 +99,7 @@ impl Inbox {
         if length > limit {
             return Err(TooLarge(length));
         }
-        if self.held < PREFIX + length {
+        if self.buffered < PREFIX + length {
             return Ok(None);
         }
         self.take(PREFIX);
@@ -107,12 +107,12 @@ impl Inbox {
     }
 
     /// Removes and returns all buffered bytes, for callers that continue without framing.
-    pub(crate) fn rest(&mut self) -> Bytes {
-        self.take(self.held)
+    pub(crate) fn take_all(&mut self) -> Bytes {
+        self.take(self.buffered)
     }
 
     fn length(&self) -> Option<usize> {
-        if self.held < PREFIX {
+        if self.buffered < PREFIX {
             return None;
         }
         let mut prefix = [0; PREFIX];
@@ -123,7 +123,7 @@ impl Inbox {
 
     /// Removes `count` bytes, which must be buffered. Does not copy if they are all in one chunk.
     fn take(&mut self, count: usize) -> Bytes {
-        self.held -= count;
+        self.buffered -= count;
         let taken = match self.chunks.front_mut() {
             Some(first) if first.len() >= count => first.split_to(count),
             _ => {
@@ -157,7 +157,7 @@ mod tests {
 
     /// Drains `outbox` into `out` in writes of at most `step` bytes, as a transport would.
     fn drain(outbox: &mut Outbox, step: usize, out: &mut Vec<u8>) {
-        while outbox.waiting() > 0 {
+        while outbox.buffered() > 0 {
             let mut room = step;
             let (mut whole, mut bytes) = (0, 0);
             for chunk in outbox.chunks() {

@@ -76,9 +76,9 @@ impl Gossip {
         let mut draining = self.ctx.draining.subscribe();
         let mut links = self.ctx.peers.changes();
         let mut announce = tokio::time::interval(ANNOUNCE_INTERVAL);
-        let mut look = tokio::time::interval(SUSPECT_INTERVAL);
+        let mut suspect_tick = tokio::time::interval(SUSPECT_INTERVAL);
         announce.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        suspect_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let next = self.pools.iter().filter_map(Pool::next_timer).min();
             tokio::select! {
@@ -90,16 +90,16 @@ impl Gossip {
                         // refute it and rejoin.
                         return;
                     }
-                    Some(event) => self.on(event),
+                    Some(event) => self.on_event(event),
                     None => return,
                 },
                 () = sleep_until(next) => {
                     let now = Instant::now();
                     self.suspect();
-                    self.pools.iter_mut().for_each(|pool| pool.fire(now));
+                    self.pools.iter_mut().for_each(|pool| pool.fire_timers(now));
                 }
                 _ = announce.tick() => self.announce(),
-                _ = look.tick() => self.suspect(),
+                _ = suspect_tick.tick() => self.suspect(),
                 Ok(()) = links.changed() => self.suspect(),
                 changed = draining.changed() => {
                     if changed.is_err() {
@@ -109,12 +109,12 @@ impl Gossip {
                     self.pools.iter_mut().for_each(|pool| pool.set_draining(draining));
                 }
             }
-            self.post();
+            self.send_outgoing();
             self.publish();
         }
     }
 
-    fn on(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         match event {
             Event::Datagram { from, mut datagram } => {
                 if datagram.is_empty() {
@@ -128,14 +128,14 @@ impl Gossip {
                 match pool.receive(&from, &body, &*self.ctx) {
                     Ok(declares_me_dead) => {
                         if declares_me_dead {
-                            self.ctx.peer_feedback.dead(&from);
+                            self.ctx.peer_feedback.on_declared_dead(&from);
                         }
                     }
                     Err(DropReason::Malformed(error)) => {
                         tracing::debug!(peer = %from, error, "malformed gossip dropped")
                     }
                     Err(DropReason::Claim(claimed)) => {
-                        if self.ctx.log_refusal() {
+                        if self.ctx.should_log_refusal() {
                             tracing::warn!(peer = %from, %claimed, "gossip dropped: the sender claimed another node's id or an \
                              incarnation more than a day ahead");
                         }
@@ -156,22 +156,22 @@ impl Gossip {
                 self.pools.iter_mut().for_each(|pool| pool.declare_down(left));
             }
             Event::Leave(_) => self.leave(),
-            Event::Lie => self.pools.iter_mut().for_each(Pool::lie),
+            Event::SendFalseGossip => self.pools.iter_mut().for_each(Pool::send_false_gossip),
         }
     }
 
     fn leave(&mut self) {
         self.pools.iter_mut().for_each(Pool::leave);
-        self.post();
+        self.send_outgoing();
     }
 
     /// Suspects nodes that no peer receives packets from, and declares them down if that persists.
     fn suspect(&mut self) {
-        let (now, unheard) = (Instant::now(), self.ctx.peers.unheard());
+        let (now, silent) = (Instant::now(), self.ctx.peers.silent_peers());
         let admission = self.ctx.admission();
         for pool in &mut self.pools {
-            pool.declare_down(|member| !admission.names(&member.node));
-            pool.judge(&unheard, now, self.ctx.timings.unheard);
+            pool.declare_down(|member| !admission.allows(&member.node));
+            pool.suspect_silent(&silent, now, self.ctx.timings.silence_grace);
         }
     }
 
@@ -185,7 +185,7 @@ impl Gossip {
 
     /// Sends the pools' outgoing datagrams. Datagrams for peers without a link are dropped, which
     /// SWIM tolerates as packet loss.
-    fn post(&mut self) {
+    fn send_outgoing(&mut self) {
         for pool in &mut self.pools {
             for (to, datagram) in pool.outgoing() {
                 let Some(link) = self.ctx.peers.link(&to) else { continue };
@@ -206,26 +206,26 @@ impl Gossip {
         for member in self.pools.iter().flat_map(Pool::members) {
             dial::add_learned(&self.ctx, &member.node, member.incarnation, member.addr);
         }
-        let now = self.view();
+        let current = self.view();
         self.membership.send_if_modified(|known| {
-            if **known == now {
+            if **known == current {
                 return false;
             }
-            log_changes(&self.ctx.node, known, &now);
-            *known = Arc::new(now);
+            log_changes(&self.ctx.node, known, &current);
+            *known = Arc::new(current);
             true
         });
     }
 
     fn view(&self) -> Membership {
         let [region, wide] = &self.pools;
-        Membership::of(wide.me(), region.members(), wide.members())
+        Membership::from_pools(wide.me(), region.members(), wide.members())
     }
 }
 
 impl LocalView for NodeContext {
     fn admits(&self, node: &NodeId) -> bool {
-        self.admission().names(node)
+        self.admission().allows(node)
     }
 
     fn has_healthy_link(&self, node: &NodeId) -> bool {
@@ -233,7 +233,7 @@ impl LocalView for NodeContext {
     }
 
     fn latest_incarnation(&self) -> u64 {
-        incarnation::latest()
+        incarnation::max_accepted()
     }
 }
 
@@ -244,8 +244,8 @@ async fn sleep_until(at: Option<Instant>) {
     }
 }
 
-fn log_changes(me: &NodeId, before: &Membership, now: &Membership) {
-    for (node, state) in &now.nodes {
+fn log_changes(me: &NodeId, before: &Membership, current: &Membership) {
+    for (node, state) in &current.nodes {
         match before.nodes.get(node) {
             Some(known) if known == state => {}
             known => {
@@ -255,7 +255,7 @@ fn log_changes(me: &NodeId, before: &Membership, now: &Membership) {
             }
         }
     }
-    for node in before.nodes.keys().filter(|node| !now.nodes.contains_key(*node)) {
+    for node in before.nodes.keys().filter(|node| !current.nodes.contains_key(*node)) {
         tracing::info!(node = %me, peer = %node, "node is down");
     }
 }

@@ -17,8 +17,8 @@ use crate::incarnation;
 /// An error from the hello exchange. The connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    #[error("the node claims to be {claimed}, but its certificate is for {proven}")]
-    Claim { claimed: NodeId, proven: NodeId },
+    #[error("the node claims to be {claimed}, but its certificate is for {verified}")]
+    IdMismatch { claimed: NodeId, verified: NodeId },
     #[error("{0}")]
     World(#[from] WorldMismatch),
     #[error("the clock of {node} is more than a day ahead of this node's: synchronize both clocks")]
@@ -26,7 +26,7 @@ pub(crate) enum HandshakeError {
     #[error(
         "a newer incarnation of {node} is connected from {addr}: stop one of the two processes"
     )]
-    Outlived { node: NodeId, addr: SocketAddr },
+    StaleIncarnation { node: NodeId, addr: SocketAddr },
     #[error("no hello was received")]
     Missing,
     #[error("{0}")]
@@ -51,11 +51,14 @@ pub(crate) struct WorldMismatch {
 
 /// Checks that two nodes agree on the founding values of every zone that both know. Zones that only
 /// one node knows are ignored, because world files are rolled out one node at a time.
-pub(crate) fn fits(ours: &WorldDigests, theirs: &WorldDigests) -> Result<(), WorldMismatch> {
+pub(crate) fn check_worlds(
+    local: &WorldDigests,
+    remote: &WorldDigests,
+) -> Result<(), WorldMismatch> {
     let differs = |(zone, founding): &&(ZoneId, u64)| {
-        theirs.founding.iter().any(|(other, value)| other == zone && value != founding)
+        remote.founding.iter().any(|(other, value)| other == zone && value != founding)
     };
-    match ours.founding.iter().find(differs) {
+    match local.founding.iter().find(differs) {
         Some((zone, _)) => Err(WorldMismatch { node: "the peer".to_owned(), zone: *zone }),
         None => Ok(()),
     }
@@ -78,12 +81,12 @@ pub(crate) fn hello(ctx: &NodeContext, connection: u64, lost: Option<u64>) -> He
 /// Sends a hello, preceded by the stream header if this side opened the stream.
 pub(crate) async fn send_hello(
     control: &mut Channel,
-    head: Option<&StreamHeader>,
+    header: Option<&StreamHeader>,
     hello: Hello,
 ) -> Result<(), HandshakeError> {
     let (sender, _) = control.halves();
-    if let Some(head) = head {
-        sender.feed(head.to_bytes()).await?;
+    if let Some(header) = header {
+        sender.feed(header.to_bytes()).await?;
     }
     Ok(sender.send(Notice::Hello(hello).to_bytes()).await?)
 }
@@ -98,13 +101,13 @@ pub(crate) async fn recv_frame(control: &mut Channel) -> Result<bytes::Bytes, Ha
 pub(crate) async fn recv_hello(
     ctx: &NodeContext,
     connection: &Connection,
-    proven: &NodeId,
+    verified: &NodeId,
     control: &mut Channel,
 ) -> Result<Hello, HandshakeError> {
     let Notice::Hello(hello) = Notice::from_bytes(&recv_frame(control).await?)? else {
         return Err(HandshakeError::Missing);
     };
-    let Err((error, code)) = validate_hello(ctx, proven, &hello) else { return Ok(hello) };
+    let Err((error, code)) = validate_hello(ctx, verified, &hello) else { return Ok(hello) };
     connection.close(code, error.to_string().as_bytes());
     Err(error)
 }
@@ -112,24 +115,27 @@ pub(crate) async fn recv_hello(
 /// Validates a hello. On failure, returns the error and the close code to send.
 fn validate_hello(
     ctx: &NodeContext,
-    proven: &NodeId,
+    verified: &NodeId,
     hello: &Hello,
 ) -> Result<(), (HandshakeError, VarInt)> {
-    if hello.node != *proven {
-        let (claimed, proven) = (hello.node.clone(), proven.clone());
-        return Err((HandshakeError::Claim { claimed, proven }, codes::CLAIM));
+    if hello.node != *verified {
+        let (claimed, verified) = (hello.node.clone(), verified.clone());
+        return Err((HandshakeError::IdMismatch { claimed, verified }, codes::ID_MISMATCH));
     }
-    fits(&ctx.world.borrow(), &hello.world).map_err(|other| {
-        let other = WorldMismatch { node: proven.to_string(), ..other };
-        (HandshakeError::World(other), codes::WORLD_MISMATCH)
+    check_worlds(&ctx.world.borrow(), &hello.world).map_err(|mismatch| {
+        let mismatch = WorldMismatch { node: verified.to_string(), ..mismatch };
+        (HandshakeError::World(mismatch), codes::WORLD_MISMATCH)
     })?;
-    if hello.incarnation > incarnation::latest() {
-        return Err((HandshakeError::Clock { node: proven.clone() }, codes::CLOCK));
+    if hello.incarnation > incarnation::max_accepted() {
+        return Err((HandshakeError::Clock { node: verified.clone() }, codes::CLOCK));
     }
-    match ctx.peers.link(proven).filter(|link| link.is_healthy()) {
+    match ctx.peers.link(verified).filter(|link| link.is_healthy()) {
         Some(existing) if existing.incarnation > hello.incarnation => {
             let addr = existing.connection.remote_address();
-            Err((HandshakeError::Outlived { node: proven.clone(), addr }, codes::OUTLIVED))
+            Err((
+                HandshakeError::StaleIncarnation { node: verified.clone(), addr },
+                codes::STALE_INCARNATION,
+            ))
         }
         _ => Ok(()),
     }

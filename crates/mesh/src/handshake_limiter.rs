@@ -62,8 +62,8 @@ impl HandshakeLimiter {
         is_known: bool,
     ) -> Option<(Incoming, OwnedSemaphorePermit)> {
         let from = incoming.remote_address();
-        let under_way = KNOWN_MAX - self.known.available_permits();
-        let must_validate = !is_known || under_way >= UNVALIDATED_MAX;
+        let in_progress = KNOWN_MAX - self.known.available_permits();
+        let must_validate = !is_known || in_progress >= UNVALIDATED_MAX;
         if must_validate && !incoming.remote_address_validated() {
             // This fails only if the packet is already the response to a Retry.
             let _ = incoming.retry();
@@ -88,8 +88,8 @@ impl HandshakeLimiter {
 }
 
 fn limiter((burst, per_second): (u32, u32)) -> Limiter {
-    let some = |n: u32| std::num::NonZeroU32::new(n).unwrap_or(std::num::NonZeroU32::MIN);
-    let quota = Quota::per_second(some(per_second)).allow_burst(some(burst));
+    let non_zero = |n: u32| std::num::NonZeroU32::new(n).unwrap_or(std::num::NonZeroU32::MIN);
+    let quota = Quota::per_second(non_zero(per_second)).allow_burst(non_zero(burst));
     RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock)
 }
 

@@ -68,8 +68,8 @@ impl Rogue {
 
     /// Sends a hello that claims the given id. The caller must keep the returned control stream
     /// open.
-    pub(crate) async fn say_hello_as(&self, claimed: &NodeId) -> Channel {
-        self.say(self.hello(claimed)).await
+    pub(crate) async fn send_hello_as(&self, claimed: &NodeId) -> Channel {
+        self.send_hello(self.hello(claimed)).await
     }
 
     pub(crate) fn hello(&self, claimed: &NodeId) -> Hello {
@@ -86,16 +86,16 @@ impl Rogue {
     }
 
     /// Sends the given hello.
-    pub(crate) async fn say(&self, hello: Hello) -> Channel {
+    pub(crate) async fn send_hello(&self, hello: Hello) -> Channel {
         let (send, recv) = self.connection.open_bi().await.unwrap();
         let mut control = Channel::direct(node("r9/core/9"), send, recv, None);
         handshake::send_hello(&mut control, Some(&StreamHeader::Control), hello).await.unwrap();
         control
     }
 
-    pub(crate) async fn shaken_hands(ca: &MeshCa, name: &str, to: &Mesh) -> (Self, Channel) {
+    pub(crate) async fn handshake(ca: &MeshCa, name: &str, to: &Mesh) -> (Self, Channel) {
         let rogue = Self::connect(ca, name, to).await.unwrap();
-        let mut control = rogue.say_hello_as(&rogue.name).await;
+        let mut control = rogue.send_hello_as(&rogue.name).await;
         let reply = timeout(DEADLINE, handshake::recv_frame(&mut control)).await.unwrap().unwrap();
         let Ok(Notice::Hello(hello)) = Notice::from_bytes(&reply) else { panic!("no hello") };
         assert_eq!(hello.node, *to.node());
@@ -103,20 +103,20 @@ impl Rogue {
     }
 
     /// Opens a stream, writes `bytes`, and returns the error with which the stream ends.
-    async fn stream(&self, bytes: &[u8]) -> ReadError {
+    async fn send_raw(&self, bytes: &[u8]) -> ReadError {
         let (mut send, mut recv) = self.connection.open_bi().await.unwrap();
         send.write_all(bytes).await.unwrap();
         timeout(DEADLINE, recv.read_chunk(1, true)).await.unwrap().unwrap_err()
     }
 
     /// Opens a well-formed channel on the same connection.
-    async fn opens(&self, mesh: &Mesh) -> (Channel, Channel) {
+    async fn open_channel(&self, mesh: &Mesh) -> (Channel, Channel) {
         let (send, recv) = self.connection.open_bi().await.unwrap();
         let mut channel = Channel::direct(mesh.node().clone(), send, recv, None);
         channel.halves().0.send(open(Purpose::Control).to_bytes()).await.unwrap();
-        let (from, purpose, arrived) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
+        let (from, purpose, accepted) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
         assert_eq!((from, purpose), (self.name.clone(), Purpose::Control));
-        (channel, arrived)
+        (channel, accepted)
     }
 }
 
@@ -136,12 +136,12 @@ async fn an_id_that_differs_from_the_certificate_closes_the_connection_with_a_re
     let mesh = start(&ca, "r1/core/1");
     for claimed in ["r2/core/7", "r1/edge/7", "r1/core/8"] {
         let rogue = Rogue::connect(&ca, "r1/core/7", &mesh).await.unwrap();
-        let _control = rogue.say_hello_as(&node(claimed)).await;
+        let _control = rogue.send_hello_as(&node(claimed)).await;
         match timeout(DEADLINE, rogue.connection.closed()).await.unwrap() {
             ConnectionError::ApplicationClosed(close) => {
-                let why = String::from_utf8_lossy(&close.reason).into_owned();
-                assert_eq!(close.error_code, codes::CLAIM);
-                assert!(why.contains(claimed) && why.contains("r1/core/7"), "{why}");
+                let reason = String::from_utf8_lossy(&close.reason).into_owned();
+                assert_eq!(close.error_code, codes::ID_MISMATCH);
+                assert!(reason.contains(claimed) && reason.contains("r1/core/7"), "{reason}");
             }
             other => panic!("{other}"),
         }
@@ -151,15 +151,15 @@ async fn an_id_that_differs_from_the_certificate_closes_the_connection_with_a_re
 
 #[tokio::test]
 async fn a_certificate_from_another_authority_is_rejected_on_both_sides() {
-    let (ours, theirs) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
-    let mesh = start(&ours, "r1/core/1");
+    let (trusted, foreign) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
+    let mesh = start(&trusted, "r1/core/1");
     // The dialer rejects the acceptor.
     assert!(matches!(
-        Rogue::connect(&theirs, "r2/core/1", &mesh).await,
+        Rogue::connect(&foreign, "r2/core/1", &mesh).await,
         Err(ConnectionError::TransportError(_))
     ));
     // The acceptor rejects the dialer, even though the dialer trusts the acceptor.
-    let both = MixedIdentity { issued_by: &theirs, trusts: &ours };
+    let both = MixedIdentity { issued_by: &foreign, trusts: &trusted };
     let closed = both.dial(&mesh).await;
     assert!(matches!(closed, ConnectionError::ConnectionClosed(_)), "{closed}");
     assert!(mesh.links().is_empty());
@@ -217,8 +217,8 @@ async fn a_node_does_not_start_with_the_certificate_of_another_node() {
 async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
-    let (rogue, _control) = Rogue::shaken_hands(&ca, "r2/core/7", &mesh).await;
-    let (honest, arrived) = rogue.opens(&mesh).await;
+    let (rogue, _control) = Rogue::handshake(&ca, "r2/core/7", &mesh).await;
+    let (honest, accepted) = rogue.open_channel(&mesh).await;
     let framed = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat();
     for (bytes, code) in [
         (vec![0xff; 64], codes::MALFORMED),
@@ -230,7 +230,7 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
         (framed(&StreamHeader::Relay(node("r3/core/1")).to_bytes()), codes::NO_ROUTE),
         (framed(&StreamHeader::Relay(node("r2/core/7")).to_bytes()), codes::NO_ROUTE),
     ] {
-        assert_eq!(rogue.stream(&bytes).await, ReadError::Reset(code), "{bytes:?}");
+        assert_eq!(rogue.send_raw(&bytes).await, ReadError::Reset(code), "{bytes:?}");
     }
     // A stream marked as relayed is closed if it does not contain TLS.
     let relayed =
@@ -242,7 +242,7 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
     });
     ended.await.expect("the malformed relayed stream is closed");
 
-    let (mut to, mut from) = (honest.split().0, arrived.split().1);
+    let (mut to, mut from) = (honest.split().0, accepted.split().1);
     to.send(Bytes::from_static(b"unharmed")).await.unwrap();
     assert_eq!(
         timeout(DEADLINE, from.recv()).await.unwrap().unwrap().as_deref(),
@@ -254,11 +254,11 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
 async fn an_oversized_frame_stops_only_its_channel_and_both_ends_get_an_error() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
-    let (rogue, _control) = Rogue::shaken_hands(&ca, "r2/core/7", &mesh).await;
-    let (channel, arrived) = rogue.opens(&mesh).await;
+    let (rogue, _control) = Rogue::handshake(&ca, "r2/core/7", &mesh).await;
+    let (channel, accepted) = rogue.open_channel(&mesh).await;
     let mut raw = channel.into_raw().unwrap();
     raw.send.write_all(&[0x7f, 0xff, 0xff, 0xff, 1, 2, 3]).await.unwrap();
-    let (_sender, mut receiver) = arrived.split();
+    let (_sender, mut receiver) = accepted.split();
     let error = timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap_err();
     assert_eq!(error, RecvError::TooLarge(0x7fff_ffff));
     assert_eq!(
@@ -266,19 +266,19 @@ async fn an_oversized_frame_stops_only_its_channel_and_both_ends_get_an_error() 
         Some(codes::MALFORMED)
     );
     // A truncated frame is distinguished from a clean end of the stream.
-    let (channel, arrived) = rogue.opens(&mesh).await;
+    let (channel, accepted) = rogue.open_channel(&mesh).await;
     let mut raw = channel.into_raw().unwrap();
     raw.send.write_all(&[0, 0, 0, 9, 1, 2, 3]).await.unwrap();
     raw.send.finish().unwrap();
     assert_eq!(
-        timeout(DEADLINE, arrived.split().1.recv()).await.unwrap().unwrap_err(),
-        RecvError::Torn
+        timeout(DEADLINE, accepted.split().1.recv()).await.unwrap().unwrap_err(),
+        RecvError::Truncated
     );
     // Sending on a stopped channel returns an error.
-    let (channel, arrived) = rogue.opens(&mesh).await;
+    let (channel, accepted) = rogue.open_channel(&mesh).await;
     channel.refuse(VarInt::from_u32(77));
-    let mut sender = arrived.split().0;
-    let told = async {
+    let mut sender = accepted.split().0;
+    let send_error = async {
         loop {
             if let Err(error) = sender.send(Bytes::from_static(b"x")).await {
                 return error;
@@ -286,15 +286,15 @@ async fn an_oversized_frame_stops_only_its_channel_and_both_ends_get_an_error() 
             tokio::task::yield_now().await;
         }
     };
-    let error = timeout(DEADLINE, told).await.unwrap();
-    assert!(matches!(&error, SendError::Broken(why) if why.contains("77")), "{error}");
+    let error = timeout(DEADLINE, send_error).await.unwrap();
+    assert!(matches!(&error, SendError::Broken(reason) if reason.contains("77")), "{error}");
 }
 
 #[tokio::test]
 async fn gossip_that_impersonates_another_node_is_dropped() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
-    let (rogue, _control) = Rogue::shaken_hands(&ca, "r2/core/7", &mesh).await;
+    let (rogue, _control) = Rogue::handshake(&ca, "r2/core/7", &mesh).await;
     let announce = |claimed: &str| {
         let member =
             |name: &str| (node(name), rogue.endpoint.local_addr().unwrap(), 1u64, 0u32, false);

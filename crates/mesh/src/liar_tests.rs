@@ -25,8 +25,8 @@ use crate::node::Mesh;
 use crate::tls::{SERVER_NAME, Tls};
 
 fn admit_only(names: &[&str]) -> Admission {
-    let named = names.iter().map(|name| node(name)).collect();
-    Admission { named: Some(named), revoked: BTreeSet::new() }
+    let allowlist = names.iter().map(|name| node(name)).collect();
+    Admission { allowlist: Some(allowlist), revoked: BTreeSet::new() }
 }
 
 async fn close_reason(rogue: &Rogue) -> (VarInt, String) {
@@ -51,9 +51,9 @@ async fn an_unlisted_node_gets_no_link_despite_a_valid_certificate() {
     options.admission = admit_only(&["r1/core/1", "r2/core/1"]);
     let mesh = Mesh::start(options).unwrap();
     let rogue = Rogue::connect(&ca, "r1/edge/9", &mesh).await.unwrap();
-    let (code, why) = close_reason(&rogue).await;
+    let (code, reason) = close_reason(&rogue).await;
     assert_eq!(code, codes::NOT_ADMITTED);
-    assert!(why.contains("r1/edge/9") && why.contains("nodes.toml"), "{why}");
+    assert!(reason.contains("r1/edge/9") && reason.contains("nodes.toml"), "{reason}");
     assert!(mesh.links().is_empty());
 }
 
@@ -66,29 +66,29 @@ async fn an_unlisted_or_revoked_node_loses_its_link_and_reconnects_when_readmitt
     let serial = crate::proof::serial_of(&peer_options.identity.chain[0]).unwrap();
     let two = Mesh::start(peer_options).unwrap();
     wait_for_liveness(&one, "r2/core/1", true).await;
-    one.admit(admit_only(&["r1/core/1"]));
+    one.set_admission(admit_only(&["r1/core/1"]));
     wait_for_liveness(&one, "r2/core/1", false).await;
     assert!(one.links().iter().all(|link| !link.up));
-    one.admit(admit_only(&["r1/core/1", "r2/core/1"]));
+    one.set_admission(admit_only(&["r1/core/1", "r2/core/1"]));
     wait_for_liveness(&one, "r2/core/1", true).await;
-    one.admit(Admission { named: None, revoked: [serial].into() });
+    one.set_admission(Admission { allowlist: None, revoked: [serial].into() });
     wait_for_liveness(&one, "r2/core/1", false).await;
-    one.admit(Admission::default());
+    one.set_admission(Admission::default());
     wait_for_liveness(&one, "r2/core/1", true).await;
     drop(two);
 }
 
 #[tokio::test]
 async fn a_link_is_closed_when_its_certificate_is_no_longer_trusted() {
-    let (ours, next) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
-    let one = Mesh::start(options(&ours, "r1/core/1")).unwrap();
-    let mut peer_options = options(&ours, "r2/core/1");
+    let (old_ca, new_ca) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
+    let one = Mesh::start(options(&old_ca, "r1/core/1")).unwrap();
+    let mut peer_options = options(&old_ca, "r2/core/1");
     peer_options.peers = vec![(one.node().clone(), one.local_addr())];
     let two = Mesh::start(peer_options).unwrap();
     wait_for_liveness(&one, "r2/core/1", true).await;
-    one.renew(next.issue(one.node()).unwrap()).unwrap();
+    one.renew(new_ca.issue(one.node()).unwrap()).unwrap();
     wait_for_liveness(&one, "r2/core/1", false).await;
-    two.renew(next.issue(two.node()).unwrap()).unwrap();
+    two.renew(new_ca.issue(two.node()).unwrap()).unwrap();
     wait_for_liveness(&one, "r2/core/1", true).await;
 }
 
@@ -101,24 +101,25 @@ async fn a_node_with_a_mismatched_world_or_clock_is_rejected_with_a_reason() {
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
     let world = WorldDigests { digest: 1, founding: vec![(ZoneId(2), 9)] };
     let hello = wire::stream::Hello { world, ..rogue.hello(&node("r2/core/7")) };
-    let _control = rogue.say(hello).await;
-    let (code, why) = close_reason(&rogue).await;
+    let _control = rogue.send_hello(hello).await;
+    let (code, reason) = close_reason(&rogue).await;
     assert_eq!(code, codes::WORLD_MISMATCH);
-    assert!(why.contains("r2/core/7") && why.contains("zone 2"), "{why}");
+    assert!(reason.contains("r2/core/7") && reason.contains("zone 2"), "{reason}");
 
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
     let incarnation = clock::unix_ms() + 25 * 3_600_000;
-    let _control =
-        rogue.say(wire::stream::Hello { incarnation, ..rogue.hello(&node("r2/core/7")) }).await;
-    let (code, why) = close_reason(&rogue).await;
+    let _control = rogue
+        .send_hello(wire::stream::Hello { incarnation, ..rogue.hello(&node("r2/core/7")) })
+        .await;
+    let (code, reason) = close_reason(&rogue).await;
     assert_eq!(code, codes::CLOCK);
-    assert!(why.contains("clock"), "{why}");
+    assert!(reason.contains("clock"), "{reason}");
 
     // Any other difference between the worlds is only reported.
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
-    let _control = rogue.say(rogue.hello(&node("r2/core/7"))).await;
+    let _control = rogue.send_hello(rogue.hello(&node("r2/core/7"))).await;
     timeout(DEADLINE, async {
-        while mesh.other_worlds() != [node("r2/core/7")] {
+        while mesh.world_mismatches() != [node("r2/core/7")] {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
@@ -141,14 +142,14 @@ async fn the_newer_of_two_processes_with_one_id_wins_and_the_older_is_notified()
     wait_for_liveness(&one, "r2/core/1", true).await;
     let later = start(now);
     let notified = async {
-        while earlier.outlived().is_none() {
+        while earlier.superseded_reason().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     timeout(DEADLINE, notified).await.unwrap();
-    let why = earlier.outlived().unwrap();
-    assert!(why.contains(&later.local_addr().to_string()), "{why}");
-    assert_eq!(later.outlived(), None);
+    let reason = earlier.superseded_reason().unwrap();
+    assert!(reason.contains(&later.local_addr().to_string()), "{reason}");
+    assert_eq!(later.superseded_reason(), None);
     let known = one.membership().borrow().nodes[&node("r2/core/1")].incarnation;
     assert_eq!(known, now, "the newer incarnation wins");
 }
@@ -180,9 +181,9 @@ async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
     let two = Mesh::start(peer_options).unwrap();
     wait_for_liveness(&one, "r2/core/1", true).await;
     wait_for_liveness(&two, "r1/core/1", true).await;
-    let (rogue, _control) = Rogue::shaken_hands(&ca, "r3/edge/9", &one).await;
+    let (rogue, _control) = Rogue::handshake(&ca, "r3/edge/9", &one).await;
     let incarnation =
-        |of: &Mesh, name: &str| of.membership().borrow().nodes[&node(name)].incarnation;
+        |mesh: &Mesh, name: &str| mesh.membership().borrow().nodes[&node(name)].incarnation;
     let member =
         |name: &str, addr, incarnation| Member { incarnation, ..Member::unknown(node(name), addr) };
     let me = member("r3/edge/9", rogue.endpoint.local_addr().unwrap(), 1);
@@ -210,7 +211,7 @@ async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
         assert!(two.membership().borrow().is_serving(&node("r1/core/1")));
     }
     assert!(
-        one.held_dead_by().contains(&node("r3/edge/9")),
+        one.declared_dead_by().contains(&node("r3/edge/9")),
         "the node records who declared it dead"
     );
     assert!(incarnation(&one, "r1/core/1") < clock::unix_ms() + 24 * 3_600_000);

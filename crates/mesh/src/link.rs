@@ -47,16 +47,16 @@ impl Link {
         connection: Connection,
         id: u64,
         dialled_by_smaller: bool,
-        theirs: &Hello,
+        hello: &Hello,
     ) -> Self {
         Self {
             peer,
             connection,
             id,
             dialled_by_smaller,
-            incarnation: theirs.incarnation,
-            features: theirs.features.clone(),
-            world: Mutex::new(theirs.world.clone()),
+            incarnation: hello.incarnation,
+            features: hello.features.clone(),
+            world: Mutex::new(hello.world.clone()),
             clock_difference: Mutex::default(),
             healthy: AtomicBool::new(true),
             recently_active: AtomicBool::new(true),
@@ -80,16 +80,16 @@ impl Link {
         *self.clock_difference.lock()
     }
 
-    /// Adjusts the clock offset after the local clock has jumped by `leapt` milliseconds.
-    pub(crate) fn clock_has_leapt(&self, leapt: i64) {
+    /// Adjusts the clock offset after the local clock has jumped by `jump_ms` milliseconds.
+    pub(crate) fn on_clock_jump(&self, jump_ms: i64) {
         let mut difference = self.clock_difference.lock();
-        *difference = difference.map(|difference| difference.saturating_sub(leapt));
+        *difference = difference.map(|difference| difference.saturating_sub(jump_ms));
     }
 
     /// Records the peer's reported time, assuming that it was sent half a round trip ago.
-    pub(crate) fn set_clock(&self, theirs: u64) {
-        let way = u64::try_from(self.rtt().as_millis() / 2).unwrap_or_default();
-        let difference = signed_difference(theirs.saturating_add(way), clock::unix_ms());
+    pub(crate) fn set_clock(&self, peer_ms: u64) {
+        let one_way = u64::try_from(self.rtt().as_millis() / 2).unwrap_or_default();
+        let difference = signed_difference(peer_ms.saturating_add(one_way), clock::unix_ms());
         *self.clock_difference.lock() = Some(difference);
     }
 
@@ -126,7 +126,7 @@ impl Link {
     }
 
     /// Waits until the link is no longer in use.
-    pub(crate) async fn unused(&self) {
+    pub(crate) async fn wait_unused(&self) {
         loop {
             let became_unused = self.unused.notified();
             tokio::pin!(became_unused);
@@ -141,7 +141,7 @@ impl Link {
     /// Closes a superseded link once it is no longer in use.
     pub(crate) async fn retire(self: Arc<Self>) {
         tokio::time::sleep(RETIRE_GRACE).await;
-        self.unused().await;
+        self.wait_unused().await;
         self.connection.close(codes::SUPERSEDED, b"superseded");
     }
 }

@@ -57,7 +57,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     let mut world = ctx.world.subscribe();
     let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut beats = 0u32;
+    let mut checks = 0u32;
     let connection = &link.connection;
     let to = if link.peer.region == ctx.node.region { "own-region" } else { "other-region" };
     let sent = metrics::counter!("hearth_mesh_sent_bytes_total", "to" => to);
@@ -72,7 +72,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                 let Ok(datagram) = datagram else { break };
                 ctx.gossip.datagram(&link.peer, datagram);
             }
-            received = notice(&ctx, &link, &mut receiver) => {
+            received = recv_notice(&ctx, &link, &mut receiver) => {
                 if !received {
                     connection.close(codes::PROTOCOL, b"control stream ended");
                     break;
@@ -90,11 +90,11 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                 counted = stats.udp_tx.bytes;
                 check_health(&ctx, &link, silence.silence(stats.udp_rx.datagrams, Instant::now()));
                 let changed = changes.has_changed().unwrap_or(false);
-                if changed || beats.is_multiple_of(CHECKS_PER_REPORT) {
+                if changed || checks.is_multiple_of(CHECKS_PER_REPORT) {
                     changes.mark_unchanged();
                     report(&ctx, &link, &mut sender).await;
                 }
-                beats = beats.wrapping_add(1);
+                checks = checks.wrapping_add(1);
             }
         }
     }
@@ -103,21 +103,21 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     {
         ctx.gossip.left(&link.peer, link.incarnation);
     }
-    if ctx.peers.lose(&link) {
+    if ctx.peers.on_link_lost(&link) {
         tracing::info!(node = %ctx.node, peer = %link.peer, %reason, "link lost");
     }
 }
 
 /// Receives and handles one notice. Returns `false` if the control stream has ended or failed.
-async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool {
+async fn recv_notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool {
     let Ok(Some(frame)) = receiver.recv_up_to(HEADER_BYTES_MAX).await else { return false };
     match Notice::from_bytes(&frame) {
-        Ok(Notice::Links(links)) => ctx.peers.reported(link, links),
+        Ok(Notice::Links(links)) => ctx.peers.on_report(link, links),
         Ok(Notice::Clock(unix_ms)) => link.set_clock(unix_ms),
         Ok(Notice::World(world)) => {
-            let fits = handshake::fits(&ctx.world.borrow(), &world);
+            let checked = handshake::check_worlds(&ctx.world.borrow(), &world);
             link.set_world(world);
-            if let Err(error) = fits {
+            if let Err(error) = checked {
                 tracing::warn!(node = %ctx.node, peer = %link.peer, %error, "link closed");
                 link.connection.close(codes::WORLD_MISMATCH, error.to_string().as_bytes());
                 return false;

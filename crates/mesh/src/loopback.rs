@@ -19,7 +19,7 @@ const WINDOW_BYTES: usize = STREAM_WINDOW_BYTES as usize;
 const CHUNKS_MAX: usize = 4096;
 
 /// The state of one direction, shared by its two ends.
-struct Lane {
+struct Pipe {
     state: Mutex<State>,
     /// Notified when data is available or the stream has ended.
     readable: Notify,
@@ -47,20 +47,20 @@ enum End {
 
 /// The writing end of one direction. Dropping it finishes the stream after the data already
 /// written.
-pub(crate) struct WriteEnd(Arc<Lane>);
+pub(crate) struct WriteEnd(Arc<Pipe>);
 
 /// The reading end of one direction. Dropping it makes further writes fail.
-pub(crate) struct ReadEnd(Arc<Lane>);
+pub(crate) struct ReadEnd(Arc<Pipe>);
 
 /// Creates one direction of a loopback channel, which works until `stop` is cancelled.
-pub(crate) fn lane(stop: CancellationToken) -> (WriteEnd, ReadEnd) {
-    let lane = Arc::new(Lane {
+pub(crate) fn pipe(stop: CancellationToken) -> (WriteEnd, ReadEnd) {
+    let pipe = Arc::new(Pipe {
         state: Mutex::default(),
         readable: Notify::new(),
         writable: Notify::new(),
         stop,
     });
-    (WriteEnd(lane.clone()), ReadEnd(lane))
+    (WriteEnd(pipe.clone()), ReadEnd(pipe))
 }
 
 impl WriteEnd {

@@ -107,9 +107,9 @@ impl Mesh {
         let tasks = Tasks::new("mesh");
         let (gossip, events) = GossipHandle::new();
         let (membership_out, membership) = watch::channel(Arc::default());
-        let (arrive, arrivals) = mpsc::channel(ACCEPT_QUEUE);
-        let (call_arrive, calls) = mpsc::channel(ACCEPT_QUEUE);
-        let (report_arrive, reports) = mpsc::channel(ACCEPT_QUEUE);
+        let (arrival_tx, arrivals) = mpsc::channel(ACCEPT_QUEUE);
+        let (call_tx, calls) = mpsc::channel(ACCEPT_QUEUE);
+        let (report_tx, reports) = mpsc::channel(ACCEPT_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: PeerTable::new(node.clone()),
             node,
@@ -128,9 +128,9 @@ impl Mesh {
             gossip,
             draining: watch::Sender::new(false),
             membership,
-            arrivals: arrive,
-            report_arrivals: report_arrive,
-            call_arrivals: call_arrive,
+            arrivals: arrival_tx,
+            report_arrivals: report_tx,
+            call_arrivals: call_tx,
             relays: Arc::new(Semaphore::new(RELAYED_MAX)),
             rng: Mutex::new(StdRng::seed_from_u64(seed)),
             loopbacks: TaskTracker::new(),
@@ -246,16 +246,16 @@ impl Mesh {
         *ctx.tls.write() = Arc::new(tls);
         ctx.endpoint.set_server_config(Some(server));
         tracing::info!(node = %ctx.node, "certificate renewed");
-        review::review(ctx);
+        review::recheck_links(ctx);
         Ok(())
     }
 
     /// Replaces the allowlist and revocation list. Closes the links to unlisted nodes and stops
     /// dialing them. Also closes links that were authenticated with a revoked certificate.
-    pub fn admit(&self, admission: Admission) {
+    pub fn set_admission(&self, admission: Admission) {
         let ctx = self.ctx();
         *ctx.admission.write() = Arc::new(admission);
-        review::review(ctx);
+        review::recheck_links(ctx);
     }
 
     /// Updates this node's world and notifies the peers.
@@ -271,10 +271,10 @@ impl Mesh {
 
     /// Returns the connected peers whose world digest differs from this node's.
     #[must_use]
-    pub fn other_worlds(&self) -> Vec<NodeId> {
-        let ours = self.ctx().world.borrow().digest;
+    pub fn world_mismatches(&self) -> Vec<NodeId> {
+        let own_digest = self.ctx().world.borrow().digest;
         let links = self.ctx().peers.links();
-        let others = links.iter().filter(|link| link.world().digest != ours);
+        let others = links.iter().filter(|link| link.world().digest != own_digest);
         others.map(|link| link.peer.clone()).collect()
     }
 
@@ -295,30 +295,30 @@ impl Mesh {
 
     /// Sends every peer false gossip that all other nodes are dead, draining or restarted, as an
     /// attacker with a stolen certificate could. For failure rehearsals.
-    pub fn lie(&self) {
-        self.ctx().gossip.lie();
+    pub fn send_false_gossip(&self) {
+        self.ctx().gossip.send_false_gossip();
     }
 
     /// Returns the peers that have recently declared this node dead. Empty if none has, or if they
     /// have since accepted its refutation.
     #[must_use]
-    pub fn held_dead_by(&self) -> Vec<NodeId> {
-        self.ctx().peer_feedback.held_dead_by()
+    pub fn declared_dead_by(&self) -> Vec<NodeId> {
+        self.ctx().peer_feedback.declared_dead_by()
     }
 
     /// Returns the peer's rejection message if this process is being rejected because a newer
     /// incarnation of the same node is running. Returns `None` as soon as any peer accepts it.
     #[must_use]
-    pub fn outlived(&self) -> Option<String> {
+    pub fn superseded_reason(&self) -> Option<String> {
         let ctx = self.ctx();
         let is_linked = ctx.peers.links().iter().any(|link| link.is_healthy());
-        ctx.peer_feedback.is_outlived().filter(|_| !is_linked)
+        ctx.peer_feedback.superseded_reason().filter(|_| !is_linked)
     }
 
     /// Returns when this node's certificate expires, in seconds since the Unix epoch.
     #[must_use]
-    pub fn certificate_ends_at(&self) -> u64 {
-        self.ctx().tls().ends_at()
+    pub fn certificate_expiry(&self) -> u64 {
+        self.ctx().tls().expires_at()
     }
 
     /// Announces to all nodes that this node has started or stopped draining.
@@ -353,7 +353,7 @@ impl Mesh {
     /// Returns whether `node` is known not to support `feature`. This is only known for this node
     /// and connected peers.
     #[must_use]
-    pub fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
+    pub fn lacks_feature(&self, node: &NodeId, feature: Feature) -> bool {
         if node == self.node() {
             return !self.features().has(feature);
         }
@@ -385,14 +385,14 @@ impl Mesh {
         let end = Instant::now() + deadline;
         ctx.draining.send_replace(true);
         let _ = timeout_at(end, ctx.gossip.leave()).await;
-        let quiet = async {
+        let idle = async {
             for link in ctx.peers.links() {
-                link.unused().await;
+                link.wait_unused().await;
             }
             ctx.loopbacks.close();
             ctx.loopbacks.wait().await;
         };
-        let in_use = timeout_at(end, quiet).await.is_err();
+        let in_use = timeout_at(end, idle).await.is_err();
         ctx.endpoint.close(codes::SHUTDOWN, b"shutdown");
         ctx.tasks.stop(end.saturating_duration_since(Instant::now())).await;
         let _ = timeout_at(end, ctx.endpoint.wait_idle()).await;

@@ -13,7 +13,7 @@ use crate::error::OpenError;
 use crate::link::Link;
 use crate::peer_table::Routes;
 use crate::relay;
-use crate::routes::{Detour, is_worth_it};
+use crate::routes::{Detour, prefers_detour};
 
 /// Total timeout for opening a channel.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -38,29 +38,29 @@ pub(crate) async fn open(
     if *peer == ctx.node {
         return loopback(ctx, purpose);
     }
-    let began = Instant::now();
-    let mut why = "no link yet".to_owned();
+    let started = Instant::now();
+    let mut reason = "no link yet".to_owned();
     let trying = async {
         loop {
             let mut changes = ctx.peers.changes();
             let routes = routes(ctx, peer).ok_or_else(|| OpenError::Unknown(peer.clone()))?;
-            if !routes.why.is_empty() {
-                why.clone_from(&routes.why);
+            if !routes.last_error.is_empty() {
+                reason.clone_from(&routes.last_error);
             }
-            for way in plan(&routes, began.elapsed() > FIRST_DIAL_TIMEOUT) {
-                match take(ctx, way, peer, purpose).await {
+            for route in plan(&routes, started.elapsed() > FIRST_DIAL_TIMEOUT) {
+                match try_route(ctx, route, peer, purpose).await {
                     Ok(channel) => return Ok(channel),
-                    Err(error) => why = error,
+                    Err(error) => reason = error,
                 }
             }
-            ctx.peers.wanted(peer).notify_one();
+            ctx.peers.dial_signal(peer).notify_one();
             let _ = timeout(RETRY_INTERVAL, changes.changed()).await;
         }
     };
     tokio::select! {
         () = ctx.stop.cancelled() => Err(OpenError::Stopped),
-        opened = timeout_at(began + OPEN_TIMEOUT, trying) => {
-            opened.unwrap_or_else(|_| Err(OpenError::Unreachable { peer: peer.clone(), why }))
+        opened = timeout_at(started + OPEN_TIMEOUT, trying) => {
+            opened.unwrap_or_else(|_| Err(OpenError::Unreachable { peer: peer.clone(), reason }))
         }
     }
 }
@@ -71,16 +71,16 @@ fn loopback(ctx: &NodeContext, purpose: &Purpose) -> Result<Channel, OpenError> 
     if ctx.stop.is_cancelled() {
         return Err(OpenError::Stopped);
     }
-    let (here, there) = Channel::loopback(&ctx.node, &ctx.loopbacks, &ctx.stop);
+    let (opener, acceptor) = Channel::loopback(&ctx.node, &ctx.loopbacks, &ctx.stop);
     let features = Some(ctx.features.clone());
-    let there = there.with_features(features.clone());
-    ctx.arrive((ctx.node.clone(), purpose.clone(), there));
-    Ok(here.with_features(features))
+    let acceptor = acceptor.with_features(features.clone());
+    ctx.enqueue_incoming((ctx.node.clone(), purpose.clone(), acceptor));
+    Ok(opener.with_features(features))
 }
 
 /// Returns the current routes to `peer`.
 pub(crate) fn routes(ctx: &NodeContext, peer: &NodeId) -> Option<Routes> {
-    ctx.peers.routes(peer, |node| ctx.drains(node))
+    ctx.peers.routes(peer, |node| ctx.is_draining(node))
 }
 
 /// A route to try.
@@ -90,8 +90,8 @@ pub(crate) enum Route {
 }
 
 /// Returns the routes to try, in order. An empty list means that the caller should wait for the
-/// first dial. `impatient` is set once that dial has taken too long.
-pub(crate) fn plan(routes: &Routes, impatient: bool) -> Vec<Route> {
+/// first dial. `dial_overdue` is set once that dial has taken too long.
+pub(crate) fn plan(routes: &Routes, dial_overdue: bool) -> Vec<Route> {
     let through = |detour: &Detour| Route::Through(detour.via.clone());
     let detours = || routes.detours.iter().take(RELAYS_TRIED).map(through);
     match &routes.direct {
@@ -99,24 +99,24 @@ pub(crate) fn plan(routes: &Routes, impatient: bool) -> Vec<Route> {
             let shorter = routes
                 .detours
                 .first()
-                .filter(|detour| is_worth_it(link.rtt(), detour.rtt))
+                .filter(|detour| prefers_detour(link.rtt(), detour.rtt))
                 .map(through);
             shorter.into_iter().chain([Route::Direct(link.clone())]).collect()
         }
         // The link is silent but not yet lost, so try it last.
         Some(link) => detours().chain([Route::Direct(link.clone())]).collect(),
-        None if routes.broken || impatient => detours().collect(),
+        None if routes.broken || dial_overdue => detours().collect(),
         None => Vec::new(),
     }
 }
 
-async fn take(
+async fn try_route(
     ctx: &NodeContext,
-    way: Route,
+    route: Route,
     peer: &NodeId,
     purpose: &Purpose,
 ) -> Result<Channel, String> {
-    match way {
+    match route {
         Route::Direct(link) => match timeout(STREAM_TIMEOUT, direct(ctx, &link, purpose)).await {
             Ok(opened) => opened,
             Err(_) => Err("the peer's channel limit is reached".to_owned()),
@@ -141,7 +141,7 @@ pub(crate) fn open_header(ctx: &NodeContext, purpose: &Purpose) -> bytes::Bytes 
 async fn direct(ctx: &NodeContext, link: &Arc<Link>, purpose: &Purpose) -> Result<Channel, String> {
     let (send, recv) = link.connection.open_bi().await.map_err(|error| error.to_string())?;
     let mut channel = Channel::direct(link.peer.clone(), send, recv, Some(link.hold()));
-    let head = open_header(ctx, purpose);
-    channel.halves().0.send(head).await.map_err(|error| error.to_string())?;
-    Ok(channel.with_features(Some(ctx.features.shared_with(&link.features))))
+    let header = open_header(ctx, purpose);
+    channel.halves().0.send(header).await.map_err(|error| error.to_string())?;
+    Ok(channel.with_features(Some(ctx.features.intersection(&link.features))))
 }

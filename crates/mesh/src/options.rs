@@ -91,7 +91,7 @@ pub struct Timings {
     pub link_silent: Duration,
     /// Grace period before a node whose links are all silent is declared down. Must exceed the
     /// longest round trip.
-    pub unheard: Duration,
+    pub silence_grace: Duration,
     /// Silence after which a link is lost and its channels break.
     pub link_idle: Duration,
     /// Timeout of one dial.
@@ -135,7 +135,7 @@ impl Default for Timings {
             },
             keep_alive: ms(400),
             link_silent: ms(950),
-            unheard: ms(500),
+            silence_grace: ms(500),
             link_idle: ms(3000),
             dial: ms(3000),
             redial_min: ms(100),

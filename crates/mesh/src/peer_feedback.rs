@@ -20,22 +20,22 @@ pub(crate) struct PeerFeedback {
 #[derive(Debug, Default)]
 struct FeedbackState {
     dead: BTreeMap<NodeId, Instant>,
-    outlived: Option<(Instant, String)>,
+    superseded: Option<(Instant, String)>,
 }
 
 impl PeerFeedback {
     /// Records that a peer has declared this node dead.
-    pub(crate) fn dead(&self, peer: &NodeId) {
+    pub(crate) fn on_declared_dead(&self, peer: &NodeId) {
         self.state.lock().dead.insert(peer.clone(), Instant::now());
     }
 
     /// Records that a peer rejected this node because a newer incarnation of it is connected.
-    pub(crate) fn outlived(&self, why: String) {
-        self.state.lock().outlived = Some((Instant::now(), why));
+    pub(crate) fn on_superseded(&self, reason: String) {
+        self.state.lock().superseded = Some((Instant::now(), reason));
     }
 
     /// Returns the peers that have recently declared this node dead.
-    pub(crate) fn held_dead_by(&self) -> Vec<NodeId> {
+    pub(crate) fn declared_dead_by(&self) -> Vec<NodeId> {
         let mut state = self.state.lock();
         state.dead.retain(|_, at| at.elapsed() < FEEDBACK_TTL);
         state.dead.keys().cloned().collect()
@@ -43,12 +43,12 @@ impl PeerFeedback {
 
     /// Returns the rejection message if a peer has recently rejected this node in favor of a newer
     /// incarnation.
-    pub(crate) fn is_outlived(&self) -> Option<String> {
+    pub(crate) fn superseded_reason(&self) -> Option<String> {
         let state = self.state.lock();
         state
-            .outlived
+            .superseded
             .as_ref()
             .filter(|(at, _)| at.elapsed() < FEEDBACK_TTL)
-            .map(|(_, why)| why.clone())
+            .map(|(_, reason)| reason.clone())
     }
 }

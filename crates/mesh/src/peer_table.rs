@@ -43,9 +43,9 @@ struct Peer {
     /// Number of failed dials since the last link was established.
     failures: u32,
     /// The error from the last failed dial.
-    why: String,
+    last_error: String,
     /// Notified to skip the backoff when a link is needed immediately.
-    wanted: Arc<Notify>,
+    dial_now: Arc<Notify>,
     reported: BTreeMap<NodeId, Duration>,
     reported_at: Option<Instant>,
 }
@@ -60,9 +60,9 @@ struct Lost {
 /// The result of installing a new link.
 pub(crate) enum Installed {
     /// The new link is active. Contains the link that it replaced, if any.
-    Kept(Option<Arc<Link>>),
+    Active(Option<Arc<Link>>),
     /// The new link is active and replaced the contained link, which is known to be dead.
-    KeptForDead(Arc<Link>),
+    ReplacedDead(Arc<Link>),
     /// The existing link stays active.
     Superseded,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Routes {
     pub(crate) detours: Vec<Detour>,
     /// Whether a direct dial has failed or a direct link was lost.
     pub(crate) broken: bool,
-    pub(crate) why: String,
+    pub(crate) last_error: String,
 }
 
 impl PeerTable {
@@ -94,11 +94,11 @@ impl PeerTable {
 
     /// Sets a peer's configured address. Returns `true` if the peer is new.
     pub(crate) fn add_static(&self, node: &NodeId, addr: SocketAddr) -> bool {
-        self.change(node, |peer| {
+        self.upsert(node, |peer| {
             if peer.static_addr.replace(addr) != Some(addr) {
                 // The peer may have moved, so dial again without waiting.
                 peer.failures = 0;
-                peer.wanted.notify_one();
+                peer.dial_now.notify_one();
             }
         })
     }
@@ -106,15 +106,15 @@ impl PeerTable {
     /// Records the address advertised by an incarnation of the peer. Returns `true` if the peer is
     /// new.
     pub(crate) fn add_learned(&self, node: &NodeId, incarnation: u64, addr: SocketAddr) -> bool {
-        self.change(node, |peer| {
+        self.upsert(node, |peer| {
             if peer.learned.is_none_or(|(known, _)| known < incarnation) {
                 peer.learned = Some((incarnation, addr));
-                peer.wanted.notify_one();
+                peer.dial_now.notify_one();
             }
         })
     }
 
-    fn change(&self, node: &NodeId, change: impl FnOnce(&mut Peer)) -> bool {
+    fn upsert(&self, node: &NodeId, change: impl FnOnce(&mut Peer)) -> bool {
         if *node == self.me {
             return false;
         }
@@ -144,8 +144,8 @@ impl PeerTable {
     }
 
     /// Returns the signal that requests an immediate dial to `node`.
-    pub(crate) fn wanted(&self, node: &NodeId) -> Arc<Notify> {
-        self.peers.lock().entry(node.clone()).or_default().wanted.clone()
+    pub(crate) fn dial_signal(&self, node: &NodeId) -> Arc<Notify> {
+        self.peers.lock().entry(node.clone()).or_default().dial_now.clone()
     }
 
     /// Returns whether any known peer has this IP address.
@@ -171,7 +171,7 @@ impl PeerTable {
     }
 
     /// Returns the id of the last lost link to `node`.
-    pub(crate) fn lost(&self, node: &NodeId) -> Option<u64> {
+    pub(crate) fn last_lost_id(&self, node: &NodeId) -> Option<u64> {
         self.peers.lock().get(node)?.lost.map(|lost| lost.id)
     }
 
@@ -182,10 +182,10 @@ impl PeerTable {
 
     /// Records a failed dial. Returns `true` for the first failure since the last link, which is
     /// the one to log.
-    pub(crate) fn failed(&self, node: &NodeId, why: String) -> bool {
+    pub(crate) fn on_dial_failed(&self, node: &NodeId, error: String) -> bool {
         let first = self.peers.lock().get_mut(node).is_some_and(|peer| {
             peer.failures = peer.failures.saturating_add(1);
-            peer.why = why;
+            peer.last_error = error;
             peer.failures == 1
         });
         self.notify_change();
@@ -197,50 +197,51 @@ impl PeerTable {
     pub(crate) fn install(&self, link: &Arc<Link>, lost: Option<u64>) -> Installed {
         let mut peers = self.peers.lock();
         let peer = peers.entry(link.peer.clone()).or_default();
-        if let Some(kept) = &peer.link
-            && kept.connection.close_reason().is_none()
-            && !replaces(&LinkPriority::of(link), &LinkPriority::of(kept), lost)
+        if let Some(active) = &peer.link
+            && active.connection.close_reason().is_none()
+            && !replaces(&LinkPriority::of(link), &LinkPriority::of(active), lost)
         {
             return Installed::Superseded;
         }
         let replaced = peer.link.replace(link.clone());
         peer.failures = 0;
-        peer.why.clear();
+        peer.last_error.clear();
         drop(peers);
         self.notify_change();
         match replaced {
             Some(dead) if dead.incarnation < link.incarnation || lost == Some(dead.id) => {
-                Installed::KeptForDead(dead)
+                Installed::ReplacedDead(dead)
             }
-            replaced => Installed::Kept(replaced),
+            replaced => Installed::Active(replaced),
         }
     }
 
     /// Records the loss of a link. Returns `true` if it was the active link.
-    pub(crate) fn lose(&self, link: &Arc<Link>) -> bool {
-        let kept = self.peers.lock().get_mut(&link.peer).is_some_and(|peer| {
-            let kept = peer.link.as_ref().is_some_and(|kept| Arc::ptr_eq(kept, link));
-            if kept {
+    pub(crate) fn on_link_lost(&self, link: &Arc<Link>) -> bool {
+        let was_active = self.peers.lock().get_mut(&link.peer).is_some_and(|peer| {
+            let was_active =
+                peer.link.as_ref().is_some_and(|was_active| Arc::ptr_eq(was_active, link));
+            if was_active {
                 peer.link = None;
                 peer.lost = Some(Lost { id: link.id, incarnation: link.incarnation });
                 peer.reported_at = None;
             }
-            kept
+            was_active
         });
         self.notify_change();
-        kept
+        was_active
     }
 
     /// Removes a peer that is known only through gossip. Returns `false` if the peer has a link or
     /// a configured address.
     pub(crate) fn forget(&self, node: &NodeId) -> bool {
         let mut peers = self.peers.lock();
-        let gone =
+        let removable =
             peers.get(node).is_some_and(|peer| peer.link.is_none() && peer.static_addr.is_none());
-        if gone {
+        if removable {
             peers.remove(node);
         }
-        gone
+        removable
     }
 
     /// Builds the link report for `to`: our other links that received a packet recently, with their
@@ -255,7 +256,7 @@ impl PeerTable {
     }
 
     /// Records a peer's report of its healthy links.
-    pub(crate) fn reported(&self, link: &Link, links: Vec<(NodeId, u32)>) {
+    pub(crate) fn on_report(&self, link: &Link, links: Vec<(NodeId, u32)>) {
         if let Some(peer) = self.peers.lock().get_mut(&link.peer) {
             peer.reported = links
                 .into_iter()
@@ -268,7 +269,7 @@ impl PeerTable {
     /// Returns the peer incarnations whose link is silent or lost and to which no other peer
     /// reports a link. Returns nothing if this node has several peers and no healthy link at all,
     /// because it may itself be isolated.
-    pub(crate) fn unheard(&self) -> Vec<(NodeId, u64)> {
+    pub(crate) fn silent_peers(&self) -> Vec<(NodeId, u64)> {
         let peers = self.peers.lock();
         let silent = peers.iter().filter_map(|(node, peer)| match &peer.link {
             Some(link) if link.is_healthy() => None,
@@ -279,37 +280,37 @@ impl PeerTable {
         if silent.is_empty() || (peers.len() > 1 && !peers.values().any(Peer::is_healthy)) {
             return Vec::new();
         }
-        let helpers = || peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
-        let unheard = silent
+        let reporters = || peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
+        let unreachable = silent
             .into_iter()
-            .filter(|(node, _)| !helpers().any(|peer| peer.reported.contains_key(*node)));
-        unheard.map(|(node, incarnation)| (node.clone(), incarnation)).collect()
+            .filter(|(node, _)| !reporters().any(|peer| peer.reported.contains_key(*node)));
+        unreachable.map(|(node, incarnation)| (node.clone(), incarnation)).collect()
     }
 
-    /// Returns the routes to `target`, or `None` if it is unknown. `drains` returns whether a node
-    /// is draining.
+    /// Returns the routes to `target`, or `None` if it is unknown. `is_draining` returns whether a
+    /// node is draining.
     pub(crate) fn routes(
         &self,
         target: &NodeId,
-        drains: impl Fn(&NodeId) -> bool,
+        is_draining: impl Fn(&NodeId) -> bool,
     ) -> Option<Routes> {
         let peers = self.peers.lock();
         let peer = peers.get(target)?;
         let legs = peers.iter().filter_map(|(via, relay)| {
             let link = relay.link.as_ref().filter(|link| link.is_healthy())?;
-            let theirs = *relay.reported.get(target).filter(|_| relay.has_reported())?;
+            let from_relay = *relay.reported.get(target).filter(|_| relay.has_reported())?;
             Some(RelayCandidate {
                 via: via.clone(),
-                mine: link.rtt(),
-                theirs,
-                draining: drains(via),
+                to_relay: link.rtt(),
+                from_relay,
+                draining: is_draining(via),
             })
         });
         Some(Routes {
             direct: peer.link.clone(),
             detours: detours(self.me.region, target, legs),
             broken: peer.failures > 0 || peer.lost.is_some(),
-            why: peer.why.clone(),
+            last_error: peer.last_error.clone(),
         })
     }
 
@@ -360,42 +361,42 @@ impl LinkPriority {
 /// Returns whether a new link replaces the active one. A newer incarnation of the peer wins, and so
 /// does a link whose dialer reports the active one as lost. Otherwise both nodes dialed at the same
 /// time, and the link dialed by the smaller id wins.
-fn replaces(new: &LinkPriority, kept: &LinkPriority, lost: Option<u64>) -> bool {
-    if new.incarnation != kept.incarnation {
-        return new.incarnation > kept.incarnation;
+fn replaces(new: &LinkPriority, active: &LinkPriority, lost: Option<u64>) -> bool {
+    if new.incarnation != active.incarnation {
+        return new.incarnation > active.incarnation;
     }
-    lost == Some(kept.id) || new.dialled_by_smaller || !kept.dialled_by_smaller
+    lost == Some(active.id) || new.dialled_by_smaller || !active.dialled_by_smaller
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn facts(id: u64, incarnation: u64, dialled_by_smaller: bool) -> LinkPriority {
+    fn priority(id: u64, incarnation: u64, dialled_by_smaller: bool) -> LinkPriority {
         LinkPriority { id, incarnation, dialled_by_smaller }
     }
 
     #[test]
     fn simultaneous_dials_keep_the_link_of_the_smaller_id_in_either_order() {
-        let (smaller, larger) = (facts(1, 1, true), facts(2, 1, false));
+        let (smaller, larger) = (priority(1, 1, true), priority(2, 1, false));
         assert!(replaces(&smaller, &larger, None));
         assert!(!replaces(&larger, &smaller, None));
     }
 
     #[test]
     fn a_new_link_wins_if_its_dialer_reports_the_active_link_as_lost() {
-        let (kept, new) = (facts(1, 1, true), facts(2, 1, false));
-        assert!(replaces(&new, &kept, Some(1)));
+        let (active, new) = (priority(1, 1, true), priority(2, 1, false));
+        assert!(replaces(&new, &active, Some(1)));
         assert!(
-            !replaces(&new, &kept, Some(77)),
+            !replaces(&new, &active, Some(77)),
             "the dialer lost an older link, so this is a simultaneous dial"
         );
     }
 
     #[test]
     fn the_newer_incarnation_always_wins() {
-        assert!(replaces(&facts(2, 2, false), &facts(1, 1, true), None));
-        assert!(!replaces(&facts(2, 1, true), &facts(1, 2, false), Some(1)));
+        assert!(replaces(&priority(2, 2, false), &priority(1, 1, true), None));
+        assert!(!replaces(&priority(2, 1, true), &priority(1, 2, false), Some(1)));
     }
 
     #[test]
@@ -417,9 +418,9 @@ mod tests {
         );
         peers.add_learned(&peer, 6, second);
         assert_eq!(peers.address(&peer), Some(second));
-        assert!(peers.failed(&peer, "no answer".to_owned()));
+        assert!(peers.on_dial_failed(&peer, "no answer".to_owned()));
         assert_eq!(peers.address(&peer), Some(configured));
-        assert!(!peers.failed(&peer, "no answer".to_owned()));
+        assert!(!peers.on_dial_failed(&peer, "no answer".to_owned()));
         assert_eq!(peers.address(&peer), Some(second));
     }
 

@@ -24,10 +24,10 @@ pub enum IdentityError {
     #[error("the certificate must name one node as hearth://mesh/r1/core/2; it names {0}")]
     Name(String),
     /// The certificate belongs to a different node.
-    #[error("the certificate is that of {proven}, not of {expected}")]
-    Other {
+    #[error("the certificate is that of {actual}, not of {expected}")]
+    WrongNode {
         /// The node id in the certificate.
-        proven: NodeId,
+        actual: NodeId,
         /// The expected node id.
         expected: NodeId,
     },
@@ -77,7 +77,7 @@ pub(crate) fn normalize_serial(serial: &str) -> String {
 }
 
 /// Returns when the certificate expires, in seconds since the Unix epoch.
-pub(crate) fn ends_at(cert: &CertificateDer<'_>) -> Result<u64, IdentityError> {
+pub(crate) fn expires_at(cert: &CertificateDer<'_>) -> Result<u64, IdentityError> {
     let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
     Ok(u64::try_from(cert.validity().not_after.timestamp()).unwrap_or_default())
 }
@@ -98,8 +98,8 @@ mod tests {
 
     #[test]
     fn a_certificate_must_contain_exactly_one_node_id() {
-        let proven = node_of(&certificate(&["https://elsewhere/", "hearth://mesh/r1/core/2"]));
-        assert_eq!(proven.unwrap().to_string(), "r1/core/2");
+        let actual = node_of(&certificate(&["https://elsewhere/", "hearth://mesh/r1/core/2"]));
+        assert_eq!(actual.unwrap().to_string(), "r1/core/2");
         for bad in [
             &[][..],
             &["hearth://mesh/r1/core/2", "hearth://mesh/r1/core/3"],
@@ -119,10 +119,10 @@ mod tests {
             to: u8,
         ) {
             let _ = node_of(&CertificateDer::from(bytes));
-            let mut near = certificate(&["hearth://mesh/r1/core/2"]).to_vec();
-            let at = at % near.len();
-            near[at] = to;
-            let _ = node_of(&CertificateDer::from(near));
+            let mut corrupted = certificate(&["hearth://mesh/r1/core/2"]).to_vec();
+            let at = at % corrupted.len();
+            corrupted[at] = to;
+            let _ = node_of(&CertificateDer::from(corrupted));
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, Chain, Join};
 pub(crate) struct RawStream {
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
-    pub(crate) ahead: Bytes,
+    pub(crate) buffered: Bytes,
 }
 
 /// A [`RawStream`] as a single duplex byte stream.
@@ -19,6 +19,6 @@ pub(crate) type Pipe = Join<Chain<Cursor<Bytes>, RecvStream>, SendStream>;
 
 impl RawStream {
     pub(crate) fn into_pipe(self) -> Pipe {
-        tokio::io::join(Cursor::new(self.ahead).chain(self.recv), self.send)
+        tokio::io::join(Cursor::new(self.buffered).chain(self.recv), self.send)
     }
 }

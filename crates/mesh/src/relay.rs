@@ -25,7 +25,7 @@ use crate::streams::{self, HEADER_TIMEOUT};
 use crate::tls;
 
 /// Maximum number of chunks forwarded per read.
-const CHUNKS_AT_ONCE: usize = 32;
+const READ_CHUNKS_MAX: usize = 32;
 /// Timeout for the relay to open a stream on its link to the target.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -43,7 +43,7 @@ pub(crate) enum RelayError {
     #[error("end-to-end TLS: {0}")]
     Tls(#[from] std::io::Error),
     #[error("unexpected stream type or header on a relayed channel")]
-    NotPlain,
+    UnexpectedStream,
 }
 
 /// Opens a channel to `target` through the relay `via`. Takes one round trip to the target. The
@@ -57,18 +57,23 @@ pub(crate) async fn open(
     let (send, recv) = via.connection.open_bi().await?;
     let mut outer = Channel::direct(via.peer.clone(), send, recv, None);
     outer.halves().0.send(StreamHeader::Relay(target.clone()).to_bytes()).await?;
-    let raw = outer.into_raw().ok_or(RelayError::NotPlain)?;
+    let raw = outer.into_raw().ok_or(RelayError::UnexpectedStream)?;
     let connector = TlsConnector::from(Arc::new(ctx.tls().relayed_client(target)?));
     let name = ServerName::try_from(tls::SERVER_NAME).expect("the constant is a valid server name");
     let tunnel = connector.connect(name, raw.into_pipe()).await?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
     channel.halves().0.send(open_header(ctx, purpose)).await?;
     let link = ctx.peers.link(target);
-    Ok(channel.with_features(link.map(|link| ctx.features.shared_with(&link.features))))
+    Ok(channel.with_features(link.map(|link| ctx.features.intersection(&link.features))))
 }
 
 /// Acts as the relay: forwards a stream between `from` and `target` until both ends have closed it.
-pub(crate) async fn carry(ctx: &NodeContext, from: &Arc<Link>, target: &NodeId, channel: Channel) {
+pub(crate) async fn forward(
+    ctx: &NodeContext,
+    from: &Arc<Link>,
+    target: &NodeId,
+    channel: Channel,
+) {
     let Ok(_permit) = ctx.relays.try_acquire() else {
         tracing::warn!(node = %ctx.node, peer = %from.peer, %target, "too many relayed channels, rejecting a new one");
         return channel.refuse(codes::BUSY);
@@ -87,7 +92,7 @@ pub(crate) async fn carry(ctx: &NodeContext, from: &Arc<Link>, target: &NodeId, 
     };
     let Some(inbound) = channel.into_raw() else { return };
     tracing::debug!(node = %ctx.node, peer = %from.peer, %target, "relaying");
-    if !inbound.ahead.is_empty() && outbound.send.write_chunk(inbound.ahead).await.is_err() {
+    if !inbound.buffered.is_empty() && outbound.send.write_chunk(inbound.buffered).await.is_err() {
         return;
     }
     tokio::join!(pump(inbound.recv, outbound.send), pump(outbound.recv, inbound.send));
@@ -99,7 +104,7 @@ async fn pump(mut from: RecvStream, mut to: SendStream) {
     let stopped = to.stopped();
     tokio::pin!(stopped);
     loop {
-        let mut chunks = [const { Bytes::new() }; CHUNKS_AT_ONCE];
+        let mut chunks = [const { Bytes::new() }; READ_CHUNKS_MAX];
         let read = tokio::select! {
             read = from.read_chunks(&mut chunks) => read,
             code = &mut stopped => {
@@ -153,9 +158,9 @@ pub(crate) async fn accept_relayed(
     };
     if peer != *origin {
         tracing::warn!(node = %ctx.node, via = %via.peer, %origin, proven = %peer, "the origin reported by the relay does not match the certificate");
-        return channel.refuse(codes::CLAIM);
+        return channel.refuse(codes::ID_MISMATCH);
     }
-    ctx.arrive((peer, purpose, channel));
+    ctx.enqueue_incoming((peer, purpose, channel));
 }
 
 async fn handshake(
@@ -163,18 +168,18 @@ async fn handshake(
     via: &Arc<Link>,
     channel: Channel,
 ) -> Result<(NodeId, Purpose, Channel), RelayError> {
-    let raw = channel.into_raw().ok_or(RelayError::NotPlain)?;
+    let raw = channel.into_raw().ok_or(RelayError::UnexpectedStream)?;
     let acceptor = TlsAcceptor::from(Arc::new(ctx.tls().relayed_server()?));
     let tunnel = acceptor.accept(raw.into_pipe()).await?;
     let peer_chain = tunnel.get_ref().1.peer_certificates();
-    let peer = tls::proven(peer_chain)?;
+    let peer = tls::verified_id(peer_chain)?;
     ctx.admission().check(&peer, peer_chain.and_then(|chain| chain.first()))?;
     let mut channel = Channel::relayed(peer.clone(), TlsStream::Server(tunnel), via.hold());
     match streams::read_header(&mut channel).await {
         Ok(StreamHeader::Open { purpose, features }) => {
-            let shared = ctx.features.shared_with(&features);
+            let shared = ctx.features.intersection(&features);
             Ok((peer, purpose, channel.with_features(Some(shared))))
         }
-        _ => Err(RelayError::NotPlain),
+        _ => Err(RelayError::UnexpectedStream),
     }
 }

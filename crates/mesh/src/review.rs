@@ -27,13 +27,13 @@ pub(crate) fn admit(
 
 /// Closes links whose peer is no longer admitted or trusted. Wakes the dial tasks of unlisted peers
 /// so that they exit.
-pub(crate) fn review(ctx: &NodeContext) {
+pub(crate) fn recheck_links(ctx: &NodeContext) {
     let (admission, tls) = (ctx.admission(), ctx.tls());
     for link in ctx.peers.links() {
         let chain = peer_chain(&link.connection);
         let chain = chain.as_deref().unwrap_or_default();
         let checked = admission.check(&link.peer, chain.first()).and_then(|()| {
-            let trusted = tls::still_proves(&tls, chain);
+            let trusted = tls::verify_chain(&tls, chain);
             trusted.map_err(|_| NotAdmitted::Distrusted(link.peer.clone()))
         });
         if let Err(error) = checked {
@@ -41,8 +41,8 @@ pub(crate) fn review(ctx: &NodeContext) {
             refuse(&link.connection, &error);
         }
     }
-    for node in ctx.peers.nodes().iter().filter(|node| !admission.names(node)) {
-        ctx.peers.wanted(node).notify_one();
+    for node in ctx.peers.nodes().iter().filter(|node| !admission.allows(node)) {
+        ctx.peers.dial_signal(node).notify_one();
     }
 }
 

@@ -11,9 +11,9 @@ pub(crate) struct RelayCandidate {
     /// The relay's id.
     pub(crate) via: NodeId,
     /// Round-trip time from this node to the relay, over a healthy link.
-    pub(crate) mine: Duration,
+    pub(crate) to_relay: Duration,
     /// Round-trip time from the relay to the target, as recently reported by the relay.
-    pub(crate) theirs: Duration,
+    pub(crate) from_relay: Duration,
     /// Whether the relay is draining.
     pub(crate) draining: bool,
 }
@@ -32,25 +32,29 @@ pub(crate) struct Detour {
 /// measurements are noisy.
 const DETOUR_GAIN: Duration = Duration::from_millis(10);
 
-/// Returns the relayed routes from `here` to `target`, best first: draining relays last, and
+/// Returns the relayed routes from `local` to `target`, best first: draining relays last, and
 /// otherwise by round-trip time. A relay must be in a third region, so that its links fail
 /// independently of the direct one.
 pub(crate) fn detours(
-    here: RegionId,
+    local: RegionId,
     target: &NodeId,
     legs: impl IntoIterator<Item = RelayCandidate>,
 ) -> Vec<Detour> {
     let mut detours: Vec<Detour> = legs
         .into_iter()
-        .filter(|leg| leg.via.region != here && leg.via.region != target.region)
-        .map(|leg| Detour { via: leg.via, rtt: leg.mine + leg.theirs, draining: leg.draining })
+        .filter(|leg| leg.via.region != local && leg.via.region != target.region)
+        .map(|leg| Detour {
+            via: leg.via,
+            rtt: leg.to_relay + leg.from_relay,
+            draining: leg.draining,
+        })
         .collect();
     detours.sort_by(|a, b| (a.draining, a.rtt, &a.via).cmp(&(b.draining, b.rtt, &b.via)));
     detours
 }
 
 /// Returns whether a relayed route is fast enough to be preferred over a healthy direct link.
-pub(crate) fn is_worth_it(direct: Duration, detour: Duration) -> bool {
+pub(crate) fn prefers_detour(direct: Duration, detour: Duration) -> bool {
     detour + DETOUR_GAIN < direct && detour * 5 < direct * 4
 }
 
@@ -58,14 +62,22 @@ pub(crate) fn is_worth_it(direct: Duration, detour: Duration) -> bool {
 mod tests {
     use super::*;
 
-    fn leg(via: &str, mine: u64, theirs: u64, draining: bool) -> RelayCandidate {
+    fn leg(via: &str, to_relay: u64, from_relay: u64, draining: bool) -> RelayCandidate {
         let ms = Duration::from_millis;
-        RelayCandidate { via: via.parse().unwrap(), mine: ms(mine), theirs: ms(theirs), draining }
+        RelayCandidate {
+            via: via.parse().unwrap(),
+            to_relay: ms(to_relay),
+            from_relay: ms(from_relay),
+            draining,
+        }
     }
 
-    fn ways(legs: Vec<RelayCandidate>) -> Vec<String> {
+    fn relays(legs: Vec<RelayCandidate>) -> Vec<String> {
         let target = "r3/core/1".parse().unwrap();
-        detours(RegionId(1), &target, legs).into_iter().map(|way| way.via.to_string()).collect()
+        detours(RegionId(1), &target, legs)
+            .into_iter()
+            .map(|detour| detour.via.to_string())
+            .collect()
     }
 
     #[test]
@@ -75,21 +87,21 @@ mod tests {
             leg("r4/core/1", 40, 20, false),
             leg("r5/edge/1", 1, 1, true),
         ];
-        assert_eq!(ways(legs), ["r4/core/1", "r2/core/1", "r5/edge/1"]);
+        assert_eq!(relays(legs), ["r4/core/1", "r2/core/1", "r5/edge/1"]);
     }
 
     #[test]
     fn only_nodes_in_a_third_region_act_as_relays() {
         assert!(
-            ways(vec![leg("r1/core/2", 1, 1, false), leg("r3/core/2", 1, 1, false)]).is_empty()
+            relays(vec![leg("r1/core/2", 1, 1, false), leg("r3/core/2", 1, 1, false)]).is_empty()
         );
     }
 
     #[test]
     fn a_detour_must_be_clearly_shorter() {
         let ms = Duration::from_millis;
-        assert!(is_worth_it(ms(200), ms(100)));
-        assert!(!is_worth_it(ms(200), ms(170)), "the gain is below 20%");
-        assert!(!is_worth_it(ms(12), ms(4)), "the gain is below 10 ms");
+        assert!(prefers_detour(ms(200), ms(100)));
+        assert!(!prefers_detour(ms(200), ms(170)), "the gain is below 20%");
+        assert!(!prefers_detour(ms(12), ms(4)), "the gain is below 10 ms");
     }
 }

@@ -28,11 +28,11 @@ pub(crate) async fn serve(
     let mut channel = Channel::direct(link.peer.clone(), send, recv, Some(link.hold()));
     let refusal = match timeout(HEADER_TIMEOUT, read_header(&mut channel)).await {
         Ok(Ok(StreamHeader::Open { purpose, features })) => {
-            let channel = channel.with_features(Some(ctx.features.shared_with(&features)));
-            return ctx.arrive((link.peer.clone(), purpose, channel));
+            let channel = channel.with_features(Some(ctx.features.intersection(&features)));
+            return ctx.enqueue_incoming((link.peer.clone(), purpose, channel));
         }
         Ok(Ok(StreamHeader::Relay(target))) => {
-            return relay::carry(&ctx, &link, &target, channel).await;
+            return relay::forward(&ctx, &link, &target, channel).await;
         }
         Ok(Ok(StreamHeader::Relayed(origin))) => {
             return relay::accept_relayed(&ctx, &link, &origin, channel).await;
@@ -41,8 +41,8 @@ pub(crate) async fn serve(
         Ok(Ok(StreamHeader::Control)) | Err(_) => codes::PROTOCOL,
         Ok(Err(_)) => codes::MALFORMED,
     };
-    let (node, peer, why) = (&ctx.node, &link.peer, codes::name(refusal));
-    tracing::warn!(%node, %peer, why, "rejected a stream");
+    let (node, peer, reason) = (&ctx.node, &link.peer, codes::name(refusal));
+    tracing::warn!(%node, %peer, reason, "rejected a stream");
     channel.refuse(refusal);
 }
 

@@ -37,15 +37,15 @@ pub(crate) struct Tls {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
     identity: Identity,
-    clients: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Tls {
     /// Creates the builder for `identity`, which must belong to `node`.
     pub(crate) fn new(node: &NodeId, identity: Identity) -> Result<Self, IdentityError> {
-        let proven = identity.node()?;
-        if proven != *node {
-            return Err(IdentityError::Other { proven, expected: node.clone() });
+        let actual = identity.node()?;
+        if actual != *node {
+            return Err(IdentityError::WrongNode { actual, expected: node.clone() });
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
@@ -56,7 +56,12 @@ impl Tls {
         let chain = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(|error| IdentityError::Tls(error.to_string()))?;
-        let tls = Self { provider, roots, identity, clients: Arc::new(AnyNodeVerifier { chain }) };
+        let tls = Self {
+            provider,
+            roots,
+            identity,
+            client_verifier: Arc::new(AnyNodeVerifier { chain }),
+        };
         tls.server(wire::version::ALPN)?;
         tls.client(node, wire::version::ALPN)?;
         Ok(tls)
@@ -90,8 +95,12 @@ impl Tls {
     }
 
     /// Returns when this node's certificate expires, in seconds since the Unix epoch.
-    pub(crate) fn ends_at(&self) -> u64 {
-        self.identity.chain.first().and_then(|leaf| proof::ends_at(leaf).ok()).unwrap_or_default()
+    pub(crate) fn expires_at(&self) -> u64 {
+        self.identity
+            .chain
+            .first()
+            .and_then(|leaf| proof::expires_at(leaf).ok())
+            .unwrap_or_default()
     }
 
     fn client(&self, expected: &NodeId, alpn: &[u8]) -> Result<ClientConfig, IdentityError> {
@@ -117,7 +126,7 @@ impl Tls {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&version::TLS13])
             .map_err(unusable)?
-            .with_client_cert_verifier(self.clients.clone())
+            .with_client_cert_verifier(self.client_verifier.clone())
             .with_single_cert(self.identity.chain.clone(), self.identity.key.clone_key())
             .map_err(unusable)?;
         config.alpn_protocols = vec![alpn.to_vec()];
@@ -148,14 +157,16 @@ impl std::fmt::Debug for Refused {
 }
 
 /// Returns the peer's node id from the certificates that a completed handshake has verified.
-pub(crate) fn proven(certificates: Option<&[CertificateDer<'_>]>) -> Result<NodeId, IdentityError> {
+pub(crate) fn verified_id(
+    certificates: Option<&[CertificateDer<'_>]>,
+) -> Result<NodeId, IdentityError> {
     proof::node_of(certificates.and_then(|chain| chain.first()).ok_or(IdentityError::Malformed)?)
 }
 
 /// Checks whether this chain would currently be accepted from a dialer.
-pub(crate) fn still_proves(tls: &Tls, chain: &[CertificateDer<'_>]) -> Result<(), IdentityError> {
+pub(crate) fn verify_chain(tls: &Tls, chain: &[CertificateDer<'_>]) -> Result<(), IdentityError> {
     let (leaf, rest) = chain.split_first().ok_or(IdentityError::Malformed)?;
-    tls.clients.verify_client_cert(leaf, rest, UnixTime::now()).map(drop).map_err(unusable)
+    tls.client_verifier.verify_client_cert(leaf, rest, UnixTime::now()).map(drop).map_err(unusable)
 }
 
 /// A server certificate verifier that accepts only the expected node.
@@ -183,9 +194,12 @@ impl ServerCertVerifier for ExpectedNodeVerifier {
             now,
             self.algorithms.all,
         )?;
-        let proven = proof::node_of(end_entity).map_err(refused)?;
-        if proven != self.expected {
-            return Err(refused(IdentityError::Other { proven, expected: self.expected.clone() }));
+        let actual = proof::node_of(end_entity).map_err(refused)?;
+        if actual != self.expected {
+            return Err(refused(IdentityError::WrongNode {
+                actual,
+                expected: self.expected.clone(),
+            }));
         }
         Ok(ServerCertVerified::assertion())
     }

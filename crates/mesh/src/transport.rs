@@ -63,9 +63,9 @@ pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
 /// simulations are deterministic.
 pub(crate) fn endpoint(secret: &[u8; 32], incarnation: u64, seed: u64) -> EndpointConfig {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
-    let derive = |what: &[u8]| {
+    let derive = |label: &[u8]| {
         let mut derived = [0; 32];
-        derived.copy_from_slice(hmac::sign(&key, what).as_ref());
+        derived.copy_from_slice(hmac::sign(&key, label).as_ref());
         derived
     };
     let reset = hmac::Key::new(hmac::HMAC_SHA256, &derive(b"stateless reset"));

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const TOLERANCE: i64 = 60_000;
 /// A drift of the wall clock against the monotonic clock of more than this between two samples
 /// counts as a jump, in milliseconds.
-const LEAP: i64 = 2_000;
+const JUMP_MS: i64 = 2_000;
 
 /// The wall clock, corrected against the peers' clocks. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,24 +46,24 @@ impl WallClock {
         fail::fail_point!("own-clock-is-enough", |_| clock::unix_ms());
         let state = self.state.lock();
         let (wall, expected) = (clock::unix_ms(), state.expected());
-        let has_leapt = signed_difference(wall, expected).abs() > LEAP;
-        let now = if has_leapt { expected } else { wall };
+        let has_jumped = signed_difference(wall, expected).abs() > JUMP_MS;
+        let now = if has_jumped { expected } else { wall };
         now.saturating_add_signed(state.correction)
     }
 
     /// Samples this machine's clock and returns how far it has jumped, in milliseconds.
     pub(crate) fn sample(&self) -> i64 {
         let mut state = self.state.lock();
-        let leapt = signed_difference(clock::unix_ms(), state.expected());
+        let jump_ms = signed_difference(clock::unix_ms(), state.expected());
         state.last_sample = (clock::unix_ms(), Instant::now());
         // The caller applies a jump to the peers' offsets, which keeps the time correct until their
         // next reports.
-        let is_leap = leapt.abs() > LEAP;
-        if is_leap { leapt } else { 0 }
+        let is_jump = jump_ms.abs() > JUMP_MS;
+        if is_jump { jump_ms } else { 0 }
     }
 
-    pub(crate) fn correct(&self, ahead: i64) {
-        self.state.lock().correction = if ahead.abs() > TOLERANCE { -ahead } else { 0 };
+    pub(crate) fn correct(&self, skew_ms: i64) {
+        self.state.lock().correction = if skew_ms.abs() > TOLERANCE { -skew_ms } else { 0 };
     }
 }
 

@@ -47,7 +47,7 @@ impl ConditionedNet {
 impl Net for ConditionedNet {
     fn udp(&self, bind: SocketAddr) -> io::Result<Udp> {
         let socket = udp_socket(bind)?;
-        let gate = self.conditions.place(socket.local_addr()?, self.region);
+        let gate = self.conditions.register(socket.local_addr()?, self.region);
         if self.delays {
             return Ok(Udp::Virtual(Box::new(DelayedUdp::start(socket, gate)?)));
         }
@@ -73,14 +73,14 @@ struct DelayedUdp {
     socket: Arc<UdpSocket>,
     gate: Gate,
     queue: Arc<Queue>,
-    carrier: tokio::task::JoinHandle<()>,
+    sender_task: tokio::task::JoinHandle<()>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     pending: Mutex<DelayHeap>,
     /// Notified when a new datagram is due earlier than all queued ones.
-    sooner: Notify,
+    wakeup: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -133,20 +133,20 @@ impl DelayedUdp {
     fn start(socket: std::net::UdpSocket, gate: Gate) -> io::Result<Self> {
         let socket = Arc::new(UdpSocket::from_std(socket)?);
         let queue = Arc::new(Queue::default());
-        let carrier = tokio::spawn(carry(socket.clone(), queue.clone()));
-        Ok(Self { socket, gate, queue, carrier })
+        let sender_task = tokio::spawn(send_delayed(socket.clone(), queue.clone()));
+        Ok(Self { socket, gate, queue, sender_task })
     }
 }
 
 /// Sends the queued datagrams in order as they become due.
-async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
+async fn send_delayed(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
     loop {
         let next = queue.pending.lock().heap.peek().map(|Reverse(delayed)| delayed.due);
         match next {
-            None => queue.sooner.notified().await,
+            None => queue.wakeup.notified().await,
             Some(due) => tokio::select! {
                 () = tokio::time::sleep_until(due) => {}
-                () = queue.sooner.notified() => continue,
+                () = queue.wakeup.notified() => continue,
             },
         }
         let now = Instant::now();
@@ -172,7 +172,7 @@ impl VirtualUdp for DelayedUdp {
                     let region = conditions.region_of(to).unwrap_or(self.gate.region());
                     if self.queue.pending.lock().push(region, Instant::now() + delay, to, datagram)
                     {
-                        self.queue.sooner.notify_one();
+                        self.queue.wakeup.notify_one();
                     }
                 }
             }
@@ -208,7 +208,7 @@ impl VirtualUdp for DelayedUdp {
 
 impl Drop for DelayedUdp {
     fn drop(&mut self) {
-        self.carrier.abort();
+        self.sender_task.abort();
     }
 }
 
@@ -255,7 +255,7 @@ mod tests {
         let conditions = Conditions::new(1);
         let (far, to) = socket(&conditions, 2);
         let near = udp_socket("127.0.0.1:0".parse().unwrap()).unwrap();
-        let gate = conditions.place(near.local_addr().unwrap(), 1);
+        let gate = conditions.register(near.local_addr().unwrap(), 1);
         let near = DelayedUdp::start(near, gate).unwrap();
         conditions.set_delay(1, 2, Duration::from_millis(20));
         near.send(to, b"under way").unwrap();

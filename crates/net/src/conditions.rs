@@ -30,7 +30,7 @@ pub struct Conditions {
 
 struct Shared {
     /// True if no link is cut or lossy, so that received datagrams need no lookup.
-    clear: AtomicBool,
+    is_clear: AtomicBool,
     table: RwLock<Table>,
     rng: Mutex<StdRng>,
 }
@@ -39,7 +39,7 @@ struct Shared {
 struct Table {
     /// Region and registration number of each address. The number keeps a stale registration from
     /// removing its successor.
-    places: HashMap<SocketAddr, (u16, u64)>,
+    regions: HashMap<SocketAddr, (u16, u64)>,
     registrations: u64,
     links: HashMap<(u16, u16), Link>,
 }
@@ -65,7 +65,7 @@ impl Conditions {
     pub fn new(seed: u64) -> Self {
         Self {
             shared: Arc::new(Shared {
-                clear: AtomicBool::new(true),
+                is_clear: AtomicBool::new(true),
                 table: RwLock::default(),
                 rng: Mutex::new(StdRng::seed_from_u64(seed)),
             }),
@@ -98,19 +98,19 @@ impl Conditions {
         self.read(|table| table.links.get(&pair(a, b)).copied().unwrap_or_default())
     }
 
-    /// Returns the region of an address registered with [`Conditions::place`].
+    /// Returns the region of an address registered with [`Conditions::register`].
     #[must_use]
     pub fn region_of(&self, addr: SocketAddr) -> Option<u16> {
-        self.read(|table| table.places.get(&addr).map(|(region, _)| *region))
+        self.read(|table| table.regions.get(&addr).map(|(region, _)| *region))
     }
 
     /// Registers `addr` in `region` until the returned [`Gate`] is dropped.
     #[must_use]
-    pub fn place(&self, addr: SocketAddr, region: u16) -> Gate {
+    pub fn register(&self, addr: SocketAddr, region: u16) -> Gate {
         let mut table = self.shared.table.write();
         table.registrations += 1;
         let registration = table.registrations;
-        table.places.insert(addr, (region, registration));
+        table.regions.insert(addr, (region, registration));
         Gate { conditions: self.clone(), addr, region, registration }
     }
 
@@ -119,7 +119,7 @@ impl Conditions {
     #[must_use]
     pub fn delivery(&self, region: u16, other: SocketAddr) -> Delivery {
         let link = self.read(|table| {
-            let (other, _) = *table.places.get(&other)?;
+            let (other, _) = *table.regions.get(&other)?;
             table.links.get(&pair(region, other)).copied()
         });
         let Some(link) = link else { return Delivery::Arrives(Duration::ZERO) };
@@ -133,15 +133,15 @@ impl Conditions {
         self.shared.rng.lock().random()
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Table) -> T) -> T {
-        look(&self.shared.table.read())
+    fn read<T>(&self, f: impl FnOnce(&Table) -> T) -> T {
+        f(&self.shared.table.read())
     }
 
     fn change(&self, a: u16, b: u16, change: impl FnOnce(&mut Link)) {
         let mut table = self.shared.table.write();
         change(table.links.entry(pair(a, b)).or_default());
-        let clear = table.links.values().all(|link| !link.cut && link.loss == 0.0);
-        self.shared.clear.store(clear, Ordering::Release);
+        let is_clear = table.links.values().all(|link| !link.cut && link.loss == 0.0);
+        self.shared.is_clear.store(is_clear, Ordering::Release);
     }
 }
 
@@ -168,7 +168,7 @@ impl Gate {
     /// call it once per datagram.
     #[must_use]
     pub fn passes(&self, from: SocketAddr) -> bool {
-        self.conditions.shared.clear.load(Ordering::Acquire)
+        self.conditions.shared.is_clear.load(Ordering::Acquire)
             || self.conditions.delivery(self.region, from) != Delivery::Lost
     }
 
@@ -176,7 +176,7 @@ impl Gate {
     /// was already sampled by the sender.
     #[must_use]
     pub fn is_cut(&self, from: SocketAddr) -> bool {
-        if self.conditions.shared.clear.load(Ordering::Acquire) {
+        if self.conditions.shared.is_clear.load(Ordering::Acquire) {
             return false;
         }
         self.conditions
@@ -199,11 +199,11 @@ impl Drop for Gate {
     fn drop(&mut self) {
         let mut table = self.conditions.shared.table.write();
         if table
-            .places
+            .regions
             .get(&self.addr)
             .is_some_and(|(_, registration)| *registration == self.registration)
         {
-            table.places.remove(&self.addr);
+            table.regions.remove(&self.addr);
         }
     }
 }
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn a_cut_applies_in_both_directions_until_healed_and_keeps_the_delay() {
         let conditions = Conditions::new(1);
-        let (one, two) = (conditions.place(addr(1), 1), conditions.place(addr(2), 2));
+        let (one, two) = (conditions.register(addr(1), 1), conditions.register(addr(2), 2));
         conditions.set_delay(2, 1, Duration::from_millis(40));
         conditions.cut(1, 2);
         assert!(!one.passes(addr(2)) && !two.passes(addr(1)) && one.is_cut(addr(2)));
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn datagrams_within_a_region_and_from_unregistered_addresses_pass() {
         let conditions = Conditions::new(1);
-        let (one, _same) = (conditions.place(addr(1), 1), conditions.place(addr(2), 1));
+        let (one, _same) = (conditions.register(addr(1), 1), conditions.register(addr(2), 1));
         conditions.cut(1, 2);
         assert!(one.passes(addr(2)) && one.passes(addr(99)));
     }
@@ -241,7 +241,7 @@ mod tests {
     fn the_seed_determines_packet_loss() {
         let drawn = |seed| {
             let conditions = Conditions::new(seed);
-            let (one, _two) = (conditions.place(addr(1), 1), conditions.place(addr(2), 2));
+            let (one, _two) = (conditions.register(addr(1), 1), conditions.register(addr(2), 2));
             conditions.set_loss(1, 2, 0.3);
             (0..1000).map(|_| one.passes(addr(2))).collect::<Vec<_>>()
         };
@@ -254,8 +254,8 @@ mod tests {
     #[test]
     fn dropping_an_old_socket_keeps_the_new_registration_of_its_port() {
         let conditions = Conditions::new(1);
-        let old = conditions.place(addr(1), 1);
-        let _new = conditions.place(addr(1), 2);
+        let old = conditions.register(addr(1), 1);
+        let _new = conditions.register(addr(1), 2);
         drop(old);
         assert_eq!(conditions.region_of(addr(1)), Some(2));
     }

@@ -52,7 +52,7 @@ impl Net for MemoryNet {
         }
         let timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         inboxes.insert(bind, Inbox { queue: BTreeMap::new(), count: 0, timer, reader: None });
-        let gate = self.conditions.place(bind, self.region);
+        let gate = self.conditions.register(bind, self.region);
         Ok(Udp::Virtual(Box::new(Socket { address: bind, gate })))
     }
 

@@ -31,10 +31,10 @@ pub async fn suite(state: &dyn SoftState) {
 }
 
 fn user(name: &str) -> UserKey {
-    UserKey { tenant: name_of("demo"), user: UserId::new(name).expect("valid name") }
+    UserKey { tenant: tenant_id("demo"), user: UserId::new(name).expect("valid name") }
 }
 
-fn name_of(tenant: &str) -> TenantId {
+fn tenant_id(tenant: &str) -> TenantId {
     TenantId::new(tenant).expect("valid name")
 }
 
@@ -61,11 +61,11 @@ async fn sessions_are_listed_until_they_end(state: &dyn SoftState) {
     assert_eq!(state.sessions(&ann).await.expect("call succeeds"), []);
     assert_eq!(state.last_seen(&[user("ann")]).await.expect("call succeeds"), [None]);
     let (phone, web) = (session(&ann, "phone1", 1, 1), session(&ann, "web1", 2, 1));
-    state.keep(&[web.clone(), phone.clone()]).await.expect("write succeeds");
-    state.keep(std::slice::from_ref(&phone)).await.expect("repeated write succeeds");
+    state.register(&[web.clone(), phone.clone()]).await.expect("write succeeds");
+    state.register(std::slice::from_ref(&phone)).await.expect("repeated write succeeds");
     let both = state.sessions(&ann).await.expect("call succeeds");
     assert_eq!(both, [phone.clone(), web.clone()]);
-    state.forget(&[phone]).await.expect("removal succeeds");
+    state.unregister(&[phone]).await.expect("removal succeeds");
     assert_eq!(state.sessions(&ann).await.expect("call succeeds"), [web]);
     let seen = state.last_seen(&[user("nobody"), ann.clone()]).await.expect("call succeeds");
     let devices = state.devices(&ann).await.expect("call succeeds");
@@ -74,32 +74,34 @@ async fn sessions_are_listed_until_they_end(state: &dyn SoftState) {
 }
 
 async fn names_may_have_any_character(state: &dyn SoftState) {
-    let odd =
-        UserKey { tenant: name_of("a:{b}"), user: UserId::new("c/d é%2f*").expect("valid name") };
-    let even = UserKey { tenant: name_of("a:{b}"), user: UserId::new("c").expect("valid name") };
+    let odd = UserKey {
+        tenant: tenant_id("a:{b}"),
+        user: UserId::new("c/d é%2f*").expect("valid name"),
+    };
+    let plain = UserKey { tenant: tenant_id("a:{b}"), user: UserId::new("c").expect("valid name") };
     let open = session(&odd, "mein Gerät {7}", 1, 3);
-    state.keep(std::slice::from_ref(&open)).await.expect("write succeeds");
+    state.register(std::slice::from_ref(&open)).await.expect("write succeeds");
     assert_eq!(state.sessions(&odd).await.expect("call succeeds"), [open]);
-    assert_eq!(state.sessions(&even).await.expect("call succeeds"), []);
+    assert_eq!(state.sessions(&plain).await.expect("call succeeds"), []);
 }
 
 async fn the_session_limit_counts_only_live_edges(state: &dyn SoftState) {
-    let (bob, living) = (user("bob"), BTreeSet::from([run(1), run(2)]));
+    let (bob, live_runs) = (user("bob"), BTreeSet::from([run(1), run(2)]));
     let admit = |device, edge, number| {
-        let (living, session) = (&living, session(&bob, device, edge, number));
-        async move { state.admit(&session, 2, living).await.expect("call succeeds") }
+        let (live_runs, session) = (&live_runs, session(&bob, device, edge, number));
+        async move { state.admit(&session, 2, live_runs).await.expect("call succeeds") }
     };
     assert!(admit("phone1", 3, 1).await, "a session at a dead edge");
     assert!(admit("phone1", 1, 1).await && admit("phone2", 2, 1).await);
     assert!(!admit("phone3", 1, 2).await, "a third phone");
     assert!(admit("phone2", 2, 1).await, "the same session again");
     assert!(admit("web1", 1, 3).await, "another device type");
-    state.forget(&[session(&bob, "phone1", 1, 1)]).await.expect("removal succeeds");
+    state.unregister(&[session(&bob, "phone1", 1, 1)]).await.expect("removal succeeds");
     assert!(admit("phone3", 1, 2).await, "a closed session frees capacity");
     let carol = user("carol");
     let all_at_once = (0..20).map(|number| {
-        let (living, session) = (&living, session(&carol, "phone1", 1, number));
-        async move { state.admit(&session, 5, living).await.expect("call succeeds") }
+        let (live_runs, session) = (&live_runs, session(&carol, "phone1", 1, number));
+        async move { state.admit(&session, 5, live_runs).await.expect("call succeeds") }
     });
     let admitted = join_all(all_at_once).await;
     assert_eq!(admitted.iter().filter(|admitted| **admitted).count(), 5);
@@ -108,7 +110,7 @@ async fn the_session_limit_counts_only_live_edges(state: &dyn SoftState) {
 async fn sessions_and_devices_per_user_are_bounded(state: &dyn SoftState) {
     let dan = user("dan");
     let many: Vec<_> = (0..300).map(|n| session(&dan, &format!("phone{n}"), 1, n)).collect();
-    state.keep(&many).await.expect("sessions are registered");
+    state.register(&many).await.expect("sessions are registered");
     assert_eq!(state.sessions(&dan).await.expect("call succeeds").len(), SESSIONS_MAX);
     assert_eq!(state.devices(&dan).await.expect("call succeeds").len(), SEEN_DEVICES_MAX);
 }
@@ -117,13 +119,13 @@ async fn a_device_is_remembered_until_it_is_forgotten(state: &dyn SoftState) {
     let eve = user("eve");
     let (phone, nameless) = (session(&eve, "phone1", 1, 1), session(&eve, "", 1, 2));
     assert_eq!(nameless.device, None);
-    state.keep(&[phone.clone(), nameless.clone()]).await.expect("sessions are registered");
-    state.forget(&[phone, nameless]).await.expect("sessions are removed");
+    state.register(&[phone.clone(), nameless.clone()]).await.expect("sessions are registered");
+    state.unregister(&[phone, nameless]).await.expect("sessions are removed");
     let devices = state.devices(&eve).await.expect("call succeeds");
     let names: Vec<_> = devices.iter().map(|device| device.device.as_str()).collect();
     assert_eq!(names, ["phone1"], "unnamed devices are not listed");
-    state.forget_device(&eve, &devices[0].device).await.expect("removal succeeds");
-    state.forget(&[session(&eve, "phone1", 1, 1)]).await.expect("removal succeeds");
+    state.remove_device(&eve, &devices[0].device).await.expect("removal succeeds");
+    state.unregister(&[session(&eve, "phone1", 1, 1)]).await.expect("removal succeeds");
     let devices = state.devices(&eve).await.expect("call succeeds");
     assert_eq!(devices, [], "closing the last session does not restore the device");
     assert!(
@@ -133,22 +135,22 @@ async fn a_device_is_remembered_until_it_is_forgotten(state: &dyn SoftState) {
 }
 
 async fn a_run_receives_each_end_request_once(state: &dyn SoftState) {
-    let first = state.beat(&run(1)).await.expect("call succeeds");
-    assert_eq!((first.living, first.end), (BTreeSet::from([run(1)]), vec![]));
-    let second = state.beat(&run(2)).await.expect("call succeeds");
-    assert_eq!(second.living, BTreeSet::from([run(1), run(2)]));
+    let first = state.heartbeat(&run(1)).await.expect("call succeeds");
+    assert_eq!((first.live_runs, first.to_end), (BTreeSet::from([run(1)]), vec![]));
+    let second = state.heartbeat(&run(2)).await.expect("call succeeds");
+    assert_eq!(second.live_runs, BTreeSet::from([run(1), run(2)]));
     state.end_session(&run(1), 7).await.expect("request is recorded");
     state.end_session(&run(1), 8).await.expect("request is recorded");
-    assert_eq!(state.beat(&run(2)).await.expect("call succeeds").end, [0; 0]);
-    assert_eq!(state.beat(&run(1)).await.expect("call succeeds").end, [7, 8]);
-    assert_eq!(state.beat(&run(1)).await.expect("call succeeds").end, [0; 0]);
+    assert_eq!(state.heartbeat(&run(2)).await.expect("call succeeds").to_end, [0; 0]);
+    assert_eq!(state.heartbeat(&run(1)).await.expect("call succeeds").to_end, [7, 8]);
+    assert_eq!(state.heartbeat(&run(1)).await.expect("call succeeds").to_end, [0; 0]);
 }
 
 async fn concurrent_charges_are_all_counted(state: &dyn SoftState) {
     let seconds = Duration::from_secs;
     let charge = |user: &str, kind, cost| {
         let user = UserId::new(user).ok();
-        Charge { tenant: name_of("demo"), user, kind, cost, burst: seconds(50) }
+        Charge { tenant: tenant_id("demo"), user, kind, cost, burst: seconds(50) }
     };
     // The bucket refills a little while the test runs.
     let one_by_one = (0..70).map(|_| async {
@@ -174,27 +176,27 @@ async fn history_pages_are_cached_within_bounds(state: &dyn SoftState) {
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 1 };
     let conversation = |n| ConversationId { kind: ConversationKind::Group, shard, unique: [n; 16] };
     let key = |n, page: usize| PageKey {
-        tenant: name_of("demo"),
+        tenant: tenant_id("demo"),
         conversation: conversation(n),
         page: format!("after {page}"),
     };
     let bytes = Bytes::from_static(b"\0any bytes\xff");
     assert_eq!(state.page(&key(1, 0)).await.expect("call succeeds"), None);
-    state.keep_page(&key(1, 0), bytes.clone()).await.expect("write succeeds");
+    state.put_page(&key(1, 0), bytes.clone()).await.expect("write succeeds");
     assert_eq!(state.page(&key(1, 0)).await.expect("call succeeds"), Some(bytes.clone()));
     assert_eq!(state.page(&key(2, 0)).await.expect("call succeeds"), None);
     let large = Bytes::from(vec![0; PAGE_BYTES_MAX + 1]);
     state
-        .keep_page(&key(1, 1), large)
+        .put_page(&key(1, 1), large)
         .await
         .expect("an oversized page is discarded without an error");
     assert_eq!(state.page(&key(1, 1)).await.expect("call succeeds"), None);
     for page in 0..3 * PAGES_MAX {
-        state.keep_page(&key(1, page), bytes.clone()).await.expect("write succeeds");
+        state.put_page(&key(1, page), bytes.clone()).await.expect("write succeeds");
     }
-    let mut kept = 0;
+    let mut cached = 0;
     for page in 0..3 * PAGES_MAX {
-        kept += usize::from(state.page(&key(1, page)).await.expect("call succeeds").is_some());
+        cached += usize::from(state.page(&key(1, page)).await.expect("call succeeds").is_some());
     }
-    assert!((1..=PAGES_MAX).contains(&kept), "{kept}");
+    assert!((1..=PAGES_MAX).contains(&cached), "{cached}");
 }

@@ -102,9 +102,9 @@ pub struct Device {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatResponse {
     /// All live runs, including the caller.
-    pub living: BTreeSet<EdgeRun>,
+    pub live_runs: BTreeSet<EdgeRun>,
     /// Numbers of the sessions that the caller should end. Each request is delivered once.
-    pub end: Vec<u64>,
+    pub to_end: Vec<u64>,
 }
 
 /// Usage to charge to a token bucket, expressed as time. For example, a bucket that refills at 20
@@ -141,27 +141,27 @@ pub struct PageKey {
 #[async_trait]
 pub trait SoftState: Send + Sync {
     /// Records a heartbeat, which marks the edge run as live for [`RUN_TTL`].
-    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable>;
+    async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable>;
 
     /// Requests that a run end one of its sessions. The run receives the request with its next
     /// heartbeat.
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable>;
 
-    /// Registers a session, unless its user already has `most` other sessions of the same device
-    /// type at `living` runs. Returns false if the session is rejected.
+    /// Registers a session, unless its user already has `limit` other sessions of the same device
+    /// type at `live_runs` runs. Returns false if the session is rejected.
     async fn admit(
         &self,
         session: &SessionEntry,
-        most: u32,
-        living: &BTreeSet<EdgeRun>,
+        limit: u32,
+        live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable>;
 
     /// Registers or refreshes sessions for [`SESSION_TTL`], and updates the last-seen time of their
     /// devices.
-    async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
+    async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
 
     /// Removes sessions that have ended, and updates the last-seen time of their devices.
-    async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
+    async fn unregister(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
 
     /// Returns a user's sessions, sorted.
     async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable>;
@@ -170,7 +170,7 @@ pub trait SoftState: Send + Sync {
     async fn devices(&self, user: &UserKey) -> Result<Vec<Device>, Unavailable>;
 
     /// Removes a device. Its sessions stay registered.
-    async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable>;
+    async fn remove_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable>;
 
     /// Returns when each user was last seen on any device, in milliseconds since the Unix epoch.
     async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable>;
@@ -183,5 +183,5 @@ pub trait SoftState: Send + Sync {
     async fn page(&self, key: &PageKey) -> Result<Option<Bytes>, Unavailable>;
 
     /// Caches a page for other edges, for at most [`PAGE_TTL`].
-    async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable>;
+    async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable>;
 }

@@ -115,8 +115,8 @@ impl<S> Guarded<S> {
 
 #[async_trait]
 impl<S: SoftState> SoftState for Guarded<S> {
-    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
-        self.call("beat", BULK_TIMEOUT, self.inner.beat(run)).await
+    async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
+        self.call("beat", BULK_TIMEOUT, self.inner.heartbeat(run)).await
     }
 
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
@@ -132,12 +132,12 @@ impl<S: SoftState> SoftState for Guarded<S> {
         self.call("admit", TIMEOUT, self.inner.admit(session, sessions_max, live_edges)).await
     }
 
-    async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        self.call("keep", BULK_TIMEOUT, self.inner.keep(sessions)).await
+    async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        self.call("keep", BULK_TIMEOUT, self.inner.register(sessions)).await
     }
 
-    async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        self.call("forget", BULK_TIMEOUT, self.inner.forget(sessions)).await
+    async fn unregister(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        self.call("forget", BULK_TIMEOUT, self.inner.unregister(sessions)).await
     }
 
     async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable> {
@@ -148,8 +148,8 @@ impl<S: SoftState> SoftState for Guarded<S> {
         self.call("devices", TIMEOUT, self.inner.devices(user)).await
     }
 
-    async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
-        self.call("forget_device", TIMEOUT, self.inner.forget_device(user, device)).await
+    async fn remove_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
+        self.call("forget_device", TIMEOUT, self.inner.remove_device(user, device)).await
     }
 
     async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable> {
@@ -164,7 +164,7 @@ impl<S: SoftState> SoftState for Guarded<S> {
         self.call("page", TIMEOUT, self.inner.page(key)).await
     }
 
-    async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
-        self.call("keep_page", TIMEOUT, self.inner.keep_page(key, page)).await
+    async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
+        self.call("keep_page", TIMEOUT, self.inner.put_page(key, page)).await
     }
 }

@@ -89,20 +89,20 @@ impl InProcess {
 }
 
 impl State {
-    fn keep(&mut self, session: &SessionEntry) {
-        self.note_seen(session);
-        let ends = self.now + SESSION_TTL;
+    fn register(&mut self, session: &SessionEntry) {
+        self.touch_device(session);
+        let expiry = self.now + SESSION_TTL;
         let sessions = self.sessions.entry(session.user.clone()).or_default();
-        sessions.insert(session.clone(), ends);
+        sessions.insert(session.clone(), expiry);
         if sessions.len() > SESSIONS_MAX {
-            let first = sessions.iter().min_by_key(|(_, ends)| **ends);
+            let first = sessions.iter().min_by_key(|(_, expiry)| **expiry);
             if let Some(first) = first.map(|(session, _)| session.clone()) {
                 sessions.remove(&first);
             }
         }
     }
 
-    fn note_seen(&mut self, session: &SessionEntry) {
+    fn touch_device(&mut self, session: &SessionEntry) {
         let now = self.now;
         let devices = self.seen.get_or_insert_mut(session.user.clone(), BTreeMap::new);
         devices.insert(session.device.clone(), now);
@@ -117,7 +117,7 @@ impl State {
     fn open_sessions(&mut self, user: &UserKey) -> Vec<SessionEntry> {
         let now = self.now;
         let sessions = self.sessions.get(user).into_iter().flatten();
-        sessions.filter(|(_, ends)| **ends > now).map(|(session, _)| session.clone()).collect()
+        sessions.filter(|(_, expiry)| **expiry > now).map(|(session, _)| session.clone()).collect()
     }
 
     fn seen_devices(&self, user: &UserKey) -> Vec<(Option<DeviceId>, Duration)> {
@@ -130,19 +130,19 @@ impl State {
         let Charge { tenant, user, kind, cost, burst } = charge;
         let now = self.now;
         let key = (tenant.clone(), user.clone(), *kind);
-        let paid = self.buckets.get_or_insert_mut(key, || now);
-        let room = now + *burst;
-        *paid = ((*paid).max(now) + *cost).min(room + LONGEST_WAIT);
-        paid.saturating_sub(room)
+        let full_at = self.buckets.get_or_insert_mut(key, || now);
+        let burst_end = now + *burst;
+        *full_at = ((*full_at).max(now) + *cost).min(burst_end + LONGEST_WAIT);
+        full_at.saturating_sub(burst_end)
     }
 
     /// Removes expired runs, sessions and pages.
     fn evict_expired(&mut self) {
         let now = self.now;
-        self.runs.retain(|_, ends| *ends > now);
+        self.runs.retain(|_, expiry| *expiry > now);
         self.end_requests.retain(|run, _| self.runs.contains_key(run));
         self.sessions.retain(|_, sessions| {
-            sessions.retain(|_, ends| *ends > now);
+            sessions.retain(|_, expiry| *expiry > now);
             !sessions.is_empty()
         });
         while self.pages.peek_lru().is_some_and(|(_, pages)| pages.until <= now) {
@@ -158,13 +158,16 @@ impl State {
 
 #[async_trait]
 impl SoftState for InProcess {
-    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
+    async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut state = self.state();
-        let ends = state.now + RUN_TTL;
-        state.runs.insert(run.clone(), ends);
+        let expiry = state.now + RUN_TTL;
+        state.runs.insert(run.clone(), expiry);
         state.evict_expired();
-        let end = state.end_requests.remove(run).unwrap_or_default();
-        Ok(HeartbeatResponse { living: state.runs.keys().cloned().collect::<BTreeSet<_>>(), end })
+        let to_end = state.end_requests.remove(run).unwrap_or_default();
+        Ok(HeartbeatResponse {
+            live_runs: state.runs.keys().cloned().collect::<BTreeSet<_>>(),
+            to_end,
+        })
     }
 
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
@@ -178,30 +181,30 @@ impl SoftState for InProcess {
     async fn admit(
         &self,
         session: &SessionEntry,
-        most: u32,
-        living: &BTreeSet<EdgeRun>,
+        limit: u32,
+        live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable> {
         let mut state = self.state();
-        let counts = |other: &&SessionEntry| {
+        let is_counted = |other: &&SessionEntry| {
             *other != session
                 && other.device_type == session.device_type
-                && living.contains(&other.run)
+                && live_runs.contains(&other.run)
         };
-        let others = state.open_sessions(&session.user).iter().filter(counts).count();
-        let is_admitted = others < most as usize;
+        let others = state.open_sessions(&session.user).iter().filter(is_counted).count();
+        let is_admitted = others < limit as usize;
         if is_admitted {
-            state.keep(session);
+            state.register(session);
         }
         Ok(is_admitted)
     }
 
-    async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+    async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
         let mut state = self.state();
-        sessions.iter().for_each(|session| state.keep(session));
+        sessions.iter().for_each(|session| state.register(session));
         Ok(())
     }
 
-    async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+    async fn unregister(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
         let mut state = self.state();
         for session in sessions {
             let now = state.now;
@@ -209,8 +212,8 @@ impl SoftState for InProcess {
             if let Some(seen) = devices.and_then(|devices| devices.get_mut(&session.device)) {
                 *seen = now;
             }
-            if let Some(known) = state.sessions.get_mut(&session.user) {
-                known.remove(session);
+            if let Some(existing) = state.sessions.get_mut(&session.user) {
+                existing.remove(session);
             }
         }
         Ok(())
@@ -230,7 +233,7 @@ impl SoftState for InProcess {
         Ok(devices)
     }
 
-    async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
+    async fn remove_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
         if let Some(devices) = self.state().seen.peek_mut(user) {
             devices.remove(&Some(device.clone()));
         }
@@ -256,25 +259,25 @@ impl SoftState for InProcess {
         Ok(pages.and_then(|pages| pages.pages.get(&key.page).cloned()))
     }
 
-    async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
+    async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
         if page.len() > PAGE_BYTES_MAX {
             return Ok(());
         }
         let mut state = self.state();
         let now = state.now;
-        let place = (key.tenant.clone(), key.conversation);
-        let known = state.pages.pop(&place);
-        let before = known.as_ref().map_or(0, Pages::bytes);
-        let is_good = |known: &Pages| {
-            known.until > now
-                && (known.pages.len() < PAGES_MAX || known.pages.contains_key(&key.page))
+        let cache_key = (key.tenant.clone(), key.conversation);
+        let existing = state.pages.pop(&cache_key);
+        let before = existing.as_ref().map_or(0, Pages::bytes);
+        let is_reusable = |existing: &Pages| {
+            existing.until > now
+                && (existing.pages.len() < PAGES_MAX || existing.pages.contains_key(&key.page))
         };
-        let mut pages = known
-            .filter(is_good)
+        let mut pages = existing
+            .filter(is_reusable)
             .unwrap_or_else(|| Pages { until: now + PAGE_TTL, pages: BTreeMap::new() });
         pages.pages.insert(key.page.clone(), page);
         state.pages_bytes = state.pages_bytes.saturating_sub(before) + pages.bytes();
-        state.pages.put(place, pages);
+        state.pages.put(cache_key, pages);
         while state.pages_bytes > ALL_PAGES_BYTES {
             state.drop_oldest_pages();
         }

@@ -46,7 +46,7 @@ pub use redis::{OptionsError, Redis, RedisOptions, RedisTls};
 pub struct RegionCache {
     servers: BTreeMap<ZoneId, Arc<dyn SoftState>>,
     /// In-memory state of the zones without a server.
-    here: Arc<Mutex<BTreeMap<ZoneId, Arc<InProcess>>>>,
+    local: Arc<Mutex<BTreeMap<ZoneId, Arc<InProcess>>>>,
 }
 
 impl RegionCache {
@@ -79,7 +79,7 @@ impl RegionCache {
         if let Some(server) = self.servers.get(&zone) {
             return server.clone();
         }
-        let mut here = self.here.lock();
-        here.entry(zone).or_default().clone()
+        let mut local = self.local.lock();
+        local.entry(zone).or_default().clone()
     }
 }

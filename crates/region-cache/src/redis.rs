@@ -73,34 +73,34 @@ impl Redis {
         call.invoke_async(&mut connection).await.map_err(|error| unavailable(&error))
     }
 
-    async fn ask<T: FromRedisValue>(&self, command: &::redis::Cmd) -> Result<T, Unavailable> {
+    async fn query<T: FromRedisValue>(&self, command: &::redis::Cmd) -> Result<T, Unavailable> {
         let mut connection = self.connector.connection()?;
         command.query_async(&mut connection).await.map_err(|error| unavailable(&error))
     }
 
-    /// Registers one session. If `most` is given, rejects the session when the user already has
+    /// Registers one session. If `limit` is given, rejects the session when the user already has
     /// that many of its device type.
-    async fn register(
+    async fn register_one(
         &self,
         session: &SessionEntry,
-        most: Option<(u32, &BTreeSet<EdgeRun>)>,
+        limit: Option<(u32, &BTreeSet<EdgeRun>)>,
     ) -> Result<bool, Unavailable> {
         let mut call = SCRIPTS.register.prepare_invoke();
         call.key(self.keys.sessions(&session.user)).key(self.keys.seen(&session.user));
-        call.arg(keys::write(session)).arg(keys::device(session.device.as_ref()));
+        call.arg(keys::encode(session)).arg(keys::device(session.device.as_ref()));
         call.arg(millis(SESSION_TTL)).arg(SESSIONS_MAX);
         call.arg(millis(SEEN_TTL)).arg(SEEN_DEVICES_MAX);
-        if let Some((most, living)) = most {
-            call.arg(&session.device_type).arg(most);
-            call.arg(living.iter().map(ToString::to_string).collect::<Vec<_>>());
+        if let Some((limit, live_runs)) = limit {
+            call.arg(&session.device_type).arg(limit);
+            call.arg(live_runs.iter().map(ToString::to_string).collect::<Vec<_>>());
         }
         self.invoke(&call).await
     }
 
-    async fn unregister(&self, session: &SessionEntry) -> Result<(), Unavailable> {
+    async fn unregister_one(&self, session: &SessionEntry) -> Result<(), Unavailable> {
         let mut call = SCRIPTS.unregister.prepare_invoke();
         call.key(self.keys.sessions(&session.user)).key(self.keys.seen(&session.user));
-        call.arg(keys::write(session)).arg(keys::device(session.device.as_ref()));
+        call.arg(keys::encode(session)).arg(keys::device(session.device.as_ref()));
         call.arg(millis(SEEN_TTL)).arg(SEEN_DEVICES_MAX);
         self.invoke(&call).await
     }
@@ -108,7 +108,7 @@ impl Redis {
     async fn last_seen_one(&self, user: &UserKey) -> Result<Option<u64>, Unavailable> {
         let mut newest = cmd("ZRANGE");
         newest.arg(self.keys.seen(user)).arg(-1).arg(-1).arg("WITHSCORES");
-        let seen: Vec<(String, u64)> = self.ask(&newest).await?;
+        let seen: Vec<(String, u64)> = self.query(&newest).await?;
         Ok(seen.first().map(|(_, seen)| *seen))
     }
 
@@ -121,7 +121,7 @@ impl Redis {
 }
 
 /// Runs the calls concurrently and returns their results in order.
-async fn all<T>(
+async fn run_all<T>(
     calls: Vec<impl Future<Output = Result<T, Unavailable>>>,
 ) -> Result<Vec<T>, Unavailable> {
     stream::iter(calls).buffered(CONCURRENT_CALLS_MAX).try_collect().await
@@ -129,14 +129,14 @@ async fn all<T>(
 
 #[async_trait]
 impl SoftState for Redis {
-    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
-        let mut call = SCRIPTS.beat.prepare_invoke();
+    async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
+        let mut call = SCRIPTS.heartbeat.prepare_invoke();
         call.key(self.keys.runs()).key(self.keys.end_requests(run));
         call.arg(run.to_string()).arg(millis(RUN_TTL));
-        let (living, end): (Vec<String>, Vec<u64>) = self.invoke(&call).await?;
+        let (live_runs, to_end): (Vec<String>, Vec<u64>) = self.invoke(&call).await?;
         Ok(HeartbeatResponse {
-            living: living.iter().filter_map(|run| EdgeRun::parse(run)).collect(),
-            end,
+            live_runs: live_runs.iter().filter_map(|run| EdgeRun::parse(run)).collect(),
+            to_end,
         })
     }
 
@@ -149,28 +149,28 @@ impl SoftState for Redis {
     async fn admit(
         &self,
         session: &SessionEntry,
-        most: u32,
-        living: &BTreeSet<EdgeRun>,
+        limit: u32,
+        live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable> {
-        self.register(session, Some((most, living))).await
+        self.register_one(session, Some((limit, live_runs))).await
     }
 
-    async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        let calls = sessions.iter().map(|session| self.register(session, None)).collect();
-        all(calls).await.map(drop)
+    async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        let calls = sessions.iter().map(|session| self.register_one(session, None)).collect();
+        run_all(calls).await.map(drop)
     }
 
-    async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        let calls = sessions.iter().map(|session| self.unregister(session)).collect();
-        all(calls).await.map(drop)
+    async fn unregister(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        let calls = sessions.iter().map(|session| self.unregister_one(session)).collect();
+        run_all(calls).await.map(drop)
     }
 
     async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable> {
         let mut call = SCRIPTS.sessions.prepare_invoke();
         call.key(self.keys.sessions(user));
-        let written: Vec<String> = self.invoke(&call).await?;
+        let encoded: Vec<String> = self.invoke(&call).await?;
         let mut sessions: Vec<_> =
-            written.iter().filter_map(|session| keys::read(user, session)).collect();
+            encoded.iter().filter_map(|session| keys::decode(user, session)).collect();
         sessions.sort();
         Ok(sessions)
     }
@@ -178,7 +178,7 @@ impl SoftState for Redis {
     async fn devices(&self, user: &UserKey) -> Result<Vec<Device>, Unavailable> {
         let mut newest_first = cmd("ZRANGE");
         newest_first.arg(self.keys.seen(user)).arg(0).arg(-1).arg("REV").arg("WITHSCORES");
-        let seen: Vec<(String, u64)> = self.ask(&newest_first).await?;
+        let seen: Vec<(String, u64)> = self.query(&newest_first).await?;
         let named = seen.into_iter().filter(|(device, _)| device != NO_DEVICE);
         let devices = named.filter_map(|(device, last_seen_ms)| {
             Some(Device { device: DeviceId::new(device).ok()?, last_seen_ms })
@@ -186,29 +186,29 @@ impl SoftState for Redis {
         Ok(devices.collect())
     }
 
-    async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
-        self.ask(cmd("ZREM").arg(self.keys.seen(user)).arg(keys::device(Some(device)))).await
+    async fn remove_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
+        self.query(cmd("ZREM").arg(self.keys.seen(user)).arg(keys::device(Some(device)))).await
     }
 
     async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable> {
-        all(users.iter().map(|user| self.last_seen_one(user)).collect()).await
+        run_all(users.iter().map(|user| self.last_seen_one(user)).collect()).await
     }
 
     async fn charge(&self, charges: &[Charge]) -> Result<Vec<Duration>, Unavailable> {
-        all(charges.iter().map(|charge| self.charge_one(charge)).collect()).await
+        run_all(charges.iter().map(|charge| self.charge_one(charge)).collect()).await
     }
 
     async fn page(&self, key: &PageKey) -> Result<Option<Bytes>, Unavailable> {
         let page: Option<Vec<u8>> =
-            self.ask(cmd("HGET").arg(self.keys.pages(key)).arg(&key.page)).await?;
+            self.query(cmd("HGET").arg(self.keys.pages(key)).arg(&key.page)).await?;
         Ok(page.map(Bytes::from))
     }
 
-    async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
+    async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
         if page.len() > PAGE_BYTES_MAX {
             return Ok(());
         }
-        let mut call = SCRIPTS.keep_page.prepare_invoke();
+        let mut call = SCRIPTS.put_page.prepare_invoke();
         call.key(self.keys.pages(key)).arg(&key.page).arg(&page[..]);
         call.arg(PAGES_MAX).arg(millis(PAGE_TTL));
         self.invoke(&call).await

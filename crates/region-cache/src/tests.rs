@@ -17,7 +17,7 @@ use crate::{
 const REGION: RegionId = RegionId(1);
 const ZONE: ZoneId = ZoneId(1);
 
-fn at(server: &Server) -> RedisOptions {
+fn options_for(server: &Server) -> RedisOptions {
     RedisOptions { servers: vec![server.address()], ..RedisOptions::default() }
 }
 
@@ -45,7 +45,7 @@ async fn the_in_process_state_passes_the_conformance_suite() {
 #[ignore = "ci: redis"]
 async fn a_real_redis_passes_the_conformance_suite_and_all_keys_expire() {
     let Some(server) = Server::start() else { return };
-    suite(&Redis::new(REGION, ZONE, at(&server)).unwrap()).await;
+    suite(&Redis::new(REGION, ZONE, options_for(&server)).unwrap()).await;
     let keys = server.cli(&["keys", "*"]);
     assert!(keys.lines().count() > 10);
     for key in keys.lines() {
@@ -57,17 +57,17 @@ async fn a_real_redis_passes_the_conformance_suite_and_all_keys_expire() {
 #[tokio::test]
 #[ignore = "ci: redis"]
 async fn a_redis_with_mutual_tls_and_a_password_passes_the_conformance_suite() {
-    let Some(server) = Server::start_locked() else { return };
+    let Some(server) = Server::start_secured() else { return };
     let access = server.access();
-    let pem = |name: &str| access.text(name).into_bytes();
+    let pem = |name: &str| access.read(name).into_bytes();
     let options = RedisOptions {
         user: Some(access.user()),
-        password: Some(access.text("password")),
+        password: Some(access.read("password")),
         tls: Some(RedisTls {
             ca: Some(pem("ca.pem")),
             client: Some((pem("client.pem"), pem("client.key.pem"))),
         }),
-        ..at(&server)
+        ..options_for(&server)
     };
     suite(&Redis::new(REGION, ZONE, options.clone()).unwrap()).await;
     for wrong in [
@@ -75,7 +75,7 @@ async fn a_redis_with_mutual_tls_and_a_password_passes_the_conformance_suite() {
         RedisOptions { tls: None, ..options.clone() },
         RedisOptions { tls: Some(RedisTls { ca: None, client: None }), ..options },
     ] {
-        assert!(Redis::new(REGION, ZONE, wrong).unwrap().beat(&run()).await.is_err());
+        assert!(Redis::new(REGION, ZONE, wrong).unwrap().heartbeat(&run()).await.is_err());
     }
 }
 
@@ -84,8 +84,11 @@ async fn a_redis_with_mutual_tls_and_a_password_passes_the_conformance_suite() {
 async fn a_redis_cluster_passes_the_conformance_suite() {
     let Some(servers) = Server::start_cluster() else { return };
     // The client discovers the other servers.
-    suite(&Redis::new(REGION, ZONE, RedisOptions { is_cluster: true, ..at(&servers[1]) }).unwrap())
-        .await;
+    suite(
+        &Redis::new(REGION, ZONE, RedisOptions { is_cluster: true, ..options_for(&servers[1]) })
+            .unwrap(),
+    )
+    .await;
     let used = servers.iter().filter(|server| server.cli(&["dbsize"]).trim() != "0").count();
     assert_eq!(used, 3);
 }
@@ -94,10 +97,10 @@ async fn a_redis_cluster_passes_the_conformance_suite() {
 #[ignore = "ci: redis"]
 async fn a_zone_stores_its_data_only_in_its_own_redis() {
     let (Some(eu), Some(us)) = (Server::start(), Server::start()) else { return };
-    let servers = BTreeMap::from([(ZoneId(1), at(&eu)), (ZoneId(2), at(&us))]);
+    let servers = BTreeMap::from([(ZoneId(1), options_for(&eu)), (ZoneId(2), options_for(&us))]);
     let regional = RegionCache::in_process().with_redis(REGION, servers).unwrap();
     for (zone, tenant) in [(1, "berlin"), (2, "boston"), (3, "delhi")] {
-        regional.zone(ZoneId(zone)).keep(&[session(tenant)]).await.unwrap();
+        regional.zone(ZoneId(zone)).register(&[session(tenant)]).await.unwrap();
     }
     let (eu, us) = (eu.cli(&["keys", "*"]), us.cli(&["keys", "*"]));
     for (keys, own, others) in
@@ -112,18 +115,19 @@ async fn a_zone_stores_its_data_only_in_its_own_redis() {
 #[ignore = "ci: redis"]
 async fn the_circuit_opens_when_redis_is_killed_and_closes_after_a_restart() {
     let Some(mut server) = Server::start() else { return };
-    let state = Guarded::new(Redis::new(REGION, ZONE, at(&server)).unwrap(), "demo".to_owned());
-    state.keep(&[session("demo")]).await.unwrap();
+    let state =
+        Guarded::new(Redis::new(REGION, ZONE, options_for(&server)).unwrap(), "demo".to_owned());
+    state.register(&[session("demo")]).await.unwrap();
     server.kill();
     let mut calls = 0;
-    while !state.beat(&run()).await.unwrap_err().0.contains("circuit open") {
+    while !state.heartbeat(&run()).await.unwrap_err().0.contains("circuit open") {
         calls += 1;
         assert!(calls < 10, "the circuit never opens");
     }
-    server.start_again();
-    let begun = Instant::now();
-    while state.keep(&[session("demo")]).await.is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "the circuit never closes");
+    server.restart();
+    let started = Instant::now();
+    while state.register(&[session("demo")]).await.is_err() {
+        assert!(started.elapsed() < Duration::from_secs(30), "the circuit never closes");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let known = state.sessions(&session("demo").user).await.unwrap();

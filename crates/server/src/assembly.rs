@@ -83,7 +83,7 @@ impl Node {
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
         let Plan { world, mesh: mut options, component } = plan;
         if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &component {
-            core.services.offer(&mut options.features);
+            core.services.advertise(&mut options.features);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;
@@ -91,7 +91,7 @@ impl Node {
             ComponentPlan::Core(CorePlan { store, limits, services }) => {
                 let (service_context, consumers) =
                     services.start(world.clone(), mesh.clone(), store.clone(), net).await?;
-                let consumers = consumers.with(InboxNotifier::of_core());
+                let consumers = consumers.with(InboxNotifier::factory());
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
                 (
                     Component::Core(Core::start(CoreOptions { limits, ..options })),
@@ -169,7 +169,7 @@ impl Node {
     }
 
     /// Returns the shards that this node serves.
-    pub(crate) fn serves(&self) -> Vec<ShardStatus> {
+    pub(crate) fn served_shards(&self) -> Vec<ShardStatus> {
         let Component::Core(core) = &self.component else { return Vec::new() };
         let status = core.status();
         let served = status.serving().map(|shard| ShardStatus {
@@ -184,45 +184,45 @@ impl Node {
 
     /// Returns whether all other live cores have recently declared this node dead.
     fn is_declared_dead(&self) -> bool {
-        let accusers = self.mesh.held_dead_by();
+        let reporters = self.mesh.declared_dead_by();
         let membership = self.mesh.membership();
-        let living = membership.borrow();
-        let mut others = living
+        let members = membership.borrow();
+        let mut others = members
             .nodes
             .keys()
             .filter(|node| node.role == NodeRole::Core && **node != self.id)
             .peekable();
-        others.peek().is_some() && others.all(|node| accusers.contains(node))
+        others.peek().is_some() && others.all(|node| reporters.contains(node))
     }
 
     /// Returns the reasons why the node is not ready, based on its own state.
-    pub(crate) fn troubles(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
         panicked.extend(self.services.iter().flat_map(tasks::Tasks::panicked));
-        let mut troubles = Vec::new();
-        if let Some(why) = self.mesh.outlived() {
-            troubles.push(format!("mesh: every other node rejects this one: {why}"));
+        let mut problems = Vec::new();
+        if let Some(reason) = self.mesh.superseded_reason() {
+            problems.push(format!("mesh: every other node rejects this one: {reason}"));
         }
         match &self.component {
             Component::Core(core) => {
                 if self.is_declared_dead() {
-                    troubles.push("mesh: every other core considers this one dead".to_owned());
+                    problems.push("mesh: every other core considers this one dead".to_owned());
                 }
                 let status = core.status();
                 panicked.extend(&status.panicked);
                 if !status.is_settled() {
-                    troubles.push("shards are being claimed".to_owned());
+                    problems.push("shards are being claimed".to_owned());
                 }
             }
             Component::Edge(edge) => panicked.extend(edge.status().panicked),
             Component::Worker(_) => {}
         }
-        troubles.extend(panicked.into_iter().map(panic_trouble));
-        troubles
+        problems.extend(panicked.into_iter().map(panic_problem));
+        problems
     }
 }
 
 /// Returns the `/readyz` reason for a task that has panicked.
-pub(crate) fn panic_trouble(task: &str) -> String {
+pub(crate) fn panic_problem(task: &str) -> String {
     format!("task {task} has panicked; restart the node")
 }

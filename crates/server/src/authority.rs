@@ -51,12 +51,12 @@ pub fn load(dir: &Path) -> anyhow::Result<MeshCa> {
         read => read.with_context(|| format!("cannot read {}", path.display())),
     };
     let pems = (read(&cert)?, read(&key)?);
-    refuse_exposed(&key)?;
+    ensure_private(&key)?;
     MeshCa::load(&pems.0, &pems.1).with_context(|| format!("invalid CA in {}", dir.display()))
 }
 
 /// Returns the path of the first CA file that exists in `dir`, if any.
-pub fn is_there(dir: &Path) -> Option<PathBuf> {
+pub fn existing_file(dir: &Path) -> Option<PathBuf> {
     files(dir).into_iter().find(|path| path.exists())
 }
 
@@ -78,7 +78,7 @@ pub fn write(path: &Path, pem: &str) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Fails if the file is missing or other users can read it.
-pub fn refuse_exposed(key: &Path) -> anyhow::Result<()> {
+pub fn ensure_private(key: &Path) -> anyhow::Result<()> {
     let name = key.display();
     if auth::private::is_exposed(key).with_context(|| format!("cannot read {name}"))? {
         bail!("{name}: this file is readable by other users; run chmod 600 on it");

@@ -121,7 +121,7 @@ enum Sasl {
 /// Fails if the export cannot start, the zone's egress rules forbid the destination, or the cursor
 /// file cannot be written.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    cli_io::runtime::wait_for(execute(options))
+    cli_io::runtime::block_on(execute(options))
 }
 
 async fn execute(Options { destination }: Options) -> anyhow::Result<()> {
@@ -133,7 +133,7 @@ async fn execute(Options { destination }: Options) -> anyhow::Result<()> {
     let mut sink = destination.sink()?;
     let source: Box<dyn Source> = match &log.config {
         Some(config) => {
-            Box::new(Box::pin(deployed(config, &log.zone, &destination.hosts())).await?)
+            Box::new(Box::pin(open_deployment(config, &log.zone, &destination.hosts())).await?)
         }
         None => {
             let dir = log.data.path()?;
@@ -152,11 +152,12 @@ async fn execute(Options { destination }: Options) -> anyhow::Result<()> {
     }
 }
 
-async fn deployed(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<ZoneLog> {
+async fn open_deployment(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<ZoneLog> {
     let config = CoreConfig::read(file)?;
     let world = Arc::new(context::read_world(&config.common.who.world)?);
-    let region = world.node_named(&config.common.who.node)?.region;
-    let zone = Services::read(config.services.file.as_deref())?.exportable(&world, zone, hosts)?;
+    let region = world.parse_node_name(&config.common.who.node)?.region;
+    let zone =
+        Services::read(config.services.file.as_deref())?.exportable_zone(&world, zone, hosts)?;
     if !zone.regions.contains(&region) {
         let (file, region) = (file.display(), world.region_name(region));
         bail!(
@@ -209,7 +210,7 @@ impl Brokers {
 }
 
 fn password(file: &Path) -> anyhow::Result<String> {
-    crate::authority::refuse_exposed(file)?;
+    crate::authority::ensure_private(file)?;
     let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

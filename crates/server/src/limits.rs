@@ -8,8 +8,8 @@ use store::embedded::Reserve;
 config::section! {
     /// The embedded store, which keeps one replica per region.
     pub(crate) struct StoreLimits {
-        /// Disk space to keep free for each replica, capped at 5 % of the disk. Below it, new writes
-        /// fail with `home_unavailable`.
+        /// Disk space to keep free for each replica, capped at 5 % of the disk. Below it, new
+        /// writes fail with `home_unavailable`.
         reserve_bytes: u64 = default("268435456") in 0..=u32::MAX,
     }
 }
@@ -75,7 +75,7 @@ mod tests {
         assert!(read("[edge]\ncount_loopback = true").unwrap().edge.count_loopback);
         let limits = read("[edge]\nsessions = 7\n[core]\nframes_in_flight = 3\n").unwrap();
         assert_eq!((limits.edge.sessions, limits.core.frames_in_flight), (7, 3));
-        for (text, wanted) in [
+        for (text, expected) in [
             (
                 "[edge]\nsessions = 0",
                 "line 2: sessions = 0 is out of range; use a value from 1 to 4294967295",
@@ -87,7 +87,7 @@ mod tests {
             ("[cores]\nreads_at_once = 1", "did you mean \"core\"?"),
         ] {
             let error = read(text).err().unwrap_or_default();
-            assert!(error.contains(wanted), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -34,7 +34,7 @@ use wire::{NodeId, NodeRole, RegionId};
 use self::data::Data;
 use self::region::Region;
 use self::resources::{ResourceOptions, Resources};
-use crate::assembly::{Node, panic_trouble};
+use crate::assembly::{Node, panic_problem};
 use crate::limits::UpLimits;
 use crate::services::Services;
 
@@ -132,7 +132,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         accept_loss,
         redis,
     };
-    let (resources, report) = Resources::gather(&data, world, ports, &settings)?;
+    let (resources, report) = Resources::open(&data, world, ports, &settings)?;
     print_recovery_findings(&report);
     let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
@@ -180,22 +180,29 @@ async fn serve(
     let router = control::router(Arc::clone(mesh), token.clone());
     tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
     let (store, world) = (Arc::clone(&mesh.resources.store), Arc::clone(&mesh.resources.world));
-    tasks.spawn("copies", replica::measure(store, world, tasks.stopping()));
+    tasks.spawn("copies", replica::export_metrics(store, world, tasks.stopping()));
     let console = mesh.console(token.clone(), tasks.clone());
     for region in &mesh.regions {
-        let bind = mesh.resources.ports.admin(&region.about.name);
+        let bind = mesh.resources.ports.admin(&region.info.name);
         let listener =
             sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
-        let (asked, supervised) = (Arc::clone(region), tasks.clone());
+        let (handle, supervised) = (Arc::clone(region), tasks.clone());
         let readiness = Arc::new(move || {
-            let mut troubles = asked.troubles();
-            troubles.extend(supervised.panicked().into_iter().map(panic_trouble));
-            Readiness::unless(troubles)
+            let mut problems = handle.problems();
+            problems.extend(supervised.panicked().into_iter().map(panic_problem));
+            Readiness::from_reasons(problems)
         });
-        let asked = Arc::clone(region);
-        let status = Arc::new(move || asked.admin_status());
+        let handle = Arc::clone(region);
+        let status = Arc::new(move || handle.admin_status());
         let (steering, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
-        Admin::start(AdminOptions { listener, readiness, status, steering, console, hosts })?;
+        Admin::start(AdminOptions {
+            listener,
+            readiness,
+            status,
+            control: steering,
+            console,
+            hosts,
+        })?;
     }
     tokio::select! {
         served = mesh.wait_until_served() => served?,
@@ -206,7 +213,7 @@ async fn serve(
         control: format!("http://{bind}"),
         control_token: token,
         ca: mesh.resources.certificates.as_ref().map(|certificates| certificates.ca.clone()),
-        regions: mesh.regions.iter().map(|region| region.about.clone()).collect(),
+        regions: mesh.regions.iter().map(|region| region.info.clone()).collect(),
         tenants: mesh.tenants(),
     };
     local
@@ -221,7 +228,7 @@ async fn serve(
     if !options.json {
         out::note("shutting down: closing sessions and flushing shards");
     }
-    local.retract(data.dir())?;
+    local.unpublish(data.dir())?;
     tasks.begin_stop();
     Ok(())
 }
@@ -243,14 +250,14 @@ impl LocalWorld {
         let regions = world.regions.iter().map(|region| {
             let edges: Vec<_> = region.nodes().filter(|node| node.role == NodeRole::Edge).collect();
             let edges: Vec<_> = edges.iter().map(|edge| resources.edge_url(edge)).collect();
-            let about = LocalRegion {
+            let info = LocalRegion {
                 name: region.name.clone(),
                 zones: world.zones_of(region.id).map(|zone| zone.name.clone()).collect(),
                 edge: edges.first().cloned().unwrap_or_default(),
                 edges,
                 admin: format!("http://{}", resources.ports.admin(&region.name)),
             };
-            Arc::new(Region::new(&resources, region.id, about))
+            Arc::new(Region::new(&resources, region.id, info))
         });
         let regions = regions.collect();
         Self { resources, regions }
@@ -260,7 +267,7 @@ impl LocalWorld {
     /// for a response from any core.
     async fn stop(&self) -> anyhow::Result<()> {
         for region in &self.regions {
-            region.forget();
+            region.stop_redirects();
         }
         let edges = self.regions.iter().map(|region| region.stop_edges());
         futures_util::future::try_join_all(edges).await?;
@@ -269,11 +276,11 @@ impl LocalWorld {
     }
 
     fn region(&self, name: &str) -> anyhow::Result<Arc<Region>> {
-        match self.regions.iter().find(|region| region.about.name == name) {
+        match self.regions.iter().find(|region| region.info.name == name) {
             Some(region) => Ok(Arc::clone(region)),
             None => {
                 let known: Vec<_> =
-                    self.regions.iter().map(|region| region.about.name.as_str()).collect();
+                    self.regions.iter().map(|region| region.info.name.as_str()).collect();
                 bail!("no region {name:?}; this mesh has: {}", known.join(", "))
             }
         }
@@ -318,17 +325,17 @@ impl LocalWorld {
 
     /// Waits until every shard has an owner.
     async fn wait_until_served(&self) -> anyhow::Result<()> {
-        let wanted = self.resources.world.all_shards().len();
-        let begun = Instant::now();
+        let total = self.resources.world.all_shards().len();
+        let started = Instant::now();
         loop {
             let served: usize =
                 self.regions.iter().map(|region| region.status().shards.len()).sum();
-            if served >= wanted {
+            if served >= total {
                 return Ok(());
             }
-            if begun.elapsed() > SERVING_WAIT {
+            if started.elapsed() > SERVING_WAIT {
                 bail!(
-                    "only {served} of {wanted} shards had an owner after {} s",
+                    "only {served} of {total} shards had an owner after {} s",
                     SERVING_WAIT.as_secs()
                 );
             }

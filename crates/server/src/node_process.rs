@@ -67,7 +67,7 @@ use crate::assembly::{ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::services::Services;
 
 /// Shutdown timeout for monitoring tasks, the admin listener and the runtime.
-const END_WAIT: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Run a core node, which orders, stores and distributes messages
 #[derive(clap::Args, Debug)]
@@ -139,8 +139,8 @@ fn run(role: Role) -> anyhow::Result<()> {
     admin::telemetry::init(log.format, &log.level);
     admin::telemetry::metrics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let outcome = runtime.block_on(Box::pin(live(role)));
-    runtime.shutdown_timeout(END_WAIT);
+    let outcome = runtime.block_on(Box::pin(run_process(role)));
+    runtime.shutdown_timeout(STOP_TIMEOUT);
     outcome
 }
 
@@ -167,10 +167,10 @@ struct Shared {
     tasks: Tasks,
 }
 
-async fn live(role: Role) -> anyhow::Result<()> {
+async fn run_process(role: Role) -> anyhow::Result<()> {
     let mut signals = Signals::listen().context("signals")?;
     let process = Process::new(role)?;
-    let admin = process.admin().await?;
+    let admin = process.start_admin().await?;
     tokio::select! {
         started = process.start() => started?,
         () = stop_signal(&mut signals) => return Ok(()),
@@ -187,13 +187,13 @@ async fn live(role: Role) -> anyhow::Result<()> {
         }
     }
     tokio::select! {
-        () = process.end() => {}
+        () = process.shutdown() => {}
         () = stop_signal(&mut signals) => bail!("received a second shutdown signal: exiting immediately without completing the handover"),
     }
     if let Some(store) = process.shared.store.get() {
         store.close();
     }
-    admin.stop(END_WAIT).await;
+    admin.stop(STOP_TIMEOUT).await;
     tracing::info!("shutdown complete");
     Ok(())
 }
@@ -238,23 +238,30 @@ impl Process {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    async fn admin(&self) -> anyhow::Result<Admin> {
+    async fn start_admin(&self) -> anyhow::Result<Admin> {
         let config = &self.shared.role.common().admin;
         let bind = config.bind;
         let listener = OsNet
             .listen(bind)
             .await
             .with_context(|| format!("[admin] bind: cannot listen on {bind}"))?;
-        let token = config.token_file.as_deref().map(context::secret).transpose()?;
+        let token = config.token_file.as_deref().map(context::read_secret).transpose()?;
         let console = Some(self.console(token.clone()));
         let world = Arc::clone(&self.shared.context.world);
         let steering = Some(NodeControl { operator: Arc::new(self.clone()), world, token });
         let mut hosts = config.hosts.clone();
-        hosts.push(self.shared.context.own.mesh.host.clone());
+        hosts.push(self.shared.context.address.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());
         let (readiness, status) =
             (Arc::new(move || ready.readiness()), Arc::new(move || status.status()));
-        Ok(Admin::start(AdminOptions { listener, readiness, status, steering, console, hosts })?)
+        Ok(Admin::start(AdminOptions {
+            listener,
+            readiness,
+            status,
+            control: steering,
+            console,
+            hosts,
+        })?)
     }
 
     /// Starts the node.
@@ -272,10 +279,10 @@ impl Process {
             MeshOptions::new(context.node.clone(), context.identity()?, bind, Arc::clone(&net));
         mesh.features = Features::all_except(&shared.role.common().mesh.withhold_features);
         mesh.admission = context.admission(&shared.addresses.borrow())?;
-        mesh.world = context.world.claim();
-        mesh.advertise = Some(peers::own(&*net, &context.own.mesh, bind).await?);
+        mesh.world = context.world.digests();
+        mesh.advertise = Some(peers::resolve_own(&*net, &context.address.mesh, bind).await?);
         let node = Node::start(Plan { world: Arc::clone(&context.world), mesh, component }).await?;
-        let follow = peers::follow(
+        let follow = peers::refresh(
             node.mesh.clone(),
             net,
             bind,
@@ -293,7 +300,7 @@ impl Process {
         if shared.node.set(node.clone()).is_err() {
             bail!("the node was started twice");
         }
-        shared.lifecycle.begin();
+        shared.lifecycle.mark_serving();
         self.start_reporting(node);
         self.publish_mesh_metrics();
         tracing::info!(node = %context.name, id = %context.node, region = %context.region, "started");
@@ -307,7 +314,7 @@ impl Process {
         let (connection, store) = store::open(config, context, &shared.health).await?;
         let watch = store::watch(
             store.clone(),
-            store::kinds(&context.world, context.node.region),
+            store::probe_shards(&context.world, context.node.region),
             Arc::clone(&shared.health),
             shared.tasks.stopping(),
         );
@@ -332,27 +339,31 @@ impl Process {
         let digest = format!("{:016x}", node.mesh.world().digest);
         metrics::gauge!("hearth_world_info", "digest" => digest).set(1.0);
         #[expect(clippy::cast_precision_loss, reason = "Unix seconds fit in an f64")]
-        let ends_at = node.mesh.certificate_ends_at() as f64;
-        metrics::gauge!("hearth_certificate_ends_seconds").set(ends_at);
+        let expires_at = node.mesh.certificate_expiry() as f64;
+        metrics::gauge!("hearth_certificate_ends_seconds").set(expires_at);
     }
 
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {
         let shared = &self.shared;
-        let url = shared.context.own.url.clone().context("this edge has no url in nodes.toml")?;
+        let url =
+            shared.context.address.url.clone().context("this edge has no url in nodes.toml")?;
         let trust = shared.trust.as_ref().context("this edge has no token keys")?;
         let addresses = shared.addresses.subscribe();
-        let (more, known) = (config.edge.origins.clone(), shared.addresses.subscribe());
+        let (extra_origins, known_addresses) =
+            (config.edge.origins.clone(), shared.addresses.subscribe());
         let options = edge::EdgeOptions {
             tls: tls::read(&config.edge, &shared.context)?,
             proxies: config.edge.proxies(),
             public_url: url,
-            regional: redis::regional(
+            regional: redis::region_cache(
                 &config.redis,
                 &shared.context.world,
                 shared.context.node.region,
             )?,
             limits: config.limits.clone(),
-            origins: Arc::new(move |origin| origins::allows(&more, &known.borrow(), origin)),
+            origins: Arc::new(move |origin| {
+                origins::allows(&extra_origins, &known_addresses.borrow(), origin)
+            }),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),
             dev_login: None,
@@ -364,31 +375,31 @@ impl Process {
             edges: Box::new(move |mesh| {
                 let membership = mesh.membership();
                 Arc::new(move || {
-                    let (addresses, living) = (addresses.borrow(), membership.borrow());
-                    let open = addresses.edges().filter(|(node, ..)| living.is_serving(node));
-                    open.map(|(_, region, url)| (region, url.to_owned())).collect()
+                    let (addresses, members) = (addresses.borrow(), membership.borrow());
+                    let serving = addresses.edges().filter(|(node, ..)| members.is_serving(node));
+                    serving.map(|(_, region, url)| (region, url.to_owned())).collect()
                 })
             }),
         })
     }
 
     /// Drains the node, with a timeout, and then stops it.
-    async fn end(&self) {
+    async fn shutdown(&self) {
         let shared = &self.shared;
         let Some(node) = shared.node.get() else { return };
-        let bounds = &shared.role.common().shutdown;
-        shared.lifecycle.end();
-        tracing::info!(within_s = bounds.drain_seconds, "shutting down, draining");
+        let timeouts = &shared.role.common().shutdown;
+        shared.lifecycle.mark_shutdown();
+        tracing::info!(within_s = timeouts.drain_seconds, "shutting down, draining");
         let drain = node.drain(shared.role.spread());
-        if tokio::time::timeout(Duration::from_secs(bounds.drain_seconds), drain).await.is_err() {
+        if tokio::time::timeout(Duration::from_secs(timeouts.drain_seconds), drain).await.is_err() {
             tracing::warn!(
-                shards = node.serves().len(),
+                shards = node.served_shards().len(),
                 sessions = node.sessions(),
                 "drain timed out"
             );
         }
-        shared.tasks.stop(END_WAIT).await;
-        node.stop(Duration::from_secs(bounds.stop_seconds)).await;
+        shared.tasks.stop(STOP_TIMEOUT).await;
+        node.stop(Duration::from_secs(timeouts.stop_seconds)).await;
     }
 }
 

@@ -51,35 +51,35 @@ struct Common {
 /// # Errors
 /// Fails if the cluster does not respond or the check finds a problem.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    cli_io::runtime::wait_for(execute(options))
+    cli_io::runtime::block_on(execute(options))
 }
 
 async fn execute(options: Options) -> anyhow::Result<()> {
     let (Verb::Plan(common) | Verb::Apply(common) | Verb::Check(common)) = &options.verb;
     let config = CoreConfig::read(&common.config)?;
-    let who = &config.common.who;
-    let world = read_world(&who.world)?;
+    let identity = &config.common.who;
+    let world = read_world(&identity.world)?;
     let region = world
-        .node_named(&who.node)
+        .parse_node_name(&identity.node)
         .with_context(|| format!("{}: node", common.config.display()))?
         .region;
     let connection =
         store::connect_once(&store::options(&config, &world, region)?, &config).await?;
     let schema = connection.schema();
     match &options.verb {
-        Verb::Plan(_) => steps(&world, &schema.plan().await?, common.json),
+        Verb::Plan(_) => print_steps(&world, &schema.plan().await?, common.json),
         Verb::Apply(_) => {
-            let done = schema.apply().await?;
-            if done.is_empty() && !common.json {
+            let applied = schema.apply().await?;
+            if applied.is_empty() && !common.json {
                 out::line("the schema is up to date")?;
             }
-            steps(&world, &done, common.json)
+            print_steps(&world, &applied, common.json)
         }
-        Verb::Check(_) => verdict(&schema.check().await?, common.json),
+        Verb::Check(_) => report_issues(&schema.check().await?, common.json),
     }
 }
 
-fn steps(world: &World, steps: &[Step], json: bool) -> anyhow::Result<()> {
+fn print_steps(world: &World, steps: &[Step], json: bool) -> anyhow::Result<()> {
     for Step { zone, version, statements } in steps {
         let zone = world.zone(*zone).map(|zone| zone.name.as_str()).unwrap_or_default();
         if json {
@@ -94,15 +94,15 @@ fn steps(world: &World, steps: &[Step], json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn verdict(wrong: &[SchemaIssue], json: bool) -> anyhow::Result<()> {
-    for SchemaIssue { what, hint } in wrong {
+fn report_issues(issues: &[SchemaIssue], json: bool) -> anyhow::Result<()> {
+    for SchemaIssue { problem: what, hint } in issues {
         if json {
             out::json(&json!({ "what": what, "cure": hint }))?;
         } else {
             out::note(format_args!("{what}: {hint}"));
         }
     }
-    match wrong.len() {
+    match issues.len() {
         0 if json => Ok(()),
         0 => Ok(out::line("the store check passed")?),
         n => bail!("the store check failed: {n} problem{}", if n == 1 { "" } else { "s" }),

@@ -22,8 +22,8 @@ config::section! {
     /// The contents of `services.toml`. A node runs the services whose sections are present.
     #[derive(Clone, Debug)]
     pub(crate) struct Services: Default {
-        /// Directory for the search index and local media. Defaults to `services`. Paths are relative
-        /// to this file.
+        /// Directory for the search index and local media. Defaults to `services`. Paths are
+        /// relative to this file.
         dir: Option<PathBuf> = optional(r#""services""#),
         egress: service::egress::Config = nested(),
         push: Option<push::Config> = nested(),
@@ -69,12 +69,12 @@ impl Services {
 
     /// Returns the configuration for one core of `hearth up`. Each region needs one search index,
     /// so only its first core runs search.
-    pub(crate) fn of_local_core(&self, dir: PathBuf, is_first: bool) -> Self {
+    pub(crate) fn for_local_core(&self, dir: PathBuf, is_first: bool) -> Self {
         Self { dir: Some(dir), search: self.search.clone().filter(|_| is_first), ..self.clone() }
     }
 
     /// Advertises the enabled services to other nodes.
-    pub(crate) fn offer(&self, features: &mut Features) {
+    pub(crate) fn advertise(&self, features: &mut Features) {
         self.enabled().for_each(|(name, _)| features.offer(name));
     }
 
@@ -114,7 +114,7 @@ impl Services {
     }
 
     /// Returns the named zone if its egress rules allow all of `hosts`.
-    pub(crate) fn exportable<'a>(
+    pub(crate) fn exportable_zone<'a>(
         &self,
         world: &'a World,
         name: &str,

@@ -112,7 +112,7 @@ struct Link {
 impl Status {
     /// Builds the status. `node` is `None` if the node is not running. The caller fills in
     /// `peers_missing` and `store_troubles`.
-    pub(crate) fn of(
+    pub(crate) fn new(
         world: &World,
         id: &NodeId,
         node: Option<&Node>,
@@ -153,13 +153,13 @@ fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
         link.and_then(|link| link.features.as_ref()).map(ToString::to_string)
     };
     let others = membership.nodes.iter().filter(|(id, _)| **id != node.id);
-    let seen = others.map(|(id, state)| Peer {
+    let peers = others.map(|(id, state)| Peer {
         node: world.name_of(id),
         draining: state.draining,
         features: features(id),
         rtt_ms: rtt(id).map(|rtt| rtt.as_secs_f64() * 1000.0),
     });
-    seen.collect()
+    peers.collect()
 }
 
 fn leases(node: &Node) -> Option<BTreeMap<&'static str, Vec<String>>> {
@@ -199,7 +199,7 @@ fn links(world: &World, node: &Node) -> Option<Vec<Link>> {
 
 /// Returns the world digest that the node advertises, or will advertise once it has started.
 fn digest(node: Option<&Node>, world: &World) -> u64 {
-    node.map_or_else(|| world.claim(), |node| node.mesh.world()).digest
+    node.map_or_else(|| world.digests(), |node| node.mesh.world()).digest
 }
 
 fn shed(node: &Node) -> Option<Vec<&'static str>> {

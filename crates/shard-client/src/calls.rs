@@ -37,15 +37,15 @@ pub fn body(bytes: impl Into<Bytes>) -> Body {
 /// # Errors
 /// Returns `too_large` if the body exceeds `bytes_max`, or the error of the body stream.
 pub async fn read(body: &mut Body, bytes_max: usize) -> Result<Bytes, Refusal> {
-    let mut whole = BytesMut::new();
+    let mut buffer = BytesMut::new();
     while let Some(chunk) = body.try_next().await? {
-        if whole.len() + chunk.len() > bytes_max {
+        if buffer.len() + chunk.len() > bytes_max {
             let message = format!("the body exceeds {bytes_max} bytes");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
-        whole.extend_from_slice(&chunk);
+        buffer.extend_from_slice(&chunk);
     }
-    Ok(whole.freeze())
+    Ok(buffer.freeze())
 }
 
 /// The response of a service.
@@ -127,7 +127,7 @@ impl Chunks {
 async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Refusal> {
     let zone = world.zone_of(&head.tenant).map(|zone| &zone.regions[..]).unwrap_or_default();
     let mut regions = world.nearest_first(mesh.node().region, zone);
-    regions.retain(|region| head.region.is_none_or(|wanted| wanted == *region));
+    regions.retain(|region| head.region.is_none_or(|required| required == *region));
     let deadline = Instant::now() + LINK_TIMEOUT;
     while Instant::now() < deadline {
         let Some(nodes) = candidates(mesh, &regions, &head.service) else {

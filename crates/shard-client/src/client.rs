@@ -20,9 +20,9 @@ use crate::owner_view::OwnerView;
 use crate::pending::Pending;
 
 /// Maximum number of outstanding requests on one stream.
-const OPEN_MAX: usize = 512;
+const PENDING_MAX: usize = 512;
 /// Maximum total size of the outstanding requests on one stream, in bytes.
-const OPEN_BYTES_MAX: usize = 1024 * 1024;
+const PENDING_BYTES_MAX: usize = 1024 * 1024;
 /// Number of frames taken from the queue and written to the stream in one batch.
 const FRAMES_PER_FLUSH: usize = 256;
 /// A stream without requests is closed after this long.
@@ -138,19 +138,19 @@ impl ShardClient {
 
     /// Sends a command to the owner of a shard and waits for the response, without a timeout.
     /// Dropping the future does not cancel the request.
-    pub async fn ask(
+    pub async fn request(
         &self,
         shard: ShardId,
         conversation: ConversationId,
         command: MeshCommand,
     ) -> Response {
-        let (answer, answered) = oneshot::channel();
+        let (tx, rx) = oneshot::channel();
         let respond = Box::new(move |response| {
             // The caller may have dropped the future.
-            let _ = answer.send(response);
+            let _ = tx.send(response);
         });
         self.send(Request { shard, conversation, actor: system_actor(), command, respond });
-        match answered.await {
+        match rx.await {
             Ok(response) => response,
             // The core is shutting down.
             Err(_) => std::future::pending().await,
@@ -185,7 +185,7 @@ impl ShardClient {
                 shared: self.shared.clone(),
                 shard,
                 hint: None,
-                open: Pending::new(OPEN_MAX, OPEN_BYTES_MAX),
+                pending: Pending::new(PENDING_MAX, PENDING_BYTES_MAX),
             };
             self.shared.tasks.spawn_until_stop("shard-client", driver.run(requests));
             queue
@@ -201,7 +201,7 @@ struct Driver {
     shard: ShardId,
     /// The owner that the previously contacted node redirected to.
     hint: Option<NodeId>,
-    open: Pending<Respond>,
+    pending: Pending<Respond>,
 }
 
 /// Why a stream ended.
@@ -215,21 +215,21 @@ impl Driver {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Queued>) {
         let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
         loop {
-            if self.open.is_empty() {
+            if self.pending.is_empty() {
                 let Some(request) = requests.recv().await else { return };
-                self.take(request);
+                self.enqueue(request);
             }
             let Some(channel) = self.open_stream().await else {
                 self.hint = None;
                 backoff.pause().await;
                 continue;
             };
-            let mut has_answered = false;
-            match self.drive(channel, &mut requests, &mut has_answered).await {
+            let mut got_response = false;
+            match self.drive(channel, &mut requests, &mut got_response).await {
                 StreamOutcome::Idle => {}
                 StreamOutcome::Broken(hint) => self.hint = hint,
             }
-            if has_answered {
+            if got_response {
                 backoff.reset();
             } else {
                 backoff.pause().await;
@@ -237,8 +237,8 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, Queued { conversation, frame, respond }: Queued) {
-        let pushed = self.open.push(conversation, frame, respond, None);
+    fn enqueue(&mut self, Queued { conversation, frame, respond }: Queued) {
+        let pushed = self.pending.push(conversation, frame, respond, None);
         debug_assert!(pushed.is_ok(), "a request is dequeued only if there is capacity");
     }
 
@@ -261,57 +261,58 @@ impl Driver {
         &mut self,
         channel: Channel,
         requests: &mut mpsc::UnboundedReceiver<Queued>,
-        has_answered: &mut bool,
+        got_response: &mut bool,
     ) -> StreamOutcome {
         let (mut sender, mut receiver) = channel.split();
-        self.open.begin_stream();
-        if !self.send_open(&mut sender).await {
+        self.pending.begin_stream();
+        if !self.send_pending(&mut sender).await {
             return StreamOutcome::Broken(None);
         }
-        let over = loop {
-            let wait = if self.open.is_empty() { IDLE_TIMEOUT } else { SILENCE_TIMEOUT };
+        let outcome = loop {
+            let wait = if self.pending.is_empty() { IDLE_TIMEOUT } else { SILENCE_TIMEOUT };
             tokio::select! {
                 received = receive(&mut receiver) => match received {
-                    Received::Answer(rid, response) => match self.answered(rid, response) {
-                        ResponseOutcome::Answered => *has_answered = true,
+                    Received::Answer(rid, response) => match self.on_response(rid, response) {
+                        ResponseOutcome::Answered => *got_response = true,
                         ResponseOutcome::Unsolicited => {}
-                        ResponseOutcome::SendAgain => break StreamOutcome::Broken(None),
+                        ResponseOutcome::Resend => break StreamOutcome::Broken(None),
                     },
                     Received::Other => {}
                     Received::End(owner) => break StreamOutcome::Broken(owner),
                 },
-                request = requests.recv(), if !self.open.is_full() => {
+                request = requests.recv(), if !self.pending.is_full() => {
                     let Some(request) = request else { break StreamOutcome::Idle };
-                    self.take(request);
-                    while !self.open.is_full() && let Ok(request) = requests.try_recv() {
-                        self.take(request);
+                    self.enqueue(request);
+                    while !self.pending.is_full() && let Ok(request) = requests.try_recv() {
+                        self.enqueue(request);
                     }
-                    if !self.send_open(&mut sender).await {
+                    if !self.send_pending(&mut sender).await {
                         break StreamOutcome::Broken(None);
                     }
                 }
                 () = tokio::time::sleep(wait) => {
-                    let is_idle = self.open.is_empty();
+                    let is_idle = self.pending.is_empty();
                     break if is_idle { StreamOutcome::Idle } else { StreamOutcome::Broken(None) };
                 }
             }
         };
         // Best effort, since the stream is being abandoned.
         let _ = sender.finish().await;
-        over
+        outcome
     }
 
     /// Sends the requests not yet sent on this stream. Returns false if the stream is broken.
-    async fn send_open(&mut self, sender: &mut Sender) -> bool {
-        while self.open.has_unsent() {
+    async fn send_pending(&mut self, sender: &mut Sender) -> bool {
+        while self.pending.has_unsent() {
             // Fail the requests that the owner's version does not support, so that later requests
             // do not wait for its upgrade.
-            for (respond, feature) in
-                self.open.refused(FRAMES_PER_FLUSH, |needs| sender.lacks(needs))
+            for (respond, feature) in self
+                .pending
+                .take_unsupported(FRAMES_PER_FLUSH, |required| sender.missing_feature(required))
             {
                 respond(Response::Answered(Err(version::missing_feature(feature))));
             }
-            for frame in self.open.unsent(FRAMES_PER_FLUSH) {
+            for frame in self.pending.take_unsent(FRAMES_PER_FLUSH) {
                 if sender.feed(frame).await.is_err() {
                     return false;
                 }
@@ -320,18 +321,18 @@ impl Driver {
         sender.flush().await.is_ok()
     }
 
-    fn answered(&mut self, rid: u64, response: Response) -> ResponseOutcome {
-        if !self.open.waits_for(rid) {
+    fn on_response(&mut self, rid: u64, response: Response) -> ResponseOutcome {
+        if !self.pending.is_pending(rid) {
             return ResponseOutcome::Unsolicited;
         }
         if let Response::Answered(Err(refusal)) = &response
             && refusal.code.is_retryable()
             && self.shared.retries
         {
-            return ResponseOutcome::SendAgain;
+            return ResponseOutcome::Resend;
         }
         // A permanent error also completes the request, so that it does not block later requests.
-        match self.open.answered(rid) {
+        match self.pending.complete(rid) {
             Some(respond) => {
                 respond(response);
                 ResponseOutcome::Answered
@@ -347,7 +348,7 @@ enum ResponseOutcome {
     /// No request is waiting for this response.
     Unsolicited,
     /// The response is a transient error. The request is resent on the next stream.
-    SendAgain,
+    Resend,
 }
 
 /// A frame received from the owner.

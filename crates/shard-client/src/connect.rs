@@ -23,7 +23,7 @@ pub async fn open(
 ) -> Option<Channel> {
     let opened = tokio::select! {
         opened = mesh.open(owner, Purpose::Shard(shard)) => opened,
-        () = died(views.clone(), owner), if owner != mesh.node() => return None,
+        () = wait_for_death(views.clone(), owner), if owner != mesh.node() => return None,
         () = tokio::time::sleep(OPEN_TIMEOUT) => return None,
     };
     opened.inspect_err(|error| tracing::debug!(%error, %shard, "cannot reach a shard owner")).ok()
@@ -31,7 +31,7 @@ pub async fn open(
 
 /// Waits until a node that was alive is reported dead. The report may be wrong; a live owner simply
 /// responds to the next request. Never completes after the mesh has stopped. Cancel safe.
-pub async fn died(mut views: watch::Receiver<Arc<OwnerView>>, node: &NodeId) {
+pub async fn wait_for_death(mut views: watch::Receiver<Arc<OwnerView>>, node: &NodeId) {
     let is_known = views.wait_for(|view| view.is_alive(node)).await.is_ok();
     if !is_known || views.wait_for(|view| !view.is_alive(node)).await.is_err() {
         std::future::pending().await

@@ -18,7 +18,7 @@ pub struct OwnerView {
 }
 
 /// The task that keeps the view current.
-pub struct Follow {
+pub struct ViewUpdater {
     membership: watch::Receiver<Arc<Membership>>,
     world: Arc<World>,
     views: watch::Sender<Arc<OwnerView>>,
@@ -30,23 +30,23 @@ impl OwnerView {
     pub fn follow(
         mut membership: watch::Receiver<Arc<Membership>>,
         world: Arc<World>,
-    ) -> (Follow, watch::Receiver<Arc<Self>>) {
+    ) -> (ViewUpdater, watch::Receiver<Arc<Self>>) {
         let first = Self::compute(&world, membership.borrow_and_update().clone());
         let (views, receiver) = watch::channel(Arc::new(first));
-        (Follow { membership, world, views }, receiver)
+        (ViewUpdater { membership, world, views }, receiver)
     }
 
     fn compute(world: &World, membership: Arc<Membership>) -> Self {
         let live = LiveNodes::from_view(
             membership.nodes.iter().map(|(node, state)| (node, state.draining)),
         );
-        Self { owners: Owners::to_ask(world, &live), live, membership }
+        Self { owners: Owners::request_targets(world, &live), live, membership }
     }
 
     /// Returns the node that should own the shard or can redirect to its owner.
     #[must_use]
     pub fn owner(&self, shard: &ShardId) -> Option<&NodeId> {
-        self.owners.of(shard)
+        self.owners.get(shard)
     }
 
     /// Returns the core that relays the shard's feed to this edge and the other edges of its
@@ -70,7 +70,7 @@ impl OwnerView {
     }
 }
 
-impl Follow {
+impl ViewUpdater {
     /// Updates the view until the mesh stops.
     pub async fn run(mut self) {
         while self.membership.changed().await.is_ok() {

@@ -11,27 +11,27 @@ use wire::version::Feature;
 
 /// Bounds the queue length at this multiple of the request limit. Completed entries stay in the
 /// queue while an earlier request is outstanding.
-const ANSWERED_FACTOR: usize = 16;
+const COMPLETED_FACTOR: usize = 16;
 
 /// A queued request. `T` is the recipient of the response.
 struct Entry<T> {
     conversation: ConversationId,
     frame: Bytes,
     /// The feature that the owner must support for this request.
-    needs: Option<Feature>,
+    required: Option<Feature>,
     /// `None` if the request never times out.
     deadline: Option<Instant>,
     /// `None` if the request is complete but an earlier request is still outstanding.
-    to: Option<T>,
+    recipient: Option<T>,
 }
 
 /// A request that is not in a queue, because it is waiting for capacity or moving between queues.
 pub struct Request<T> {
     conversation: ConversationId,
     frame: Bytes,
-    needs: Option<Feature>,
+    required: Option<Feature>,
     deadline: Option<Instant>,
-    to: T,
+    recipient: T,
 }
 
 impl<T> Request<T> {
@@ -40,10 +40,10 @@ impl<T> Request<T> {
     pub fn new(
         conversation: ConversationId,
         frame: &ToOwner,
-        to: T,
+        recipient: T,
         deadline: Option<Instant>,
     ) -> Self {
-        Self { conversation, frame: frame.to_bytes(), needs: frame.needs(), deadline, to }
+        Self { conversation, frame: frame.to_bytes(), required: frame.needs(), deadline, recipient }
     }
 
     /// Returns the conversation that the request addresses.
@@ -61,13 +61,13 @@ impl<T> Request<T> {
     /// Returns whether the deadline has passed.
     #[must_use]
     pub fn is_expired(&self, now: Instant) -> bool {
-        self.deadline.is_some_and(|until| until <= now)
+        self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
     /// Returns the recipient of the response.
     #[must_use]
-    pub fn into_taker(self) -> T {
-        self.to
+    pub fn into_recipient(self) -> T {
+        self.recipient
     }
 }
 
@@ -79,7 +79,7 @@ pub struct Pending<T> {
     entries: VecDeque<Entry<T>>,
     bytes: usize,
     /// Number of entries still waiting for a response.
-    open: usize,
+    outstanding: usize,
     /// Number of entries, counted from the front, that were sent on the current stream.
     sent: usize,
     requests_max: usize,
@@ -92,26 +92,32 @@ impl<T> Pending<T> {
     #[must_use]
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let entries = VecDeque::new();
-        Self { first: 0, entries, bytes: 0, open: 0, sent: 0, requests_max, bytes_max }
+        Self { first: 0, entries, bytes: 0, outstanding: 0, sent: 0, requests_max, bytes_max }
     }
 
     /// Appends a request. `frame` is called with the request id.
     ///
     /// # Errors
-    /// Returns `to` if the queue is full.
+    /// Returns `recipient` if the queue is full.
     pub fn push(
         &mut self,
         conversation: ConversationId,
         frame: impl FnOnce(u64) -> ToOwner,
-        to: T,
+        recipient: T,
         deadline: Option<Instant>,
     ) -> Result<(), T> {
         if self.is_full() {
-            return Err(to);
+            return Err(recipient);
         }
         let frame = frame(self.next_rid());
-        let needs = frame.needs();
-        self.push_frame(Request { conversation, frame: frame.to_bytes(), needs, deadline, to });
+        let required = frame.needs();
+        self.push_frame(Request {
+            conversation,
+            frame: frame.to_bytes(),
+            required,
+            deadline,
+            recipient,
+        });
         Ok(())
     }
 
@@ -120,20 +126,20 @@ impl<T> Pending<T> {
     pub fn take(&mut self, conversation: &ConversationId) -> Vec<Request<T>> {
         let mut taken = Vec::new();
         for entry in self.entries.iter_mut().filter(|entry| entry.conversation == *conversation) {
-            if let Some(to) = entry.to.take() {
+            if let Some(recipient) = entry.recipient.take() {
                 let frame = std::mem::take(&mut entry.frame);
                 self.bytes -= frame.len();
-                self.open -= 1;
+                self.outstanding -= 1;
                 taken.push(Request {
                     conversation: *conversation,
                     frame,
-                    needs: entry.needs,
+                    required: entry.required,
                     deadline: entry.deadline,
-                    to,
+                    recipient,
                 });
             }
         }
-        self.drop_answered();
+        self.drop_completed();
         taken
     }
 
@@ -141,9 +147,9 @@ impl<T> Pending<T> {
     ///
     /// # Errors
     /// Returns the recipient of the response if the queue is full.
-    pub fn push_again(&mut self, mut request: Request<T>) -> Result<(), T> {
+    pub fn requeue(&mut self, mut request: Request<T>) -> Result<(), T> {
         if self.is_full() {
-            return Err(request.to);
+            return Err(request.recipient);
         }
         let rid = self.next_rid();
         let frame = match ToOwner::from_bytes(&request.frame) {
@@ -154,7 +160,7 @@ impl<T> Pending<T> {
                 ToOwner::Query { rid, actor, conversation, query }
             }
             // Only commands and queries are ever queued.
-            Ok(_) | Err(_) => return Err(request.to),
+            Ok(_) | Err(_) => return Err(request.recipient),
         };
         request.frame = frame.to_bytes();
         self.push_frame(request);
@@ -165,8 +171,8 @@ impl<T> Pending<T> {
     #[must_use]
     pub fn is_full(&self) -> bool {
         // A completed entry behind an outstanding one still uses a little memory.
-        let is_long = self.entries.len() >= self.requests_max.saturating_mul(ANSWERED_FACTOR);
-        self.open >= self.requests_max || self.bytes >= self.bytes_max || is_long
+        let is_long = self.entries.len() >= self.requests_max.saturating_mul(COMPLETED_FACTOR);
+        self.outstanding >= self.requests_max || self.bytes >= self.bytes_max || is_long
     }
 
     fn next_rid(&self) -> u64 {
@@ -174,10 +180,16 @@ impl<T> Pending<T> {
     }
 
     fn push_frame(&mut self, request: Request<T>) {
-        let Request { conversation, frame, needs, deadline, to } = request;
+        let Request { conversation, frame, required, deadline, recipient } = request;
         self.bytes += frame.len();
-        self.open += 1;
-        self.entries.push_back(Entry { conversation, frame, needs, deadline, to: Some(to) });
+        self.outstanding += 1;
+        self.entries.push_back(Entry {
+            conversation,
+            frame,
+            required,
+            deadline,
+            recipient: Some(recipient),
+        });
     }
 
     /// Marks all requests as unsent, for a new stream.
@@ -185,39 +197,39 @@ impl<T> Pending<T> {
         self.sent = 0;
     }
 
-    /// Returns up to `most` unsent frames in order, and marks them as sent.
-    pub fn unsent(&mut self, most: usize) -> Vec<Bytes> {
+    /// Returns up to `max` unsent frames in order, and marks them as sent.
+    pub fn take_unsent(&mut self, max: usize) -> Vec<Bytes> {
         let unsent: Vec<Bytes> = self
             .entries
             .iter()
             .skip(self.sent)
-            .take(most)
-            .filter(|entry| entry.to.is_some())
+            .take(max)
+            .filter(|entry| entry.recipient.is_some())
             .map(|entry| entry.frame.clone())
             .collect();
-        self.sent = self.entries.len().min(self.sent + most);
+        self.sent = self.entries.len().min(self.sent + max);
         unsent
     }
 
-    /// Removes those of the next `most` unsent requests that need a feature the owner does not
+    /// Removes those of the next `max` unsent requests that need a feature the owner does not
     /// support, and returns their recipients with the missing feature.
-    pub fn refused(
+    pub fn take_unsupported(
         &mut self,
-        most: usize,
-        lacks: impl Fn(Option<Feature>) -> Option<Feature>,
+        max: usize,
+        missing: impl Fn(Option<Feature>) -> Option<Feature>,
     ) -> Vec<(T, Feature)> {
-        let mut refused = Vec::new();
-        for entry in self.entries.iter_mut().skip(self.sent).take(most) {
-            if let Some(feature) = lacks(entry.needs)
-                && let Some(to) = entry.to.take()
+        let mut unsupported = Vec::new();
+        for entry in self.entries.iter_mut().skip(self.sent).take(max) {
+            if let Some(feature) = missing(entry.required)
+                && let Some(recipient) = entry.recipient.take()
             {
                 self.bytes -= std::mem::take(&mut entry.frame).len();
-                self.open -= 1;
-                refused.push((to, feature));
+                self.outstanding -= 1;
+                unsupported.push((recipient, feature));
             }
         }
-        self.drop_answered();
-        refused
+        self.drop_completed();
+        unsupported
     }
 
     /// Returns whether there are unsent requests.
@@ -228,9 +240,9 @@ impl<T> Pending<T> {
 
     /// Returns whether the request with this id is waiting for a response.
     #[must_use]
-    pub fn waits_for(&self, rid: u64) -> bool {
+    pub fn is_pending(&self, rid: u64) -> bool {
         let entry = self.index(rid).and_then(|index| self.entries.get(index));
-        entry.is_some_and(|entry| entry.to.is_some())
+        entry.is_some_and(|entry| entry.recipient.is_some())
     }
 
     fn index(&self, rid: u64) -> Option<usize> {
@@ -245,35 +257,35 @@ impl<T> Pending<T> {
 
     /// Completes the request with this id and returns its recipient, if the request was still
     /// outstanding.
-    pub fn answered(&mut self, rid: u64) -> Option<T> {
+    pub fn complete(&mut self, rid: u64) -> Option<T> {
         let index = self.index(rid)?;
         let entry = self.entries.get_mut(index)?;
-        let to = entry.to.take();
-        self.open -= usize::from(to.is_some());
+        let recipient = entry.recipient.take();
+        self.outstanding -= usize::from(recipient.is_some());
         self.bytes -= std::mem::take(&mut entry.frame).len();
-        self.drop_answered();
-        to
+        self.drop_completed();
+        recipient
     }
 
     /// Removes the requests whose deadline has passed and returns their recipients.
     #[must_use]
-    pub fn expired(&mut self, now: Instant) -> Vec<T> {
+    pub fn take_expired(&mut self, now: Instant) -> Vec<T> {
         let mut expired = Vec::new();
         for entry in &mut self.entries {
-            if entry.deadline.is_some_and(|until| until <= now)
-                && let Some(to) = entry.to.take()
+            if entry.deadline.is_some_and(|deadline| deadline <= now)
+                && let Some(recipient) = entry.recipient.take()
             {
                 self.bytes -= std::mem::take(&mut entry.frame).len();
-                self.open -= 1;
-                expired.push(to);
+                self.outstanding -= 1;
+                expired.push(recipient);
             }
         }
-        self.drop_answered();
+        self.drop_completed();
         expired
     }
 
-    fn drop_answered(&mut self) {
-        while self.entries.front().is_some_and(|entry| entry.to.is_none()) {
+    fn drop_completed(&mut self) {
+        while self.entries.front().is_some_and(|entry| entry.recipient.is_none()) {
             self.entries.pop_front();
             self.first += 1;
             self.sent = self.sent.saturating_sub(1);
@@ -314,14 +326,14 @@ mod tests {
     }
 
     /// Pushes a unique query. The request's number serves as the recipient of the response.
-    fn push(pending: &mut Pending<u64>, until: Option<Instant>) -> Result<(), u64> {
+    fn push(pending: &mut Pending<u64>, deadline: Option<Instant>) -> Result<(), u64> {
         let n = pending.len() as u64;
         let query = Query::Changes { after_ver: n, limit: 1 };
         let frame = |rid| ToOwner::Query { rid, actor: None, conversation: conversation(), query };
-        pending.push(conversation(), frame, n, until)
+        pending.push(conversation(), frame, n, deadline)
     }
 
-    fn with(requests: u64) -> Pending<u64> {
+    fn queue_with(requests: u64) -> Pending<u64> {
         let mut pending = queue();
         (0..requests).for_each(|_| push(&mut pending, None).unwrap());
         pending
@@ -329,56 +341,68 @@ mod tests {
 
     #[test]
     fn outstanding_requests_are_resent_in_order_and_unchanged() {
-        let mut pending = with(4);
-        let first = pending.unsent(3);
-        assert_eq!((first.len(), pending.unsent(3).len(), pending.has_unsent()), (3, 1, false));
+        let mut pending = queue_with(4);
+        let first = pending.take_unsent(3);
+        assert_eq!(
+            (first.len(), pending.take_unsent(3).len(), pending.has_unsent()),
+            (3, 1, false)
+        );
         assert!(
-            pending.waits_for(2)
-                && pending.answered(2) == Some(1)
-                && !pending.waits_for(2)
-                && pending.answered(2).is_none()
-                && pending.answered(99).is_none()
+            pending.is_pending(2)
+                && pending.complete(2) == Some(1)
+                && !pending.is_pending(2)
+                && pending.complete(2).is_none()
+                && pending.complete(99).is_none()
         );
         pending.begin_stream();
-        assert_eq!(pending.unsent(2), vec![first[0].clone()], "the second request is complete");
-        assert_eq!(pending.unsent(9)[0], first[2]);
-        assert!(pending.answered(0).is_some());
+        assert_eq!(
+            pending.take_unsent(2),
+            vec![first[0].clone()],
+            "the second request is complete"
+        );
+        assert_eq!(pending.take_unsent(9)[0], first[2]);
+        assert!(pending.complete(0).is_some());
         assert_eq!((pending.len(), pending.first), (2, 2));
     }
 
     #[test]
     fn requests_of_a_conversation_move_to_another_queue_in_order_with_new_ids() {
-        let (mut old, mut new) = (with(3), with(1));
-        old.unsent(9);
-        assert!(old.answered(2).is_some());
+        let (mut old, mut new) = (queue_with(3), queue_with(1));
+        old.take_unsent(9);
+        assert!(old.complete(2).is_some());
         let taken = old.take(&conversation());
         assert_eq!((taken.len(), old.len(), old.bytes), (2, 0, 0));
-        assert!(old.answered(4).is_none(), "the old queue ignores responses to moved requests");
+        assert!(old.complete(4).is_none(), "the old queue ignores responses to moved requests");
         for request in taken {
-            assert!(new.push_again(request).is_ok());
+            assert!(new.requeue(request).is_ok());
         }
-        let asked = |frame: &Bytes| match ToOwner::from_bytes(frame) {
+        let decode = |frame: &Bytes| match ToOwner::from_bytes(frame) {
             Ok(ToOwner::Query { rid, query: Query::Changes { after_ver, .. }, .. }) => {
                 (rid, after_ver)
             }
             other => panic!("{other:?}"),
         };
-        assert_eq!(new.unsent(9).iter().map(asked).collect::<Vec<_>>(), [(0, 0), (2, 0), (4, 2)]);
+        assert_eq!(
+            new.take_unsent(9).iter().map(decode).collect::<Vec<_>>(),
+            [(0, 0), (2, 0), (4, 2)]
+        );
     }
 
     #[test]
     fn requests_that_the_owner_does_not_support_are_rejected_and_the_rest_are_sent() {
-        let mut pending = with(3);
-        pending.entries[1].needs = Some(Feature::Moves);
+        let mut pending = queue_with(3);
+        pending.entries[1].required = Some(Feature::Moves);
         let older = Features::default();
-        let refused = pending.refused(9, |needs| older.missing(needs));
+        let unsupported = pending.take_unsupported(9, |required| older.missing(required));
         assert_eq!(
-            refused.iter().map(|(_, feature)| *feature).collect::<Vec<_>>(),
+            unsupported.iter().map(|(_, feature)| *feature).collect::<Vec<_>>(),
             [Feature::Moves]
         );
-        assert_eq!(pending.unsent(9).len(), 2);
-        assert!(pending.answered(2).is_none() && pending.answered(4).is_some());
-        assert!(pending.refused(9, |needs| Features::all().missing(needs)).is_empty());
+        assert_eq!(pending.take_unsent(9).len(), 2);
+        assert!(pending.complete(2).is_none() && pending.complete(4).is_some());
+        assert!(
+            pending.take_unsupported(9, |required| Features::all().missing(required)).is_empty()
+        );
     }
 
     #[test]
@@ -390,15 +414,15 @@ mod tests {
         }
         assert!(pending.is_full());
         assert_eq!(push(&mut pending, None), Err(4));
-        assert_eq!(pending.expired(now + Duration::from_secs(1)), [0, 1]);
+        assert_eq!(pending.take_expired(now + Duration::from_secs(1)), [0, 1]);
         assert_eq!(pending.len(), 2);
-        pending.answered(4);
-        pending.answered(6);
+        pending.complete(4);
+        pending.complete(6);
         assert!(pending.is_empty());
         assert_eq!(pending.bytes, 0);
         push(&mut pending, None).unwrap();
         let year = Duration::from_secs(31_536_000);
-        assert!(pending.expired(now + year).is_empty(), "no deadline");
+        assert!(pending.take_expired(now + year).is_empty(), "no deadline");
         let mut narrow = Pending::new(100, 1);
         push(&mut narrow, None).unwrap();
         assert_eq!(push(&mut narrow, None), Err(1), "too many bytes");

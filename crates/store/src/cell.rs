@@ -116,7 +116,7 @@ pub(crate) fn beats(a: (Position, &[u8]), b: (Position, &[u8])) -> bool {
 #[error("row checksum mismatch")]
 pub(crate) struct BadChecksum;
 
-const HEAD: usize = 24;
+const HEADER_BYTES: usize = 24;
 
 /// Encoded size of the stamp (epoch and slot) in a value.
 pub(crate) const STAMP_BYTES: usize = 16;
@@ -124,12 +124,12 @@ pub(crate) const STAMP_BYTES: usize = 16;
 /// Returns the encoded stamp of a freshly encoded value. Unlike [`peek`], this does not verify the
 /// checksum.
 pub(crate) fn stamp_bytes(value: &[u8]) -> Option<&[u8]> {
-    value.get(HEAD - STAMP_BYTES..HEAD)
+    value.get(HEADER_BYTES - STAMP_BYTES..HEADER_BYTES)
 }
 
 /// Encodes a value for storage on disk.
 fn seal(key: &[u8], stamp: Position, bytes: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD + bytes.len());
+    let mut out = Vec::with_capacity(HEADER_BYTES + bytes.len());
     out.extend_from_slice(&[0; 8]);
     out.extend_from_slice(&stamp.epoch.0.to_be_bytes());
     out.extend_from_slice(&stamp.slot.0.to_be_bytes());
@@ -214,9 +214,9 @@ pub(crate) fn cores_key(zone: ZoneId, region: RegionId) -> Vec<u8> {
     key
 }
 
-pub(crate) fn core_key(of: CoreKey) -> Vec<u8> {
-    let mut key = cores_key(of.zone, of.region);
-    key.extend_from_slice(&of.incarnation.0.to_be_bytes());
+pub(crate) fn core_key(core: CoreKey) -> Vec<u8> {
+    let mut key = cores_key(core.zone, core.region);
+    key.extend_from_slice(&core.incarnation.0.to_be_bytes());
     key
 }
 

@@ -28,7 +28,7 @@ pub trait Subject: Send + Sync {
     fn store(&self, region: RegionId) -> Arc<dyn Store>;
 
     /// Returns whether these bytes occur anywhere in the region's files or tables.
-    async fn holds(&self, region: RegionId, needle: &[u8]) -> bool;
+    async fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool;
 }
 
 /// The regions that the suite uses.
@@ -37,11 +37,11 @@ pub const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
 /// Returns the zones that the suite uses, with their regions.
 #[must_use]
 pub fn zones() -> Vec<(ZoneId, Vec<RegionId>)> {
-    vec![(WIDE, REGIONS.to_vec()), (NARROW, vec![RegionId(1)])]
+    vec![(WIDE_ZONE, REGIONS.to_vec()), (NARROW_ZONE, vec![RegionId(1)])]
 }
 
-const WIDE: ZoneId = ZoneId(1);
-const NARROW: ZoneId = ZoneId(2);
+const WIDE_ZONE: ZoneId = ZoneId(1);
+const NARROW_ZONE: ZoneId = ZoneId(2);
 
 /// Runs all cases.
 ///
@@ -78,7 +78,7 @@ impl Fixture<'_> {
 
     fn shard(&self, durability: Durability) -> ShardId {
         let n = self.shards.fetch_add(1, Ordering::Relaxed);
-        ShardId { zone: WIDE, home: RegionId(1), durability, n }
+        ShardId { zone: WIDE_ZONE, home: RegionId(1), durability, n }
     }
 }
 

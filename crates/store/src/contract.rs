@@ -46,14 +46,14 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     /// Returns a view that accesses shards of both durabilities at the quorum of the handle's own
     /// region, so that reads never cross regions. Reads return only the rows that have been
     /// replicated here, and some rows may never arrive. The caller must check for gaps.
-    fn here(&self) -> Arc<dyn Store>;
+    fn local(&self) -> Arc<dyn Store>;
 
     /// Returns a human-readable reason if new writes to this shard should be rejected now. Performs
     /// no I/O. Writes in progress may still complete, as may the writes needed to keep serving:
     /// leases, fences, marks and projection rows.
     ///
     /// A store that cannot detect such conditions returns `None`.
-    fn refuses(&self, _shard: ShardId) -> Option<String> {
+    fn rejects_writes(&self, _shard: ShardId) -> Option<String> {
         None
     }
 }
@@ -62,14 +62,14 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// Too few replicas were reachable. Nothing was written.
-    #[error("{answering} of {needed} replicas of zone {} can be reached", zone.0)]
+    #[error("{reachable} of {needed} replicas of zone {} can be reached", zone.0)]
     Unavailable {
         /// The zone of the replicas.
         zone: ZoneId,
         /// Number of replicas that the quorum requires.
         needed: usize,
         /// Number of replicas that responded.
-        answering: usize,
+        reachable: usize,
     },
     /// The write was sent, but too few replicas confirmed it. It may take effect now, later, or
     /// never. The caller may retry the same write unchanged.
@@ -77,12 +77,12 @@ pub enum StoreError {
     Unknown,
     /// A replica holds corrupt data, and the other replicas could not compensate. Nothing was
     /// written.
-    #[error("the replica in {} is damaged: {what}", region.0)]
+    #[error("the replica in {} is damaged: {detail}", region.0)]
     Corrupt {
         /// The region of the replica.
         region: RegionId,
         /// Description of the corruption.
-        what: String,
+        detail: String,
     },
     /// This handle's region was killed, or its store was closed. A write may have taken effect.
     #[error("the store is closed")]

@@ -120,7 +120,7 @@ pub struct EmbeddedOptions {
     /// none.
     pub accept_loss: Vec<RegionId>,
     /// Free space to keep on each replica's disk. Below it, new writes are rejected
-    /// ([`Store::refuses`]).
+    /// ([`Store::rejects_writes`]).
     pub reserve: Reserve,
 }
 
@@ -147,25 +147,25 @@ impl EmbeddedOptions {
     }
 
     fn check(&self) -> Result<(), OpenError> {
-        let options = |what: String| Err(OpenError::Options(what));
+        let invalid = |detail: String| Err(OpenError::Options(detail));
         let known: BTreeMap<RegionId, &str> =
             self.regions.iter().map(|(id, name)| (*id, name.as_str())).collect();
         if known.len() != self.regions.len() {
-            return options("a region is listed twice".to_owned());
+            return invalid("a region is listed twice".to_owned());
         }
         for name in known.values() {
             if name.is_empty()
                 || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
             {
-                return options(format!("region name {name:?} is not a valid directory name"));
+                return invalid(format!("region name {name:?} is not a valid directory name"));
             }
         }
         for (zone, regions) in &self.zones {
             if regions.is_empty() {
-                return options(format!("zone {} has no region", zone.0));
+                return invalid(format!("zone {} has no region", zone.0));
             }
             if let Some(unknown) = regions.iter().find(|region| !known.contains_key(region)) {
-                return options(format!("zone {} refers to unknown region {}", zone.0, unknown.0));
+                return invalid(format!("zone {} refers to unknown region {}", zone.0, unknown.0));
             }
         }
         Ok(())
@@ -215,15 +215,16 @@ impl Embedded {
         let clean = opened.values().all(|opened| opened.clean);
         let (repairs, requests) = mpsc::sync_channel(REPAIR_QUEUE_MAX);
         let shared = Arc::new(Shared::new(options));
-        for site in shared.sites() {
-            let Some(mut opened) = opened.remove(&site.region) else { continue };
-            let io = |source| OpenError::Io { name: site.name.clone(), what: "starting", source };
+        for replica in shared.replicas() {
+            let Some(mut opened) = opened.remove(&replica.region) else { continue };
+            let io =
+                |source| OpenError::Io { name: replica.name.clone(), detail: "starting", source };
             let begin = |high_water: &mut HighWaterMark| {
                 high_water.boot = boot;
                 high_water.clean = false;
             };
             opened.highwater.rewrite(begin).map_err(io)?;
-            site.start(opened, shared.linger, |_| true).map_err(io)?;
+            replica.start(opened, shared.linger, |_| true).map_err(io)?;
         }
         shared.check_health();
         spawn_repairs(&shared, requests)?;
@@ -231,8 +232,8 @@ impl Embedded {
         if !clean {
             // After a crash, unsynced projections and marks and writes that were still being
             // replicated may exist on only some replicas.
-            for site in this.shared.sites() {
-                this.request_repair(site.region, None);
+            for replica in this.shared.replicas() {
+                this.request_repair(replica.region, None);
             }
         }
         Ok((Arc::new(this), report))
@@ -245,7 +246,7 @@ impl Embedded {
         Arc::new(Coordinator {
             replicas: Arc::clone(&self.shared),
             region,
-            at: region,
+            target_region: region,
             is_local: false,
             conditional: Arc::clone(&self.conditional),
         })
@@ -256,12 +257,12 @@ impl Embedded {
     /// [`StoreError::Closed`](crate::StoreError::Closed), and other regions can no longer reach the
     /// replica.
     pub fn kill(&self, region: RegionId) {
-        if let Some(site) = self.shared.site(region) {
-            site.kill(RegionState::Killed);
+        if let Some(replica) = self.shared.replica(region) {
+            replica.kill(RegionState::Killed);
         }
-        if self.shared.is_wide() {
+        if self.shared.has_latency() {
             // Writes in flight from this region to the others may be lost if its tasks also stop.
-            for other in self.shared.sites().filter(|other| other.region != region) {
+            for other in self.shared.replicas().filter(|other| other.region != region) {
                 other.behind.store(true, Ordering::Release);
             }
         }
@@ -274,15 +275,15 @@ impl Embedded {
     /// # Errors
     /// Same as [`Embedded::open`]. The region stays closed after an error.
     pub async fn restore(self: &Arc<Self>, region: RegionId) -> Result<u64, OpenError> {
-        if let Some(site) = self.shared.site(region)
-            && site.state() != RegionState::Open
+        if let Some(replica) = self.shared.replica(region)
+            && replica.state() != RegionState::Open
         {
-            site.wait_until_closed().await;
+            replica.wait_until_closed().await;
             let this = Arc::clone(self);
             let joined = tokio::task::spawn_blocking(move || this.reopen(region)).await;
             joined.map_err(|source| OpenError::Io {
-                name: site.name.clone(),
-                what: "reopening",
+                name: replica.name.clone(),
+                detail: "reopening",
                 source: std::io::Error::other(source),
             })??;
         }
@@ -294,43 +295,43 @@ impl Embedded {
     /// Returns the health of a region's replica.
     #[must_use]
     pub fn health(&self, region: RegionId) -> Option<Health> {
-        self.shared.site(region).map(RegionReplica::health)
+        self.shared.replica(region).map(RegionReplica::health)
     }
 
     /// Returns the state of a region's replica.
     #[must_use]
     pub fn status(&self, region: RegionId) -> RegionState {
-        self.shared.site(region).map_or(RegionState::Closed, RegionReplica::state)
+        self.shared.replica(region).map_or(RegionState::Closed, RegionReplica::state)
     }
 
     /// Returns the size on disk of each table of a region's replica, in bytes. Data that is only in
     /// journals is not counted. Returns `None` if the replica is not open.
     #[must_use]
     pub fn table_bytes(&self, region: RegionId) -> Option<BTreeMap<&'static str, u64>> {
-        let engine = self.shared.site(region)?.engine().ok()?;
+        let engine = self.shared.replica(region)?.engine().ok()?;
         let bytes = |table: Table| (table.name(), engine.table(table).disk_space());
         Some(Table::ALL.into_iter().map(bytes).collect())
     }
 
     /// Writes all submitted data and closes all replicas. Blocks until done.
     pub fn close(&self) {
-        for site in self.shared.sites() {
+        for replica in self.shared.replicas() {
             // With simulated latency, writes may still be in flight between regions.
-            site.close(!self.shared.is_wide());
+            replica.close(!self.shared.has_latency());
         }
     }
 
     fn request_repair(&self, region: RegionId, done: Option<oneshot::Sender<u64>>) {
         if self.repairs.try_send(RepairRequest { region, done }).is_err()
-            && let Some(site) = self.shared.site(region)
+            && let Some(replica) = self.shared.replica(region)
         {
-            site.behind.store(true, Ordering::Release);
+            replica.behind.store(true, Ordering::Release);
         }
     }
 
     fn reopen(&self, region: RegionId) -> Result<(), OpenError> {
-        let Some(site) = self.shared.site(region) else { return Ok(()) };
-        self.shared.reopen(site, |state| *state != RegionState::Open)
+        let Some(replica) = self.shared.replica(region) else { return Ok(()) };
+        self.shared.reopen(replica, |state| *state != RegionState::Open)
     }
 }
 
@@ -341,47 +342,48 @@ impl Drop for Embedded {
 }
 
 fn open_all(options: &EmbeddedOptions) -> Result<HashMap<RegionId, Opened>, OpenError> {
-    let sites: Vec<recover::Recovery<'_>> =
+    let replicas: Vec<recover::Recovery<'_>> =
         options.regions.iter().map(|(region, name)| recovery_of(options, *region, name)).collect();
     let mut assessments: Vec<Assessment> =
-        in_parallel(sites.iter().collect(), recover::Recovery::assess)
+        in_parallel(replicas.iter().collect(), recover::Recovery::assess)
             .into_iter()
             .collect::<Result<_, _>>()?;
     let pairs: Vec<(RegionId, &Assessment)> =
-        sites.iter().map(|s| s.region).zip(&assessments).collect();
-    let late: Vec<Option<Loss>> = sites
+        replicas.iter().map(|s| s.region).zip(&assessments).collect();
+    let new_loss: Vec<Option<Loss>> = replicas
         .iter()
         .zip(&assessments)
         .map(|(s, a)| if a.is_new { recover::loss_of_new_replica(s, &pairs) } else { None })
         .collect();
-    for (assessment, late) in assessments.iter_mut().zip(late) {
-        if let Some(late) = late {
-            assessment.loss = Some(late);
+    for (assessment, new_loss) in assessments.iter_mut().zip(new_loss) {
+        if let Some(new_loss) = new_loss {
+            assessment.loss = Some(new_loss);
         }
     }
-    let mut whole = HashMap::new();
+    let mut intact = HashMap::new();
     let mut lost = Vec::new();
-    let tries = in_parallel(sites.iter().zip(assessments).collect(), |(site, assessment)| {
-        (site, site.open_whole(assessment))
-    });
-    for (site, tried) in tries {
-        match tried? {
-            OpenAttempt::Intact(opened) => _ = whole.insert(site.region, opened),
-            OpenAttempt::Lost(assessment, loss) => lost.push((site, assessment, loss)),
+    let attempts =
+        in_parallel(replicas.iter().zip(assessments).collect(), |(replica, assessment)| {
+            (replica, replica.open_intact(assessment))
+        });
+    for (replica, attempt) in attempts {
+        match attempt? {
+            OpenAttempt::Intact(opened) => _ = intact.insert(replica.region, opened),
+            OpenAttempt::Lost(assessment, loss) => lost.push((replica, assessment, loss)),
         }
     }
     let others: Vec<(RegionId, Arc<Engine>)> =
-        whole.iter().map(|(&region, opened)| (region, Arc::clone(&opened.engine))).collect();
-    let names: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
-    for (site, assessment, loss) in &lost {
-        if let Some(refusal) = site.refusal(&assessment.high_water, loss, &names) {
+        intact.iter().map(|(&region, opened)| (region, Arc::clone(&opened.engine))).collect();
+    let intact_ids: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
+    for (replica, assessment, loss) in &lost {
+        if let Some(refusal) = replica.check_repairable(&assessment.high_water, loss, &intact_ids) {
             return Err(refusal);
         }
     }
-    for (site, assessment, loss) in &lost {
-        whole.insert(site.region, site.heal(assessment, loss, &others)?);
+    for (replica, assessment, loss) in &lost {
+        intact.insert(replica.region, replica.heal(assessment, loss, &others)?);
     }
-    Ok(whole)
+    Ok(intact)
 }
 
 /// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
@@ -427,14 +429,14 @@ fn spawn_repairs(
         if let Some(shared) = shared.upgrade() {
             shared.remove_trimmed();
         }
-        let mut looked = Instant::now();
+        let mut last_check = Instant::now();
         loop {
             let request = requests.recv_timeout(REPAIR_EVERY);
             let Some(shared) = shared.upgrade() else { return };
-            if looked.elapsed() >= REPAIR_EVERY {
+            if last_check.elapsed() >= REPAIR_EVERY {
                 shared.check_health();
                 shared.remove_trimmed();
-                looked = Instant::now();
+                last_check = Instant::now();
             }
             match request {
                 Ok(RepairRequest { region, done }) => {
@@ -443,7 +445,7 @@ fn spawn_repairs(
                         let _ = done.send(count);
                     }
                 }
-                Err(mpsc::RecvTimeoutError::Timeout) => shared.repair_those_behind(),
+                Err(mpsc::RecvTimeoutError::Timeout) => shared.repair_lagging(),
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
         }
@@ -451,7 +453,7 @@ fn spawn_repairs(
     std::thread::Builder::new().name("store-repair".to_owned()).spawn(work).map(|_| ()).map_err(
         |source| OpenError::Io {
             name: "all".to_owned(),
-            what: "starting the repair thread",
+            detail: "starting the repair thread",
             source,
         },
     )

@@ -35,12 +35,12 @@ impl<L: Layer> Store for Layered<L> {
         Arc::new(Self(self.0.over(self.0.below().at(region))))
     }
 
-    fn here(&self) -> Arc<dyn Store> {
-        Arc::new(Self(self.0.over(self.0.below().here())))
+    fn local(&self) -> Arc<dyn Store> {
+        Arc::new(Self(self.0.over(self.0.below().local())))
     }
 
-    fn refuses(&self, shard: ShardId) -> Option<String> {
-        self.0.below().refuses(shard)
+    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
+        self.0.below().rejects_writes(shard)
     }
 }
 
@@ -64,7 +64,7 @@ macro_rules! layer {
             fn below(&self) -> &Arc<dyn Store>;
 
             /// Returns the same layer over another view of the store ([`Store::at`],
-            /// [`Store::here`]).
+            /// [`Store::local`]).
             fn over(&self, below: Arc<dyn Store>) -> Self;
 
             /// Runs a forwarded operation.

@@ -56,7 +56,7 @@ pub(crate) enum Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaError {
     /// The replica was killed, is partitioned, or timed out.
-    Gone,
+    Unreachable,
     /// The replica's queue is full. Nothing was written.
     Overloaded,
     /// The replica holds corrupt data.
@@ -99,7 +99,7 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
     fn is_reachable(&self, from: RegionId, to: RegionId) -> bool;
 
     /// Returns the reason why this replica should receive no new writes, if it reports one.
-    fn refuses(&self, _region: RegionId) -> Option<String> {
+    fn refusal_reason(&self, _region: RegionId) -> Option<String> {
         None
     }
 
@@ -118,7 +118,7 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
 
     /// Replicates a write asynchronously through a bounded queue. If the queue is full, the write
     /// is dropped, and replica repair copies the data later.
-    fn write_later(&self, from: RegionId, to: RegionId, write: &Arc<Write>);
+    fn replicate_async(&self, from: RegionId, to: RegionId, write: &Arc<Write>);
 
     async fn get(
         &self,
@@ -142,8 +142,8 @@ pub(crate) struct Coordinator<R> {
     pub(crate) region: RegionId,
     /// The region in which single-region shards are read and written. Equal to `region` unless the
     /// caller selected another.
-    pub(crate) at: RegionId,
-    /// Whether multi-region shards are also read and written in `at` alone.
+    pub(crate) target_region: RegionId,
+    /// Whether multi-region shards are also read and written in `target_region` alone.
     pub(crate) is_local: bool,
     pub(crate) conditional: Arc<ConditionalWrites>,
 }
@@ -155,7 +155,7 @@ struct Quorum {
     members: Vec<RegionId>,
     needed: usize,
     /// Replicas that receive writes asynchronously.
-    later: Vec<RegionId>,
+    async_replicas: Vec<RegionId>,
 }
 
 impl<R: Replicas> Coordinator<R> {
@@ -165,22 +165,23 @@ impl<R: Replicas> Coordinator<R> {
         Ok(match shard.durability {
             Durability::MultiRegion if !self.is_local => self.majority(zone, &regions),
             Durability::MultiRegion | Durability::Region => {
-                if !regions.contains(&self.at) {
-                    return Err(StoreError::NotInZone { region: self.at, zone });
+                if !regions.contains(&self.target_region) {
+                    return Err(StoreError::NotInZone { region: self.target_region, zone });
                 }
-                let later = regions.iter().copied().filter(|&r| r != self.at).collect();
-                Quorum { zone, members: vec![self.at], needed: 1, later }
+                let async_replicas =
+                    regions.iter().copied().filter(|&r| r != self.target_region).collect();
+                Quorum { zone, members: vec![self.target_region], needed: 1, async_replicas }
             }
         })
     }
 
     /// Returns the regions of the zone, after checking that they include both this region and
-    /// `about`, the region that the data belongs to (for example, a shard's home region).
-    fn regions(&self, zone: ZoneId, about: RegionId) -> Result<Arc<[RegionId]>, StoreError> {
-        let outside = StoreError::NotInZone { region: self.region, zone };
-        let regions = self.replicas.zone(zone).ok_or_else(|| outside.clone())?;
-        if !regions.contains(&self.region) || !regions.contains(&about) {
-            return Err(outside);
+    /// `data_region`, the region that the data belongs to (for example, a shard's home region).
+    fn regions(&self, zone: ZoneId, data_region: RegionId) -> Result<Arc<[RegionId]>, StoreError> {
+        let not_in_zone = StoreError::NotInZone { region: self.region, zone };
+        let regions = self.replicas.zone(zone).ok_or_else(|| not_in_zone.clone())?;
+        if !regions.contains(&self.region) || !regions.contains(&data_region) {
+            return Err(not_in_zone);
         }
         if self.replicas.is_open(self.region) { Ok(regions) } else { Err(StoreError::Closed) }
     }
@@ -188,12 +189,12 @@ impl<R: Replicas> Coordinator<R> {
     fn majority(&self, zone: ZoneId, regions: &[RegionId]) -> Quorum {
         let mut members = regions.to_vec();
         members.sort_by_key(|&to| self.replicas.distance(self.region, to));
-        Quorum { zone, needed: regions.len() / 2 + 1, members, later: Vec::new() }
+        Quorum { zone, needed: regions.len() / 2 + 1, members, async_replicas: Vec::new() }
     }
 
     /// Returns the quorum for conditional writes: a majority of the zone, regardless of durability.
-    fn zone_majority(&self, zone: ZoneId, about: RegionId) -> Result<Quorum, StoreError> {
-        Ok(self.majority(zone, &self.regions(zone, about)?))
+    fn zone_majority(&self, zone: ZoneId, data_region: RegionId) -> Result<Quorum, StoreError> {
+        Ok(self.majority(zone, &self.regions(zone, data_region)?))
     }
 
     async fn write(&self, quorum: &Quorum, write: Write) -> Result<(), StoreError> {
@@ -206,16 +207,16 @@ impl<R: Replicas> Coordinator<R> {
             return Err(StoreError::Unavailable {
                 zone: quorum.zone,
                 needed: quorum.needed,
-                answering: reachable,
+                reachable,
             });
         }
         let write = Arc::new(write);
-        let begun: Vec<_> =
+        let writes: Vec<_> =
             quorum.members.iter().map(|&to| self.replicas.write(self.region, to, &write)).collect();
-        for &to in &quorum.later {
-            self.replicas.write_later(self.region, to, &write);
+        for &to in &quorum.async_replicas {
+            self.replicas.replicate_async(self.region, to, &write);
         }
-        let confirmed = enough(begun, quorum.needed).await;
+        let confirmed = await_quorum(writes, quorum.needed).await;
         if !self.replicas.is_open(self.region) {
             return Err(StoreError::Closed);
         }
@@ -226,50 +227,51 @@ impl<R: Replicas> Coordinator<R> {
     async fn read<'a, T, F>(
         &'a self,
         quorum: &Quorum,
-        ask: impl Fn(RegionId) -> F,
+        query: impl Fn(RegionId) -> F,
     ) -> Result<Vec<T>, StoreError>
     where
         F: Future<Output = Result<T, ReplicaError>> + Send + 'a,
     {
-        let mut waiting = quorum.members.iter().copied();
-        let ask = |to: RegionId| {
-            let answer = ask(to);
-            async move { (to, answer.await) }
+        let mut unqueried = quorum.members.iter().copied();
+        let query = |to: RegionId| {
+            let response = query(to);
+            async move { (to, response.await) }
         };
-        let at_once = match self.replicas.read_strategy() {
+        let concurrency = match self.replicas.read_strategy() {
             ReadStrategy::OneByOne => 1,
             ReadStrategy::Needed => quorum.needed,
             ReadStrategy::All => quorum.members.len(),
         };
-        let mut asked: FuturesUnordered<_> = waiting.by_ref().take(at_once).map(ask).collect();
-        let mut answers = Vec::with_capacity(quorum.needed);
+        let mut in_flight: FuturesUnordered<_> =
+            unqueried.by_ref().take(concurrency).map(query).collect();
+        let mut responses = Vec::with_capacity(quorum.needed);
         let mut damaged = None;
-        while answers.len() < quorum.needed {
-            match asked.next().await {
-                Some((_, Ok(answer))) => {
-                    answers.push(answer);
-                    if asked.is_empty() && answers.len() < quorum.needed {
-                        asked.extend(waiting.next().map(ask));
+        while responses.len() < quorum.needed {
+            match in_flight.next().await {
+                Some((_, Ok(response))) => {
+                    responses.push(response);
+                    if in_flight.is_empty() && responses.len() < quorum.needed {
+                        in_flight.extend(unqueried.next().map(query));
                     }
                 }
                 Some((to, Err(error))) => {
                     if let ReplicaError::Damaged(what) = error {
-                        damaged = Some(StoreError::Corrupt { region: to, what });
+                        damaged = Some(StoreError::Corrupt { region: to, detail: what });
                     }
-                    asked.extend(waiting.next().map(ask));
+                    in_flight.extend(unqueried.next().map(query));
                 }
                 None if !self.replicas.is_open(self.region) => return Err(StoreError::Closed),
                 None => {
-                    let (needed, answering) = (quorum.needed, answers.len());
+                    let (needed, answering) = (quorum.needed, responses.len());
                     return Err(damaged.unwrap_or(StoreError::Unavailable {
                         zone: quorum.zone,
                         needed,
-                        answering,
+                        reachable: answering,
                     }));
                 }
             }
         }
-        if self.replicas.is_open(self.region) { Ok(answers) } else { Err(StoreError::Closed) }
+        if self.replicas.is_open(self.region) { Ok(responses) } else { Err(StoreError::Closed) }
     }
 
     async fn read_cell(
@@ -278,9 +280,9 @@ impl<R: Replicas> Coordinator<R> {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Stored>, StoreError> {
-        let answers =
+        let responses =
             self.read(quorum, |to| self.replicas.get(self.region, to, table, key)).await?;
-        Ok(answers.into_iter().flatten().reduce(newer))
+        Ok(responses.into_iter().flatten().reduce(newer))
     }
 
     async fn read_cells(
@@ -288,27 +290,27 @@ impl<R: Replicas> Coordinator<R> {
         quorum: &Quorum,
         scan: &Scan,
     ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
-        let answers = self.read(quorum, |to| self.replicas.scan(self.region, to, scan)).await?;
-        Ok(merge(answers, scan.limit))
+        let responses = self.read(quorum, |to| self.replicas.scan(self.region, to, scan)).await?;
+        Ok(merge(responses, scan.limit))
     }
 }
 
 /// Returns whether at least `needed` of the writes succeed, as soon as the outcome is certain.
-async fn enough(
-    mut begun: Vec<BoxFuture<'static, Result<(), ReplicaError>>>,
+async fn await_quorum(
+    mut writes: Vec<BoxFuture<'static, Result<(), ReplicaError>>>,
     needed: usize,
 ) -> bool {
-    if let [one] = &mut begun[..] {
+    if let [one] = &mut writes[..] {
         return one.await.is_ok() && needed <= 1;
     }
-    let mut can_fail = begun.len() - needed;
+    let mut failures_allowed = writes.len() - needed;
     let mut confirmed = 0;
-    let mut begun: FuturesUnordered<_> = begun.into_iter().collect();
-    while let Some(result) = begun.next().await {
+    let mut writes: FuturesUnordered<_> = writes.into_iter().collect();
+    while let Some(result) = writes.next().await {
         match result {
             Ok(()) => confirmed += 1,
-            Err(_) if can_fail == 0 => return false,
-            Err(_) => can_fail -= 1,
+            Err(_) if failures_allowed == 0 => return false,
+            Err(_) => failures_allowed -= 1,
         }
         if confirmed == needed {
             return true;
@@ -334,11 +336,11 @@ fn merge(mut lists: Vec<Vec<(Bytes, Stored)>>, limit: usize) -> Vec<(Bytes, Stor
     all.sort_by(|(a, _), (b, _)| a.cmp(b));
     let mut out: Vec<(Bytes, Stored)> = Vec::new();
     for (key, stored) in all {
-        if let Some((last, kept)) = out.last_mut()
+        if let Some((last, winner)) = out.last_mut()
             && *last == key
         {
-            if stored.beats(kept) {
-                *kept = stored;
+            if stored.beats(winner) {
+                *winner = stored;
             }
         } else if out.len() == limit {
             break;
@@ -371,10 +373,13 @@ mod tests {
     #[test]
     fn a_quorum_write_completes_as_soon_as_its_outcome_is_certain() {
         let ok = || futures_util::future::ready(Ok(())).boxed();
-        let gone = || futures_util::future::ready(Err(ReplicaError::Gone)).boxed();
+        let unreachable = || futures_util::future::ready(Err(ReplicaError::Unreachable)).boxed();
         let silent = || futures_util::future::pending().boxed();
-        assert_eq!(enough(vec![ok(), silent(), ok()], 2).now_or_never(), Some(true));
-        assert_eq!(enough(vec![gone(), silent(), gone()], 2).now_or_never(), Some(false));
-        assert_eq!(enough(vec![ok(), silent(), gone()], 2).now_or_never(), None);
+        assert_eq!(await_quorum(vec![ok(), silent(), ok()], 2).now_or_never(), Some(true));
+        assert_eq!(
+            await_quorum(vec![unreachable(), silent(), unreachable()], 2).now_or_never(),
+            Some(false)
+        );
+        assert_eq!(await_quorum(vec![ok(), silent(), unreachable()], 2).now_or_never(), None);
     }
 }

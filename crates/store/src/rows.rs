@@ -57,7 +57,7 @@ pub(crate) trait Rows: Send + Sync + 'static {
     ) -> Result<Vec<(Kind, Bytes)>, StoreError>;
 
     /// Returns at most `limit` rows of a bucket whose numbers are in the range, in ascending order.
-    async fn numbered(
+    async fn range_by_number(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -67,7 +67,7 @@ pub(crate) trait Rows: Send + Sync + 'static {
 
     /// Returns at most `limit` rows of a bucket, from the first key up to but excluding the second,
     /// in key order. The second key must not be the key of a row.
-    async fn between(
+    async fn range_by_key(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -94,24 +94,24 @@ pub(crate) trait Rows: Send + Sync + 'static {
 
 /// Returns the error for an undecodable row. Its checksum was valid, so an incompatible version
 /// must have written it.
-fn unreadable(rows: &impl Rows, kind: Kind) -> StoreError {
+fn decode_error(rows: &impl Rows, kind: Kind) -> StoreError {
     StoreError::Corrupt {
         region: rows.region(),
-        what: format!("a {kind:?} row that this version cannot read"),
+        detail: format!("a {kind:?} row that this version cannot read"),
     }
 }
 
-fn read<T: Projection>(rows: &impl Rows, value: &[u8]) -> Result<T::Read, StoreError> {
-    T::read(value).ok_or_else(|| unreadable(rows, T::KIND))
+fn decode<T: Projection>(rows: &impl Rows, value: &[u8]) -> Result<T::Read, StoreError> {
+    T::read(value).ok_or_else(|| decode_error(rows, T::KIND))
 }
 
-async fn one<T: Projection>(
+async fn read_one<T: Projection>(
     rows: &impl Rows,
     partition: Partition,
     key: ClusteringKey,
 ) -> Result<Option<T::Read>, StoreError> {
     let found = rows.row(&RowId { partition, kind: T::KIND, key }).await?;
-    found.map(|value| read::<T>(rows, &value)).transpose()
+    found.map(|value| decode::<T>(rows, &value)).transpose()
 }
 
 async fn load(
@@ -121,23 +121,23 @@ async fn load(
 ) -> Result<LoadedConversation, StoreError> {
     let mut loaded = LoadedConversation::default();
     for (kind, value) in rows.rows_of(id, kinds).await? {
-        loaded.add(kind, &value).ok_or_else(|| unreadable(rows, kind))?;
+        loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?;
     }
     Ok(loaded)
 }
 
 /// Groups ascending seqs into few ranges, allowing small gaps within a range. Several ranges are
 /// needed because an edit may refer to a message far from the others.
-fn runs(seqs: &[u64]) -> Vec<(u64, u64)> {
-    const BETWEEN_MAX: u64 = 64;
-    let mut runs: Vec<(u64, u64)> = Vec::new();
+fn group_into_ranges(seqs: &[u64]) -> Vec<(u64, u64)> {
+    const GAP_MAX: u64 = 64;
+    let mut ranges: Vec<(u64, u64)> = Vec::new();
     for &seq in seqs {
-        match runs.last_mut() {
-            Some((_, last)) if seq - *last <= BETWEEN_MAX => *last = seq,
-            Some(_) | None => runs.push((seq, seq)),
+        match ranges.last_mut() {
+            Some((_, last)) if seq - *last <= GAP_MAX => *last = seq,
+            Some(_) | None => ranges.push((seq, seq)),
         }
     }
-    runs
+    ranges
 }
 
 #[allow(private_bounds, reason = "only the stores in this crate implement `Rows`")]
@@ -194,15 +194,15 @@ impl<S: Rows> Projections for S {
         let mut from = from_seq.max(1);
         while from <= to_seq && out.len() < ROWS_MAX {
             let end = Partition::last_of_bucket(from);
-            let (bucket, left) = (Partition::bucket(id, from), ROWS_MAX - out.len());
+            let (bucket, remaining) = (Partition::bucket(id, from), ROWS_MAX - out.len());
             let seqs = from..=end.min(to_seq);
-            let found = self.numbered(Kind::Message, &bucket, seqs, left).await?;
+            let found = self.range_by_number(Kind::Message, &bucket, seqs, remaining).await?;
             // Seqs have no gaps, so nothing follows an empty bucket.
             if found.is_empty() {
                 break;
             }
             for (_, value) in found {
-                out.push(read::<MessageRow>(self, &value)?);
+                out.push(decode::<MessageRow>(self, &value)?);
                 decoded += value.len();
                 if decoded >= SLICE_BYTES {
                     decoded = 0;
@@ -227,12 +227,14 @@ impl<S: Rows> Projections for S {
         while entries.len() < limit {
             let end = Partition::last_of_bucket(next);
             let bucket = Partition::bucket(id, next);
-            let left = limit - entries.len();
-            for (ver, value) in self.numbered(Kind::Change, &bucket, next..=end, left).await? {
+            let remaining = limit - entries.len();
+            for (ver, value) in
+                self.range_by_number(Kind::Change, &bucket, next..=end, remaining).await?
+            {
                 if ver != next {
                     return Ok(entries);
                 }
-                entries.push(read::<ChangeRow>(self, &value)?);
+                entries.push(decode::<ChangeRow>(self, &value)?);
                 next = next.saturating_add(1);
             }
             if next <= end {
@@ -261,7 +263,7 @@ impl<S: Rows> Projections for S {
         seqs: &[u64],
     ) -> Result<Vec<Recorded>, StoreError> {
         let mut messages = Vec::new();
-        for (first, last) in runs(seqs) {
+        for (first, last) in group_into_ranges(seqs) {
             messages.extend(self.messages(id, first, last).await?);
         }
         let is_wanted = |change: &Recorded| {
@@ -283,19 +285,20 @@ impl<S: Rows> Projections for S {
             return Ok(Vec::new());
         }
         let from = ClusteringKey::Pair(root, from_seq).to_bytes();
-        let mut behind = ClusteringKey::Pair(root, to_seq).to_bytes();
-        behind.push(0);
+        let mut to = ClusteringKey::Pair(root, to_seq).to_bytes();
+        to.push(0);
         let bucket = Partition::bucket(id, root);
-        let found = self.between(Kind::Reply, &bucket, [from, behind], limit.min(ROWS_MAX)).await?;
-        found.iter().map(|value| Ok(read::<ReplyRow>(self, value)?.seq)).collect()
+        let found =
+            self.range_by_key(Kind::Reply, &bucket, [from, to], limit.min(ROWS_MAX)).await?;
+        found.iter().map(|value| Ok(decode::<ReplyRow>(self, value)?.seq)).collect()
     }
 
     async fn message(
         &self,
         id: ConversationId,
-        needed: &RequiredMessage,
+        required: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError> {
-        notes::message(self, id, needed).await
+        notes::message(self, id, required).await
     }
 
     async fn notes(
@@ -305,7 +308,7 @@ impl<S: Rows> Projections for S {
         to_seq: u64,
         reader: &UserId,
     ) -> Result<Vec<MessageAnnotations>, StoreError> {
-        notes::of_page(self, id, (from_seq, to_seq), reader).await
+        notes::page_annotations(self, id, (from_seq, to_seq), reader).await
     }
 
     async fn dedupe(
@@ -315,7 +318,7 @@ impl<S: Rows> Projections for S {
         client_msg_id: &ClientMsgId,
     ) -> Result<Option<DedupeEntry>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
-        one::<DedupeRow>(self, partition, ClusteringKey::Send(client_msg_id.clone())).await
+        read_one::<DedupeRow>(self, partition, ClusteringKey::Send(client_msg_id.clone())).await
     }
 
     async fn client_msg_ids(
@@ -328,7 +331,7 @@ impl<S: Rows> Projections for S {
         let keys = self.keys(Kind::Dedupe, &partition, limit.saturating_add(1)).await?;
         let read = |key: &Vec<u8>| {
             let id = std::str::from_utf8(key).ok().and_then(|text| ClientMsgId::new(text).ok());
-            id.ok_or_else(|| unreadable(self, Kind::Dedupe))
+            id.ok_or_else(|| decode_error(self, Kind::Dedupe))
         };
         (keys.len() <= limit).then(|| keys.iter().map(read).collect()).transpose()
     }
@@ -338,12 +341,12 @@ impl<S: Rows> Projections for S {
     }
 
     async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError> {
-        let one = async |id: ConversationId| {
+        let read_heads = async |id: ConversationId| {
             let loaded = load(self, id, &[Kind::Head, Kind::LastMessage, Kind::Setting]).await?;
             let (last_message, new_name) = (loaded.last_message, loaded.new_name().cloned());
             Ok(loaded.head.map(|head| Heads { head, last_message, new_name }))
         };
-        let reads: Vec<_> = ids.iter().map(|&id| one(id)).collect();
+        let reads: Vec<_> = ids.iter().map(|&id| read_heads(id)).collect();
         stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 
@@ -354,18 +357,19 @@ impl<S: Rows> Projections for S {
     ) -> Result<ScanPage, StoreError> {
         let ids = self.scan(shard, after, SCAN_PAGE).await?;
         let next = ids.last().copied().filter(|_| ids.len() == SCAN_PAGE);
-        let one = async |id: ConversationId| {
+        let read_ref = async |id: ConversationId| {
             let loaded = load(self, id, &[Kind::Head, Kind::Home]).await?;
             let moved = loaded.placement.is_some();
-            let counts = id.shard == shard || moved;
-            let met = loaded.head.filter(|_| counts).map(|head| ConversationRef { head, moved });
-            Ok::<_, StoreError>(met)
+            let in_shard = id.shard == shard || moved;
+            let conversations =
+                loaded.head.filter(|_| in_shard).map(|head| ConversationRef { head, moved });
+            Ok::<_, StoreError>(conversations)
         };
-        let of_class = ids.into_iter().filter(|id| id.shard.durability == shard.durability);
-        let reads: Vec<_> = of_class.map(one).collect();
-        let met: Vec<Option<ConversationRef>> =
+        let same_durability = ids.into_iter().filter(|id| id.shard.durability == shard.durability);
+        let reads: Vec<_> = same_durability.map(read_ref).collect();
+        let conversations: Vec<Option<ConversationRef>> =
             stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await?;
-        Ok(ScanPage { met: met.into_iter().flatten().collect(), next })
+        Ok(ScanPage { found: conversations.into_iter().flatten().collect(), next })
     }
 
     async fn reads(
@@ -387,10 +391,10 @@ impl<S: Rows> Projections for S {
     async fn inbox_previews(
         &self,
         user: &UserId,
-        of: &[Unread],
+        unreads: &[Unread],
     ) -> Result<Vec<InboxPreview>, StoreError> {
         let reads: Vec<_> =
-            of.iter().map(|&unread| inbox::inbox_preview(self, user, unread)).collect();
+            unreads.iter().map(|&unread| inbox::inbox_preview(self, user, unread)).collect();
         stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 
@@ -399,11 +403,11 @@ impl<S: Rows> Projections for S {
         user: &UserId,
         ids: &[ConversationId],
     ) -> Result<Vec<u64>, StoreError> {
-        let one = async |id: ConversationId| {
+        let read_cursor = async |id: ConversationId| {
             let reads = receipts::reads(self, id, Some(user.clone())).await?;
             Ok(reads.iter().map(|read| read.seq).max().unwrap_or(0))
         };
-        let reads: Vec<_> = ids.iter().map(|&id| one(id)).collect();
+        let reads: Vec<_> = ids.iter().map(|&id| read_cursor(id)).collect();
         stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 }

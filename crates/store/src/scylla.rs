@@ -95,9 +95,9 @@ pub struct ScyllaOptions {
     pub zones: Vec<(ZoneId, Vec<RegionId>)>,
     /// The immutable parameters of each zone, as one line of text. They are written with the schema
     /// and compared at every startup.
-    pub founding: Vec<(ZoneId, String)>,
+    pub founding_params: Vec<(ZoneId, String)>,
     /// Retention of each zone's shard logs. Defaults to 14 days for zones that are not listed.
-    pub log_kept: Vec<(ZoneId, Duration)>,
+    pub log_retention: Vec<(ZoneId, Duration)>,
     /// Replication factor in each datacenter. Use three, so that a region survives the loss of a
     /// server. Tests use one.
     pub copies: usize,
@@ -129,8 +129,8 @@ impl ScyllaOptions {
             region,
             datacenters,
             zones,
-            founding: Vec::new(),
-            log_kept: Vec::new(),
+            founding_params: Vec::new(),
+            log_retention: Vec::new(),
             copies: 3,
             prefix: SmolStr::default(),
             access: Access::default(),
@@ -148,23 +148,24 @@ impl ScyllaOptions {
     }
 
     fn check(&self) -> Result<(), ConnectError> {
-        let zoned = self.zones.iter().flat_map(|(_, regions)| regions);
+        let zone_regions = self.zones.iter().flat_map(|(_, regions)| regions);
         if let Some(region) =
-            zoned.chain([&self.region]).find(|&&region| self.datacenter(region).is_none())
+            zone_regions.chain([&self.region]).find(|&&region| self.datacenter(region).is_none())
         {
             return Err(ConnectError::NoDatacenter { region: *region });
         }
         // Datacenter names are interpolated into statements as quoted strings.
-        let plain =
+        let is_safe =
             |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
         if let Some((_, name)) =
-            self.datacenters.iter().find(|(_, name)| name.is_empty() || !plain(name))
+            self.datacenters.iter().find(|(_, name)| name.is_empty() || !is_safe(name))
         {
             return Err(ConnectError::BadName { name: name.clone() });
         }
         let prefix = self.prefix.as_str();
-        let starts = prefix.is_empty() || prefix.starts_with(|c: char| c.is_ascii_alphabetic());
-        if !starts
+        let has_valid_start =
+            prefix.is_empty() || prefix.starts_with(|c: char| c.is_ascii_alphabetic());
+        if !has_valid_start
             || prefix.len() > 24
             || !prefix.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         {
@@ -266,7 +267,7 @@ impl Scylla {
     /// Returns the cluster's datacenters as seen by this connection.
     #[must_use]
     pub fn datacenters(&self) -> Datacenters {
-        datacenters::of(&self.session.get_cluster_state())
+        datacenters::from_cluster(&self.session.get_cluster_state())
     }
 
     /// Returns, for each of the region's zones and durabilities that is configured with redundancy,
@@ -311,7 +312,12 @@ impl Scylla {
     /// handle's generic methods again, at its own optimisation level.
     fn handle(&self, zones: Vec<(ZoneId, Statements)>) -> Arc<dyn Store> {
         let zones = Arc::new(zones.into_iter().collect());
-        Arc::new(Handle { scylla: self.clone(), at: self.options.region, is_local: false, zones })
+        Arc::new(Handle {
+            scylla: self.clone(),
+            target_region: self.options.region,
+            is_local: false,
+            zones,
+        })
     }
 
     /// Makes all handles of this connection fail with
@@ -341,17 +347,17 @@ async fn open(
     // A server that rejects a certificate closes the connection, and the TCP reset may overtake the
     // TLS alert with the reason.
     let mut retries = if options.access.tls.is_some() { HANG_UP_RETRIES } else { 0 };
-    let (answer, error) = loop {
+    let (failure, error) = loop {
         let error = match builder.build().await {
             Ok(session) => return Ok(session),
             Err(error) => error,
         };
-        match ConnectFailure::of(&error, &options.access) {
+        match ConnectFailure::classify(&error, &options.access) {
             ConnectFailure::ProtocolError if retries > 0 => retries -= 1,
-            answer => break (answer, error),
+            failure => break (failure, error),
         }
     };
-    let refused = match answer {
+    let refused = match failure {
         ConnectFailure::Refused(refused) => Some(refused),
         ConnectFailure::ProtocolError
             if options.access.tls.is_none() && speaks_tls(options).await =>
@@ -373,7 +379,7 @@ async fn speaks_tls(options: &ScyllaOptions) -> bool {
         .await;
     let Err(error) = connected else { return false };
     matches!(
-        ConnectFailure::of(&error, &options.access),
-        ConnectFailure::Refused(Refused::Authority)
+        ConnectFailure::classify(&error, &options.access),
+        ConnectFailure::Refused(Refused::UnknownCa)
     )
 }

@@ -35,10 +35,10 @@ pub struct FaultProfile {
     /// Duration of a sync.
     pub sync: Range<Duration>,
     /// Probability that a request or response is lost, from 0 to 1.
-    pub lost: f64,
+    pub loss_rate: f64,
     /// Probability that a write is delayed by `late_by`, so that it arrives long after its sender
     /// has timed out.
-    pub late: f64,
+    pub late_rate: f64,
     /// Additional delay of a late write.
     pub late_by: Range<Duration>,
     /// Time after which the sender gives up, leaving the outcome unknown.
@@ -53,8 +53,8 @@ impl FaultProfile {
         Self {
             delay: ms(1)..ms(10),
             sync: Duration::from_micros(50)..ms(1),
-            lost: 0.0,
-            late: 0.0,
+            loss_rate: 0.0,
+            late_rate: 0.0,
             late_by: ms(2_500)..ms(20_000),
             statement_timeout: ms(2_000),
         }
@@ -66,8 +66,8 @@ impl FaultProfile {
     pub fn storm() -> Self {
         Self {
             delay: Duration::from_millis(1)..Duration::from_millis(300),
-            lost: 0.1,
-            late: 0.1,
+            loss_rate: 0.1,
+            late_rate: 0.1,
             ..Self::calm()
         }
     }
@@ -79,11 +79,11 @@ pub struct ReplicaFaults {
     /// Duration of each sync, overriding the store-wide value.
     pub sync: Option<Duration>,
     /// Probability that a write to this replica arrives late, from 0 to 1.
-    pub late: f64,
+    pub late_rate: f64,
     /// Additional delay of a late write.
     pub late_by: Duration,
     /// Probability that a write to this replica is lost, from 0 to 1.
-    pub lost: f64,
+    pub loss_rate: f64,
 }
 
 /// Options for [`Simulated::new`].
@@ -139,7 +139,7 @@ impl Simulated {
     ///
     /// # Errors
     /// Same as [`Store::seal`].
-    pub async fn seal_blindly(
+    pub async fn seal_unchecked(
         &self,
         region: RegionId,
         shard: ShardId,
@@ -158,7 +158,7 @@ impl Simulated {
         Coordinator {
             replicas: Arc::clone(&self.network),
             region,
-            at: region,
+            target_region: region,
             is_local: false,
             conditional: Arc::clone(&self.conditional),
         }
@@ -210,16 +210,16 @@ impl Simulated {
 
     /// Returns the number of replicas that have this log row on disk.
     #[must_use]
-    pub fn copies(&self, shard: ShardId, at: Position) -> usize {
-        self.network.copies(&Bytes::from(log_key(shard, at)))
+    pub fn replica_count(&self, shard: ShardId, at: Position) -> usize {
+        self.network.replica_count(&Bytes::from(log_key(shard, at)))
     }
 
     /// Returns all rows of a shard's log that are on disk in any region, including trimmed ones,
     /// ordered by (slot, epoch).
     #[must_use]
-    pub fn log_ever(&self, shard: ShardId) -> Vec<LogRow> {
+    pub fn full_log(&self, shard: ShardId) -> Vec<LogRow> {
         let from = shard_key(shard);
-        let rows = self.network.log_ever(&from, &after_prefix(&from));
+        let rows = self.network.full_log(&from, &after_prefix(&from));
         let row = |(key, stored): (Bytes, Stored)| {
             Some(LogRow { at: log_position(&key)?, frame: stored.bytes })
         };
@@ -244,7 +244,7 @@ impl Simulated {
 
     /// Returns whether these bytes occur in the region's stored data.
     #[must_use]
-    pub fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
-        self.network.holds(region, needle)
+    pub fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {
+        self.network.contains_bytes(region, needle)
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Trimmed(BTreeMap<ShardPrefix, Slot>);
 
 impl Trimmed {
     /// Updates a trim point from a cell. Returns the shard if its trim point advanced.
-    pub(crate) fn learn<'a>(&mut self, cell: &'a Cell) -> Option<&'a ShardPrefix> {
+    pub(crate) fn update<'a>(&mut self, cell: &'a Cell) -> Option<&'a ShardPrefix> {
         let shard = trimmed_shard(cell.table, &cell.key)?;
         let (stamp, _) = cell::peek(&cell.key, &cell.value).ok()?;
         let before = self.0.entry(*shard).or_default();
@@ -28,18 +28,18 @@ impl Trimmed {
     pub(crate) fn covers(&self, table: Table, key: &[u8]) -> bool {
         table == Table::Log
             && self
-                .before(key)
+                .trim_point(key)
                 .is_some_and(|before| log_position(key).is_some_and(|at| at.slot < before))
     }
 
     /// Returns the first untrimmed key of the log, if a read starting at `from` has to skip ahead
     /// to it.
     pub(crate) fn first_key(&self, from: &[u8]) -> Option<Vec<u8>> {
-        let first = first_log_key(from.first_chunk()?, self.before(from)?);
+        let first = first_log_key(from.first_chunk()?, self.trim_point(from)?);
         (*from < *first).then_some(first)
     }
 
-    fn before(&self, key: &[u8]) -> Option<Slot> {
+    fn trim_point(&self, key: &[u8]) -> Option<Slot> {
         self.0.get(key.first_chunk::<7>()?).copied()
     }
 
@@ -68,8 +68,8 @@ mod tests {
         let mut trimmed = Trimmed::default();
         let row = |shard, slot| log_key(shard, Position { epoch: Epoch(4), slot: Slot(slot) });
         assert!(!trimmed.covers(Table::Log, &row(SHARD, 0)));
-        assert!(trimmed.learn(&mark(SHARD, 300)).is_some());
-        assert!(trimmed.learn(&mark(SHARD, 200)).is_none(), "a lower trim point is ignored");
+        assert!(trimmed.update(&mark(SHARD, 300)).is_some());
+        assert!(trimmed.update(&mark(SHARD, 200)).is_none(), "a lower trim point is ignored");
         assert!(trimmed.covers(Table::Log, &row(SHARD, 299)));
         assert!(!trimmed.covers(Table::Log, &row(SHARD, 300)));
         assert!(!trimmed.covers(Table::Log, &row(ShardId { n: 4, ..SHARD }, 1)));

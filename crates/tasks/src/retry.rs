@@ -105,7 +105,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn retrying_ends_at_the_timeout_with_the_last_error() {
-        let (timeout, began) = (Duration::from_secs(10), Instant::now());
+        let (timeout, started) = (Duration::from_secs(10), Instant::now());
         let mut attempts = 0;
         let outcome = within(
             timeout,
@@ -118,6 +118,6 @@ mod tests {
         );
         let last = outcome.await.unwrap_err();
         assert!(last > 10 && last == attempts, "{last} of {attempts}");
-        assert!(began.elapsed() <= timeout);
+        assert!(started.elapsed() <= timeout);
     }
 }

@@ -191,7 +191,7 @@ impl Tasks {
         self.0.tracker.close();
     }
 
-    fn report(&self, task: &'static str, payload: &(dyn Any + Send)) {
+    fn report_panic(&self, task: &'static str, payload: &(dyn Any + Send)) {
         let why = payload
             .downcast_ref::<&str>()
             .copied()
@@ -237,7 +237,7 @@ impl<F: Future<Output = ()>> Future for Supervised<F> {
             return Poll::Ready(());
         }
         if let Err(payload) = ready!(this.task.poll(cx)) {
-            this.tasks.report(this.name, &*payload);
+            this.tasks.report_panic(this.name, &*payload);
         }
         Poll::Ready(())
     }

@@ -7,7 +7,7 @@ use wire::limits;
 use super::input::{Input, help_of};
 
 /// The default hint, which lists the main keys.
-const KEYS: &str = "/help   Tab: next room   PgUp: older   Ctrl-C: quit";
+const DEFAULT_HINT: &str = "/help   Tab: next room   PgUp: older   Ctrl-C: quit";
 
 /// The text would exceed the message size limit, so nothing was inserted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +44,7 @@ impl Composer {
     }
 
     /// Returns the text and clears the composer.
-    pub(super) fn enter(&mut self) -> String {
+    pub(super) fn submit(&mut self) -> String {
         let text = self.text();
         if !self.is_empty() {
             self.last.clone_from(&text);
@@ -75,8 +75,8 @@ impl Composer {
         // Terminals send a carriage return for each line break.
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let text = text.trim_end_matches('\n');
-        let begins = self.area.cursor() == (0, 0);
-        if begins && text.starts_with('/') {
+        let at_start = self.area.cursor() == (0, 0);
+        if at_start && text.starts_with('/') {
             self.insert(&format!("/{text}"))
         } else {
             self.insert(text)
@@ -84,7 +84,7 @@ impl Composer {
     }
 
     /// Handles a key that moves the cursor or deletes text. Other keys are ignored.
-    pub(super) fn press(&mut self, key: KeyEvent) {
+    pub(super) fn on_key(&mut self, key: KeyEvent) {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             KeyCode::Char('u') if control => {
@@ -107,17 +107,17 @@ impl Composer {
     pub(super) fn hint(&self) -> String {
         let (text, lines) = (self.text(), self.area.lines().len());
         match Input::parse(&text) {
-            Input::Nothing => KEYS.into(),
-            Input::Say(text) if lines > 1 => {
+            Input::Empty => DEFAULT_HINT.into(),
+            Input::Message(text) if lines > 1 => {
                 format!("Enter sends {lines} lines as one message, {} bytes", text.len())
             }
-            Input::Say(unescaped) if unescaped.len() < text.len() => {
+            Input::Message(unescaped) if unescaped.len() < text.len() => {
                 format!("Enter sends {unescaped}")
             }
-            Input::Say(_) => KEYS.into(),
+            Input::Message(_) => DEFAULT_HINT.into(),
             _ => {
                 let verb = text.split_whitespace().next().unwrap_or_default();
-                help_of(verb.trim_start_matches('/')).unwrap_or(KEYS).into()
+                help_of(verb.trim_start_matches('/')).unwrap_or(DEFAULT_HINT).into()
             }
         }
     }
@@ -140,15 +140,15 @@ mod tests {
     fn pasted(text: &str) -> Input {
         let mut composer = Composer::new();
         composer.paste(text).unwrap();
-        Input::parse(&composer.enter())
+        Input::parse(&composer.submit())
     }
 
     #[test]
     fn pasted_text_is_sent_verbatim() {
         for text in ["hello", "/quit", "// a comment", "/quit\nnow", "one\n\n/quit", "a\n  b\tc"] {
-            assert_eq!(pasted(text), Input::Say(text.into()));
+            assert_eq!(pasted(text), Input::Message(text.into()));
         }
-        assert_eq!(pasted("one\r/two\r\nthree\r"), Input::Say("one\n/two\nthree".into()));
+        assert_eq!(pasted("one\r/two\r\nthree\r"), Input::Message("one\n/two\nthree".into()));
     }
 
     #[test]
@@ -156,25 +156,25 @@ mod tests {
         let mut composer = Composer::new();
         composer.insert("/direct ").unwrap();
         composer.paste("bob\n").unwrap();
-        assert_eq!(Input::parse(&composer.enter()), Input::Direct("bob".into()));
+        assert_eq!(Input::parse(&composer.submit()), Input::Direct("bob".into()));
     }
 
     #[test]
     fn a_paste_that_is_too_long_changes_nothing() {
         let mut composer = Composer::new();
         composer.insert("hi").unwrap();
-        let most = "é".repeat((limits::BODY_BYTES - 2) / 2);
-        assert!(composer.paste(&format!("{most}x")).unwrap_err().to_string().contains("16385"));
-        composer.paste(&most).unwrap();
-        assert_eq!(composer.enter().len(), limits::BODY_BYTES);
+        let longest = "é".repeat((limits::BODY_BYTES - 2) / 2);
+        assert!(composer.paste(&format!("{longest}x")).unwrap_err().to_string().contains("16385"));
+        composer.paste(&longest).unwrap();
+        assert_eq!(composer.submit().len(), limits::BODY_BYTES);
     }
 
     #[test]
     fn up_recalls_the_last_submitted_text() {
         let mut composer = Composer::new();
         composer.insert("one\ntwo").unwrap();
-        composer.enter();
-        composer.press(KeyCode::Up.into());
-        assert_eq!(composer.enter(), "one\ntwo");
+        composer.submit();
+        composer.on_key(KeyCode::Up.into());
+        assert_eq!(composer.submit(), "one\ntwo");
     }
 }

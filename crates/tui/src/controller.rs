@@ -55,11 +55,11 @@ pub(super) struct Controller {
     /// The conversation and time of the last typing notification.
     last_typing_sent: Option<(ConversationId, Instant)>,
     /// Whether the rate limit notice has been shown.
-    slowed: bool,
+    rate_limit_shown: bool,
     /// Users whose presence is being watched.
     watched: BTreeSet<UserId>,
     /// The conversation to open once the inbox has loaded.
-    wanted: Option<String>,
+    initial_room: Option<String>,
     /// The conversation and seq of each result of the last search.
     hits: Vec<(ConversationId, u64)>,
     /// Progress of the current file transfer. Only the latest value matters.
@@ -71,18 +71,18 @@ pub(super) struct Controller {
 /// Whether the client should keep running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
-    On,
+    Continue,
     Quit,
     /// The mesh has permanently rejected the user's session.
     Rejected,
 }
 
 impl Controller {
-    /// Connects, requests the inbox, and then opens the conversation `wanted`.
+    /// Connects, requests the inbox, and then opens the conversation `initial_room`.
     pub(super) fn start(
         options: client::Options,
         model: Model,
-        wanted: Option<String>,
+        initial_room: Option<String>,
     ) -> (Self, Events) {
         let (client, events) = Client::connect(options);
         let http = client.http().clone();
@@ -94,9 +94,9 @@ impl Controller {
             opening: 0,
             sending: 0,
             last_typing_sent: None,
-            slowed: false,
+            rate_limit_shown: false,
             watched: BTreeSet::new(),
-            wanted,
+            initial_room,
             hits: Vec::new(),
             progress: watch::channel(String::new()),
             failures: Vec::new(),
@@ -108,9 +108,9 @@ impl Controller {
 
     fn spawn_request<F: Future<Output = Outcome> + Send + 'static>(
         &mut self,
-        what: impl FnOnce(Http) -> F,
+        make_request: impl FnOnce(Http) -> F,
     ) {
-        let request = what(self.http.clone());
+        let request = make_request(self.http.clone());
         self.spawn_boxed(Box::pin(request));
     }
 
@@ -122,19 +122,19 @@ impl Controller {
     /// Starts a request whose result is shown as a notice.
     fn spawn_notice<F: Future<Output = Notice> + Send + 'static>(
         &mut self,
-        what: impl FnOnce(Http) -> F,
+        make_request: impl FnOnce(Http) -> F,
     ) {
-        let notice = what(self.http.clone());
+        let notice = make_request(self.http.clone());
         self.spawn_boxed(Box::pin(async move { Outcome::Notice(notice.await) }));
     }
 
-    fn open<F>(&mut self, what: impl FnOnce(Http) -> F)
+    fn spawn_open<F>(&mut self, make_request: impl FnOnce(Http) -> F)
     where
         F: Future<Output = Result<GroupPayload, HttpError>> + Send + 'static,
     {
         self.opening += 1;
-        let asked = what(self.http.clone());
-        self.spawn_boxed(Box::pin(async move { Outcome::Opened(asked.await) }));
+        let request = make_request(self.http.clone());
+        self.spawn_boxed(Box::pin(async move { Outcome::Opened(request.await) }));
     }
 
     /// Returns whether a room is being opened.
@@ -153,7 +153,7 @@ impl Controller {
     }
 
     /// Waits for the next outcome. Never completes if no task is running. Cancel safe.
-    pub(super) async fn outcome(&mut self) -> Outcome {
+    pub(super) async fn next_outcome(&mut self) -> Outcome {
         loop {
             let joined = tokio::select! {
                 // Report a transfer's progress before its completion.
@@ -194,45 +194,47 @@ impl Controller {
         self.failures.clear();
     }
 
-    fn failed(&mut self, why: String) {
-        let why = sanitize(&why);
-        self.model.aside(why.clone());
-        self.failures.push(why);
+    fn report_failure(&mut self, reason: String) {
+        let reason = sanitize(&reason);
+        self.model.show_status(reason.clone());
+        self.failures.push(reason);
     }
 
     /// Runs the text as a command or sends it as a message. While a room is opening, the text is
     /// queued for that room.
-    pub(super) fn enter(&mut self, text: &str) -> Flow {
+    pub(super) fn submit(&mut self, text: &str) -> Flow {
         if !self.is_opening() {
             return self.run_input(text);
         }
         if self.model.typed_ahead.len() < TYPED_AHEAD_MAX {
             self.model.typed_ahead.push_back(text.to_owned());
         } else {
-            self.failed(
+            self.report_failure(
                 "input discarded: too many lines are waiting for the conversation to open".into(),
             );
         }
-        Flow::On
+        Flow::Continue
     }
 
     fn run_input(&mut self, text: &str) -> Flow {
         let input = Input::parse(text);
         match input {
-            Input::Nothing => {}
-            Input::Say(text) => self.say(text),
+            Input::Empty => {}
+            Input::Message(text) => self.send_text(text),
             Input::Edit(_) | Input::Delete(_) | Input::React { .. } => self.amend(input),
-            Input::Reply(_) | Input::Answer(_) | Input::Thread(_) => self.reply(input),
-            Input::New { kind, name, members } => self.open(move |http| async move {
+            Input::Reply(_) | Input::ThreadReply(_) | Input::Thread(_) => self.reply(input),
+            Input::New { kind, name, members } => self.spawn_open(move |http| async move {
                 let new = CreateGroup { kind: Some(kind), name, members, ..CreateGroup::default() };
                 http.create_group(&new).await
             }),
             Input::Direct(user) => {
-                self.open(move |http| async move { http.open_direct(&user).await })
+                self.spawn_open(move |http| async move { http.open_direct(&user).await })
             }
-            Input::Add(add) => self.change(ChangeMembers { add, ..ChangeMembers::default() }),
+            Input::Add(add) => {
+                self.change_members(ChangeMembers { add, ..ChangeMembers::default() })
+            }
             Input::Remove(remove) => {
-                self.change(ChangeMembers { remove, ..ChangeMembers::default() })
+                self.change_members(ChangeMembers { remove, ..ChangeMembers::default() })
             }
             Input::Rename(_)
             | Input::Topic(_)
@@ -241,7 +243,7 @@ impl Controller {
             | Input::Pins
             | Input::Invite(_)
             | Input::Join(_) => self.group_command(input),
-            Input::Members => self.here(|controller, id| {
+            Input::Members => self.with_room(|controller, id| {
                 controller.spawn_request(move |http| async move {
                     Outcome::Members(http.members(id).await)
                 });
@@ -259,84 +261,91 @@ impl Controller {
             Input::Save(name) => self.save(&name),
             Input::Report { reason, text } => self.report(reason, &text),
             Input::Hooks(command) => self.hooks(command),
-            Input::Bell(is_on) => self.model.switch_bell(is_on),
-            Input::History => self.older(),
+            Input::Bell(is_on) => self.model.set_bell(is_on),
+            Input::History => self.load_older(),
             Input::Rooms => self.list_rooms(),
             Input::Switch(to) => match self.model.find(&to) {
-                Some(n) => self.go(n),
+                Some(n) => self.switch_room(n),
                 None => {
                     // Later input must not go to the previous room.
                     self.model.current = None;
-                    self.failed(format!("unknown room {to:?}; use /rooms to list your rooms"));
+                    self.report_failure(format!(
+                        "unknown room {to:?}; use /rooms to list your rooms"
+                    ));
                 }
             },
-            Input::Help => HELP.iter().for_each(|line| self.model.aside((*line).to_owned())),
+            Input::Help => HELP.iter().for_each(|line| self.model.show_status((*line).to_owned())),
             Input::Quit => return Flow::Quit,
-            Input::Wrong(why) => self.failed(why),
+            Input::Invalid(why) => self.report_failure(why),
         }
-        Flow::On
+        Flow::Continue
     }
 
-    fn here(&mut self, what: impl FnOnce(&mut Self, ConversationId)) {
+    fn with_room(&mut self, action: impl FnOnce(&mut Self, ConversationId)) {
         match self.model.room().map(|room| room.id) {
-            Some(id) => what(self, id),
-            None => self.failed("no room is open; use /switch N, /direct USER or /new NAME".into()),
+            Some(id) => action(self, id),
+            None => self
+                .report_failure("no room is open; use /switch N, /direct USER or /new NAME".into()),
         }
     }
 
     /// Sends a message to the current room.
-    pub(super) fn say(&mut self, body: String) {
+    pub(super) fn send_text(&mut self, body: String) {
         self.send(MessageContent::text(body));
     }
 
     fn send(&mut self, content: MessageContent) {
-        self.here(|controller, id| controller.send_to(id, content));
+        self.with_room(|controller, id| controller.send_to(id, content));
     }
 
     fn send_to(&mut self, id: ConversationId, content: MessageContent) {
-        let name = self.client.new_message_id();
-        let mentions = self.model.mentioned(&content.body);
+        let client_msg_id = self.client.new_message_id();
+        let mentions = self.model.find_mentions(&content.body);
         let body = with_files(&content.body, &content.attachments);
-        match self.client.try_queue(id, name.clone(), MessageContent { mentions, ..content }) {
+        match self.client.try_queue(
+            id,
+            client_msg_id.clone(),
+            MessageContent { mentions, ..content },
+        ) {
             Ok(pending) => {
-                let message_id = self.model.sending(id, &name, &body);
+                let message_id = self.model.add_pending(id, &client_msg_id, &body);
                 self.sending += 1;
                 self.tasks.spawn(async move { Outcome::Sent(id, message_id, pending.await) });
             }
-            Err(error) => self.failed(format!("not sent: {error}")),
+            Err(error) => self.report_failure(format!("not sent: {error}")),
         }
     }
 
     /// Updates the typing indicator according to whether the composer contains text. A notification
     /// is sent only when the state changes or is due for a refresh.
-    pub(super) fn writes(&mut self, is_writing: bool) {
-        let here = self.model.room().map(|room| room.id).filter(|_| is_writing);
+    pub(super) fn set_typing(&mut self, is_typing: bool) {
+        let typing_in = self.model.room().map(|room| room.id).filter(|_| is_typing);
         let recent_typing = self.last_typing_sent.filter(|(_, at)| at.elapsed() < TYPING_INTERVAL);
-        if here == recent_typing.map(|(id, _)| id) {
+        if typing_in == recent_typing.map(|(id, _)| id) {
             return;
         }
-        match (here, self.last_typing_sent) {
+        match (typing_in, self.last_typing_sent) {
             (Some(id), _) => self.client.typing(id, true),
             (None, Some((id, _))) => self.client.typing(id, false),
             (None, None) => {}
         }
-        self.last_typing_sent = here.map(|id| (id, Instant::now()));
+        self.last_typing_sent = typing_in.map(|id| (id, Instant::now()));
     }
 
-    fn change(&mut self, change: ChangeMembers) {
-        self.here(|controller, id| {
+    fn change_members(&mut self, change: ChangeMembers) {
+        self.with_room(|controller, id| {
             controller.spawn_request(move |http| async move {
-                Outcome::Changed(http.change_members(id, &change).await)
+                Outcome::MembersChanged(http.change_members(id, &change).await)
             });
         });
     }
 
     /// Loads the previous page of history.
-    pub(super) fn older(&mut self) {
-        self.here(|controller, id| {
+    pub(super) fn load_older(&mut self) {
+        self.with_room(|controller, id| {
             let before = controller.model.room().and_then(|room| room.first_seq());
             if before == Some(1) {
-                return controller.model.aside("no older messages".into());
+                return controller.model.show_status("no older messages".into());
             }
             controller.spawn_request(move |http| async move {
                 Outcome::Older(id, http.history(id, before, None, PAGE).await)
@@ -345,34 +354,34 @@ impl Controller {
     }
 
     /// Switches to room `n`. On the first visit, requests its details, history and receipts.
-    pub(super) fn go(&mut self, n: usize) {
+    pub(super) fn switch_room(&mut self, n: usize) {
         self.model.switch(n);
         self.watch_members();
         let room = &mut self.model.rooms[n];
         let id = room.id;
         if !std::mem::replace(&mut room.opened, true) {
-            self.spawn_request(move |http| async move { Outcome::Named(http.group(id).await) });
+            self.spawn_request(move |http| async move { Outcome::Details(http.group(id).await) });
             self.spawn_request(move |http| async move {
                 Outcome::Newest(id, http.history(id, None, None, PAGE).await)
             });
-            self.spawn_request(
-                move |http| async move { Outcome::Read(id, http.receipts(id).await) },
-            );
+            self.spawn_request(move |http| async move {
+                Outcome::Receipts(id, http.receipts(id).await)
+            });
         }
     }
 
     /// Marks the current room as read up to its newest message.
-    pub(super) fn seen(&mut self) {
-        if let Some((id, seq)) = self.model.seen() {
+    pub(super) fn mark_read(&mut self) {
+        if let Some((id, seq)) = self.model.mark_read() {
             self.client.read(id, seq);
         }
     }
 
     /// Handles an event from the edge.
-    pub(super) fn event(&mut self, event: Event) -> Flow {
+    pub(super) fn on_event(&mut self, event: Event) -> Flow {
         match event {
-            Event::Connected(hello) => self.model.connected(&hello.region),
-            Event::Disconnected { why } => self.model.disconnected(&why),
+            Event::Connected(hello) => self.model.on_connected(&hello.region),
+            Event::Disconnected { why: reason } => self.model.on_disconnected(&reason),
             Event::Message { conversation, message } => {
                 // A message does not include the conversation's name or acting region, so fetch
                 // those if needed.
@@ -381,79 +390,81 @@ impl Controller {
                     self.client.delivered(conversation, message.seq);
                     self.model.ring_for(conversation, &message);
                 }
-                if is_room && self.model.message(conversation, &message, true) {
+                if is_room && self.model.add_message(conversation, &message, true) {
                     self.spawn_request(move |http| async move {
-                        Outcome::Named(http.group(conversation).await)
+                        Outcome::Details(http.group(conversation).await)
                     });
                 }
             }
             Event::Joined(joined) => {
                 let conversation = joined.conversation_id;
                 let known = self.model.rooms.iter().any(|room| room.id == conversation);
-                self.model.joined(&joined);
+                self.model.on_joined(&joined);
                 // Fetch the conversation to get its members, and the title if it is a direct
                 // conversation.
                 let is_new = !known && !self.is_opening();
                 self.spawn_request(move |http| async move {
                     let view = http.group(conversation).await;
-                    if is_new { Outcome::Joined(view) } else { Outcome::Named(view) }
+                    if is_new { Outcome::Joined(view) } else { Outcome::Details(view) }
                 });
             }
             Event::Settings { conversation, settings } => {
-                self.model.configured(conversation, &settings);
+                self.model.on_settings(conversation, &settings);
                 if settings.pinned {
-                    self.model.put_first(conversation);
+                    self.model.move_to_top(conversation);
                 }
             }
-            Event::Receipt { conversation, receipt } => self.model.receipt(conversation, &receipt),
+            Event::Receipt { conversation, receipt } => {
+                self.model.on_receipt(conversation, &receipt)
+            }
             Event::Updated { conversation, update } => {
-                self.model.updated(conversation, &update);
+                self.model.on_updated(conversation, &update);
                 self.watch_members();
             }
-            Event::Presence(presence) => self.model.presence(presence),
-            Event::Edited { conversation, edit } => self.model.edited(conversation, &edit),
+            Event::Presence(presence) => self.model.on_presence(presence),
+            Event::Edited { conversation, edit } => self.model.on_edit(conversation, &edit),
             Event::Deleted { conversation, deletion } => {
-                self.model.deleted(conversation, &deletion);
+                self.model.on_delete(conversation, &deletion);
             }
             Event::Reaction { conversation, reaction } => {
-                self.model.reacted(conversation, &reaction);
+                self.model.on_reaction(conversation, &reaction);
             }
             // Too much has changed to apply incrementally, so reload the history.
             Event::Outdated { conversation } => self.spawn_request(move |http| async move {
                 Outcome::Newest(conversation, http.history(conversation, None, None, PAGE).await)
             }),
             Event::Typing { conversation, typing } => {
-                self.model.typing(conversation, &typing, Instant::now());
+                self.model.on_typing(conversation, &typing, Instant::now());
             }
-            Event::Left { conversation, .. } => self.model.left(conversation),
-            Event::RateLimited { .. } if !self.slowed => {
-                self.slowed = true;
-                self.model.aside(RATE_LIMIT_NOTICE.into());
+            Event::Left { conversation, .. } => self.model.on_left(conversation),
+            Event::RateLimited { .. } if !self.rate_limit_shown => {
+                self.rate_limit_shown = true;
+                self.model.show_status(RATE_LIMIT_NOTICE.into());
             }
             Event::Error(error) => {
-                self.model.aside(sanitize(&format!("{}: {}", error.code, error.message)))
+                self.model.show_status(sanitize(&format!("{}: {}", error.code, error.message)))
             }
-            Event::Closed { why } => {
-                self.failed(why);
+            Event::Closed { why: reason } => {
+                self.report_failure(reason);
                 return Flow::Rejected;
             }
             _ => {}
         }
-        Flow::On
+        Flow::Continue
     }
 
     /// Handles the outcome of a background task. Once the room is open, runs the queued input.
-    pub(super) fn settle(&mut self, outcome: Outcome) -> Flow {
-        self.note(outcome);
+    pub(super) fn on_outcome(&mut self, outcome: Outcome) -> Flow {
+        self.apply_outcome(outcome);
         self.watch_members();
         while !self.is_opening()
             && let Some(text) = self.model.typed_ahead.pop_front()
         {
             match self.run_input(&text) {
-                Flow::On => {}
+                Flow::Continue => {}
                 end => return end,
             }
         }
-        Flow::On
+        Flow::Continue
     }
 }

@@ -20,11 +20,11 @@ use super::model::{Link, Model, Room};
 const ROOMS_WIDTH: u16 = 22;
 const MEMBERS_WIDTH: u16 = 20;
 /// Minimum screen width for showing the member list.
-const WIDE: u16 = 90;
+const SHOW_MEMBERS_WIDTH: u16 = 90;
 /// Minimum screen width for showing the room list.
-const NARROW: u16 = 50;
+const SHOW_ROOMS_WIDTH: u16 = 50;
 /// The composer grows with its text, up to the screen height divided by this number.
-const COMPOSER_PART: u16 = 3;
+const COMPOSER_DIVISOR: u16 = 3;
 
 /// The scroll position in the transcript.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,28 +49,28 @@ pub(super) fn draw(
 ) -> Scroll {
     let area = frame.area();
     let rows = transcript::rows(composer.area().lines(), area.width.saturating_sub(2));
-    let rows = rows.min(area.height / COMPOSER_PART).max(1);
+    let rows = rows.min(area.height / COMPOSER_DIVISOR).max(1);
     let [head, body, foot] =
         Layout::vertical([Constraint::Length(1), Constraint::Min(1), Constraint::Length(rows + 2)])
             .areas(area);
-    let rooms = if area.width >= NARROW { ROOMS_WIDTH } else { 0 };
-    let members = if area.width >= WIDE { MEMBERS_WIDTH } else { 0 };
+    let rooms = if area.width >= SHOW_ROOMS_WIDTH { ROOMS_WIDTH } else { 0 };
+    let members = if area.width >= SHOW_MEMBERS_WIDTH { MEMBERS_WIDTH } else { 0 };
     let [left, middle, right] = Layout::horizontal([
         Constraint::Length(rooms),
         Constraint::Min(10),
         Constraint::Length(members),
     ])
     .areas(body);
-    draw_head(frame, head, model);
+    draw_header(frame, head, model);
     if rooms > 0 {
         draw_rooms(frame, left, model);
     }
     if members > 0 {
         draw_members(frame, right, model);
     }
-    let scroll = draw_talk(frame, middle, model, scroll);
-    let writing = model.transfer.clone().or_else(|| model.writing(Instant::now()));
-    draw_composer(frame, foot, composer, scroll, writing);
+    let scroll = draw_transcript(frame, middle, model, scroll);
+    let status = model.transfer.clone().or_else(|| model.typing_indicator(Instant::now()));
+    draw_composer(frame, foot, composer, scroll, status);
     scroll
 }
 
@@ -78,21 +78,21 @@ fn dim() -> Style {
     Style::new().add_modifier(Modifier::DIM)
 }
 
-fn draw_head(frame: &mut Frame<'_>, area: Rect, model: &Model) {
-    let who = format!(" {} ({}) ", sanitize(model.me.as_str()), model.tenant);
+fn draw_header(frame: &mut Frame<'_>, area: Rect, model: &Model) {
+    let identity = format!(" {} ({}) ", sanitize(model.me.as_str()), model.tenant);
     let (state, color) = match &model.link {
         Link::Connecting => ("connecting…".to_owned(), Color::Yellow),
         Link::Up { region } => (format!("● {region}"), Color::Green),
-        Link::Down { why } => (format!("○ reconnecting: {why}"), Color::Red),
+        Link::Down { reason } => (format!("○ reconnecting: {reason}"), Color::Red),
     };
     let mut spans = vec![
-        Span::styled(who, Style::new().add_modifier(Modifier::BOLD)),
+        Span::styled(identity, Style::new().add_modifier(Modifier::BOLD)),
         Span::styled(state, Style::new().fg(color)),
     ];
     if let Some(room) = model.room().filter(|room| !room.acting_region.is_empty()) {
-        let facts =
+        let details =
             format!("   {} is served in {}, {}", room.title, room.acting_region, room.durability);
-        spans.push(Span::styled(facts, dim()));
+        spans.push(Span::styled(details, dim()));
     }
     frame.render_widget(Paragraph::new(Line::from(spans)), area);
 }
@@ -145,21 +145,21 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model) {
     );
 }
 
-fn draw_talk(frame: &mut Frame<'_>, area: Rect, model: &Model, before: Scroll) -> Scroll {
+fn draw_transcript(frame: &mut Frame<'_>, area: Rect, model: &Model, before: Scroll) -> Scroll {
     let width = usize::from(area.width.saturating_sub(1)).max(1);
     let height = usize::from(area.height);
     let newest = model.room().and_then(Room::last_seq).unwrap_or_default();
-    let came = match model.room().filter(|_| before.lines > 0) {
+    let new_lines = match model.room().filter(|_| before.lines > 0) {
         Some(room) => transcript::lines_after(room, before.newest, width),
         None => 0,
     };
-    let below = before.lines + came;
-    let (lines, is_whole) = transcript::newest(model, width, height + below);
-    let most = lines.len().saturating_sub(height);
-    let below = below.min(most);
-    let shown: Vec<_> = lines.into_iter().skip(most - below).take(height).collect();
+    let below = before.lines + new_lines;
+    let (lines, is_complete) = transcript::newest(model, width, height + below);
+    let max_scroll = lines.len().saturating_sub(height);
+    let below = below.min(max_scroll);
+    let shown: Vec<_> = lines.into_iter().skip(max_scroll - below).take(height).collect();
     frame.render_widget(Paragraph::new(shown), area);
-    let is_top = is_whole && below == most;
+    let is_top = is_complete && below == max_scroll;
     Scroll { lines: below, newest, page: height.saturating_sub(1).max(1), is_top }
 }
 
@@ -168,10 +168,10 @@ fn draw_composer(
     area: Rect,
     composer: &Composer,
     scroll: Scroll,
-    writing: Option<String>,
+    status: Option<String>,
 ) {
     let title = match scroll.lines {
-        0 => writing.unwrap_or_else(|| composer.hint()),
+        0 => status.unwrap_or_else(|| composer.hint()),
         lines => format!("PgDn: {lines} newer lines"),
     };
     let block = Block::new().borders(Borders::ALL).title(title);
@@ -181,13 +181,13 @@ fn draw_composer(
     frame.render_widget(text, inner);
     let (row, column) = text.scroll_offset();
     let cursor = text.screen_cursor();
-    let at = |cursor: usize, scrolled: u16, room: u16| {
+    let to_screen = |cursor: usize, scrolled: u16, size: u16| {
         let cursor = u16::try_from(cursor).unwrap_or(u16::MAX);
-        cursor.saturating_sub(scrolled).min(room.saturating_sub(1))
+        cursor.saturating_sub(scrolled).min(size.saturating_sub(1))
     };
     frame.set_cursor_position(Position::new(
-        inner.x + at(cursor.col, column, inner.width),
-        inner.y + at(cursor.row, row, inner.height),
+        inner.x + to_screen(cursor.col, column, inner.width),
+        inner.y + to_screen(cursor.row, row, inner.height),
     ));
 }
 
@@ -204,7 +204,7 @@ mod tests {
     fn room() -> (Model, ConversationId) {
         let mut model =
             Model::new(UserId::new("ann").unwrap(), TenantId::new("demo").unwrap(), UtcOffset::UTC);
-        model.connected("eu-west");
+        model.on_connected("eu-west");
         let id = ConversationId::from_bytes(&[0x11; 23]).unwrap();
         let group = json!({"conversation_id": id, "kind": "group", "name": "plans", "zone": "z", "home_region": "r",
             "acting_region": "us-east", "durability": "multi-region", "epoch": 1, "head_seq": 0,
@@ -217,30 +217,30 @@ mod tests {
     fn say(model: &mut Model, id: ConversationId, seq: u64, body: &str) {
         let message = json!({"message_id": format!("m{seq}"), "seq": seq, "ver": seq + 1, "epoch": 1, "sender": "bob",
             "device_id": "", "ts_ms": 0, "body": body});
-        model.message(id, &serde_json::from_value(message).unwrap(), true);
+        model.add_message(id, &serde_json::from_value(message).unwrap(), true);
     }
 
     fn screen(model: &Model, text: &str, size: (u16, u16), scroll: Scroll) -> (String, Scroll) {
         let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
         let mut composer = Composer::new();
         composer.insert(text).unwrap();
-        let mut now = scroll;
-        terminal.draw(|frame| now = draw(frame, model, &composer, scroll)).unwrap();
-        (terminal.backend().to_string(), now)
+        let mut updated = scroll;
+        terminal.draw(|frame| updated = draw(frame, model, &composer, scroll)).unwrap();
+        (terminal.backend().to_string(), updated)
     }
 
     #[test]
     fn the_room_is_drawn_at_any_screen_size() {
         let (mut model, id) = room();
         say(&mut model, id, 1, "how is everyone today?\r\n\x1b[2Jfine?");
-        model.sending(id, &ClientMsgId::new("x").unwrap(), "fine");
+        model.add_pending(id, &ClientMsgId::new("x").unwrap(), "fine");
         let away = json!({"user_id": "bob", "state": "away"});
-        model.presence(serde_json::from_value(away).unwrap());
+        model.on_presence(serde_json::from_value(away).unwrap());
         for size in [(120, 30), (60, 10), (20, 5), (3, 2), (1, 1)] {
             let far = Scroll { lines: 99, ..Scroll::default() };
             let (screen, _) = screen(&model, "hello", size, far);
             if size.0 == 120 {
-                for seen in [
+                for expected in [
                     "ann (demo)",
                     "● eu-west",
                     "#plans",
@@ -250,7 +250,7 @@ mod tests {
                     "◐ ★ bob",
                     "hello",
                 ] {
-                    assert!(screen.contains(seen), "{seen} is not on\n{screen}");
+                    assert!(screen.contains(expected), "{expected} is not on\n{screen}");
                 }
             }
         }
@@ -271,15 +271,15 @@ mod tests {
         let (mut model, id) = room();
         (1..=50).for_each(|seq| say(&mut model, id, seq, &format!("number {seq}.")));
         let size = (80, 14);
-        let (_, now) = screen(&model, "", size, Scroll::default());
-        assert!(!now.is_top);
-        let (before, now) = screen(&model, "", size, Scroll { lines: 20, ..now });
+        let (_, updated) = screen(&model, "", size, Scroll::default());
+        assert!(!updated.is_top);
+        let (before, updated) = screen(&model, "", size, Scroll { lines: 20, ..updated });
         assert!(before.contains("number 30.") && !before.contains("number 31."), "{before}");
         (51..=60).for_each(|seq| say(&mut model, id, seq, "one\nand another"));
-        let (after, now) = screen(&model, "", size, now);
-        assert_eq!(now.lines, 40);
+        let (after, updated) = screen(&model, "", size, updated);
+        assert_eq!(updated.lines, 40);
         assert!(after.contains("number 30.") && !after.contains("number 31."), "{after}");
-        let (top, now) = screen(&model, "", size, Scroll { lines: usize::MAX / 2, ..now });
-        assert!(now.is_top && top.contains("number 1."), "{top}");
+        let (top, updated) = screen(&model, "", size, Scroll { lines: usize::MAX / 2, ..updated });
+        assert!(updated.is_top && top.contains("number 1."), "{top}");
     }
 }

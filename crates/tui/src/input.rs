@@ -7,9 +7,9 @@ use wire::client::request::PresenceChoice;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Input {
     /// The input was blank.
-    Nothing,
+    Empty,
     /// Sends this text as a message.
-    Say(String),
+    Message(String),
     /// Creates a group or channel.
     New {
         kind: ConversationKind,
@@ -67,7 +67,7 @@ pub(super) enum Input {
     Thread(String),
     /// Replies in the thread of the last message from another user, starting the thread if
     /// necessary.
-    Answer(String),
+    ThreadReply(String),
     /// Searches the messages of all rooms.
     Search(String),
     /// Jumps to a result of the last search, numbered from 1.
@@ -93,7 +93,7 @@ pub(super) enum Input {
     Help,
     Quit,
     /// An invalid command, with the error message.
-    Wrong(String),
+    Invalid(String),
 }
 
 /// Commands for the room's incoming webhooks.
@@ -159,14 +159,14 @@ impl Input {
     pub(super) fn parse(text: &str) -> Self {
         let text = text.trim_end_matches(['\r', '\n']);
         if text.trim().is_empty() {
-            return Self::Nothing;
+            return Self::Empty;
         }
-        let Some(command) = text.strip_prefix('/') else { return Self::Say(text.to_owned()) };
+        let Some(command) = text.strip_prefix('/') else { return Self::Message(text.to_owned()) };
         if command.starts_with('/') {
-            return Self::Say(command.to_owned());
+            return Self::Message(command.to_owned());
         }
         if command.contains('\n') {
-            return Self::Say(text.to_owned());
+            return Self::Message(text.to_owned());
         }
         Self::command(command)
     }
@@ -183,24 +183,26 @@ impl Input {
                     ConversationKind::Channel
                 },
                 name: name.clone(),
-                members: members.iter().map(|user| bare(user)).collect(),
+                members: members.iter().map(|user| strip_at(user)).collect(),
             },
-            ("direct", [user]) => Self::Direct(bare(user)),
-            ("add", [_, ..]) => Self::Add(rest.iter().map(|user| bare(user)).collect()),
-            ("remove", [_, ..]) => Self::Remove(rest.iter().map(|user| bare(user)).collect()),
+            ("direct", [user]) => Self::Direct(strip_at(user)),
+            ("add", [_, ..]) => Self::Add(rest.iter().map(|user| strip_at(user)).collect()),
+            ("remove", [_, ..]) => Self::Remove(rest.iter().map(|user| strip_at(user)).collect()),
             ("rename", [_, ..]) => Self::Rename(rest.join(" ")),
             ("topic", _) => Self::Topic(rest.join(" ")),
             ("leave", []) => Self::Leave,
             ("pin" | "unpin", _) => Self::Pin(verb == "pin", rest.join(" ")),
             ("pins", []) => Self::Pins,
             ("invite", []) => Self::Invite(None),
-            ("invite", [most]) if let Ok(most) = most.parse() => Self::Invite(Some(most)),
+            ("invite", [max_uses]) if let Ok(max_uses) = max_uses.parse() => {
+                Self::Invite(Some(max_uses))
+            }
             ("join", [link]) => Self::Join(link.clone()),
             ("name", [_, ..]) => Self::Name(rest.join(" ")),
             ("find", [_, ..]) => Self::Find(rest.join(" ")),
-            ("whois", [user]) => Self::Whois(bare(user)),
+            ("whois", [user]) => Self::Whois(strip_at(user)),
             ("block" | "unblock", [user]) => {
-                Self::Block { user: bare(user), blocked: verb == "block" }
+                Self::Block { user: strip_at(user), blocked: verb == "block" }
             }
             ("top" | "untop", []) => Self::Top(verb == "top"),
             ("mute" | "unmute", []) => Self::Mute(verb == "mute"),
@@ -215,7 +217,7 @@ impl Input {
                 Self::React { emoji: emoji.clone(), text: text.join(" "), active: verb == "react" }
             }
             ("reply", [_, ..]) => Self::Reply(argument_text(command)),
-            ("answer", [_, ..]) => Self::Answer(argument_text(command)),
+            ("answer", [_, ..]) => Self::ThreadReply(argument_text(command)),
             ("thread", _) => Self::Thread(rest.join(" ")),
             ("search", [_, ..]) => Self::Search(argument_text(command)),
             ("jump", [number]) if let Ok(number) = number.parse() => Self::Jump(number),
@@ -225,17 +227,17 @@ impl Input {
                 Self::Report { reason: reason.clone(), text: text.join(" ") }
             }
             ("hooks", []) => Self::Hooks(Hooks::List),
-            ("hooks", [what, _, ..]) if what == "add" => {
+            ("hooks", [action, _, ..]) if action == "add" => {
                 Self::Hooks(Hooks::Add(rest[1..].join(" ")))
             }
-            ("hooks", [what, id]) if what == "remove" => Self::Hooks(Hooks::Remove(id.clone())),
+            ("hooks", [action, id]) if action == "remove" => Self::Hooks(Hooks::Remove(id.clone())),
             ("bell", [state]) if state == "on" || state == "off" => Self::Bell(state == "on"),
             ("history", []) => Self::History,
             ("rooms" | "inbox", []) => Self::Rooms,
             ("switch", [to]) => Self::Switch(to.clone()),
             ("help", _) => Self::Help,
             ("quit" | "exit", []) => Self::Quit,
-            _ => Self::Wrong(match help_of(&verb) {
+            _ => Self::Invalid(match help_of(&verb) {
                 Some(help) => format!("usage: {help}"),
                 None => format!(
                     "unknown command /{verb}; use /help to list the commands, or //{verb} to \
@@ -264,7 +266,7 @@ fn argument_text(command: &str) -> String {
 }
 
 /// Removes the optional `@` prefix from a user name.
-fn bare(user: &str) -> String {
+fn strip_at(user: &str) -> String {
     user.strip_prefix('@').filter(|user| !user.is_empty()).unwrap_or(user).to_owned()
 }
 
@@ -274,10 +276,10 @@ mod tests {
 
     #[test]
     fn messages_and_commands_are_parsed() {
-        assert_eq!(Input::parse("  \r\n"), Input::Nothing);
-        assert_eq!(Input::parse(" hi there \n"), Input::Say(" hi there ".into()));
-        assert_eq!(Input::parse("//etc/hosts"), Input::Say("/etc/hosts".into()));
-        assert_eq!(Input::parse("/quit\nnow"), Input::Say("/quit\nnow".into()));
+        assert_eq!(Input::parse("  \r\n"), Input::Empty);
+        assert_eq!(Input::parse(" hi there \n"), Input::Message(" hi there ".into()));
+        assert_eq!(Input::parse("//etc/hosts"), Input::Message("/etc/hosts".into()));
+        assert_eq!(Input::parse("/quit\nnow"), Input::Message("/quit\nnow".into()));
         let new = Input::New {
             kind: ConversationKind::Group,
             name: "plans".into(),
@@ -292,10 +294,10 @@ mod tests {
         let react = Input::React { emoji: "👍".into(), text: "the lamp".into(), active: true };
         assert_eq!(Input::parse("/react 👍 the lamp"), react);
         assert_eq!(help_of("unblock"), help_of("block"));
-        let free = Input::Block { user: "bob".into(), blocked: false };
-        assert_eq!(Input::parse("/unblock @bob"), free);
-        for wrong in ["/", "/nonsense", "/new", "/direct a b", "/switch", "/add"] {
-            assert!(matches!(Input::parse(wrong), Input::Wrong(_)), "{wrong}");
+        let unblock = Input::Block { user: "bob".into(), blocked: false };
+        assert_eq!(Input::parse("/unblock @bob"), unblock);
+        for invalid in ["/", "/nonsense", "/new", "/direct a b", "/switch", "/add"] {
+            assert!(matches!(Input::parse(invalid), Input::Invalid(_)), "{invalid}");
         }
     }
 }

@@ -75,7 +75,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     // Read the offset before any thread starts, because the lookup may fail in a multi-threaded
     // process.
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
-    cli_io::runtime::wait_for(chat(options, offset))
+    cli_io::runtime::block_on(chat(options, offset))
 }
 
 async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
@@ -88,18 +88,18 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     let mut model = Model::new(options.user.clone(), access.tenant().clone(), offset);
     if !access.regions().contains(&region) {
         let (tenant, regions) = (access.tenant(), access.regions().join(", "));
-        model.aside(format!(
+        model.show_status(format!(
             "{region} is not allowed to serve tenant {tenant}; allowed regions: {regions}"
         ));
     }
-    let is_typed = std::io::stdin().is_terminal();
-    let has_commands = options.plain || options.conversation.is_none() || is_typed;
+    let is_interactive = std::io::stdin().is_terminal();
+    let has_commands = options.plain || options.conversation.is_none() || is_interactive;
     let (controller, events) = Controller::start(
         access.options(&options.user, None, &region),
         model,
         options.conversation,
     );
-    if is_typed && std::io::stdout().is_terminal() && !options.plain {
+    if is_interactive && std::io::stdout().is_terminal() && !options.plain {
         screen::run(controller, events).await
     } else if has_commands {
         lines::run(controller, events).await

@@ -10,7 +10,7 @@ use super::controller::{Controller, Flow};
 use super::model::OutputLine;
 
 /// Time allowed for pending operations after stdin ends.
-const FINISH: Duration = Duration::from_secs(60);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 /// After the last input line, incoming messages are still printed until none has arrived for this
 /// long.
 const LINGER: Duration = Duration::from_millis(100);
@@ -25,24 +25,26 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
     let mut stdin = BufReader::new(tokio::io::stdin()).lines();
     loop {
         print_output(&mut controller)?;
-        controller.seen();
+        controller.mark_read();
         let flow = tokio::select! {
-            Some(event) = events.next() => controller.event(event),
-            outcome = controller.outcome() => controller.settle(outcome),
+            Some(event) = events.next() => controller.on_event(event),
+            outcome = controller.next_outcome() => controller.on_outcome(outcome),
             line = stdin.next_line(), if !controller.is_opening() && controller.sending() < SENDING_MAX => match line? {
-                Some(line) => controller.enter(&line),
+                Some(line) => controller.submit(&line),
                 None => break,
             },
         };
-        if flow != Flow::On {
+        if flow != Flow::Continue {
             break;
         }
     }
-    let finished = tokio::time::timeout(FINISH, finish(&mut controller, &mut events)).await;
+    let finished = tokio::time::timeout(FINISH_TIMEOUT, finish(&mut controller, &mut events)).await;
     controller.close().await;
     match finished {
         Ok(received) => received?,
-        Err(_) => anyhow::bail!("pending operations did not finish within {} s", FINISH.as_secs()),
+        Err(_) => {
+            anyhow::bail!("pending operations did not finish within {} s", FINISH_TIMEOUT.as_secs())
+        }
     }
     controller.check_failures()
 }
@@ -59,9 +61,9 @@ pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> 
             return Ok(());
         }
         tokio::select! {
-            outcome = controller.outcome() => { controller.settle(outcome); }
+            outcome = controller.next_outcome() => { controller.on_outcome(outcome); }
             Some(event) = events.next() => {
-                if controller.event(event) != Flow::On {
+                if controller.on_event(event) != Flow::Continue {
                     return print_output(controller);
                 }
             }
@@ -77,7 +79,7 @@ pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> 
 pub(super) fn print_output(controller: &mut Controller) -> anyhow::Result<()> {
     // Indent continuation lines, so that a message cannot imitate a message from another user.
     let indented = |body: String| body.replace('\n', "\n      ");
-    for output in controller.model.output() {
+    for output in controller.model.take_output() {
         match output {
             OutputLine::Message { room, time, sender, body } => {
                 let room = room.map(|room| format!("[{room}] ")).unwrap_or_default();
@@ -87,7 +89,7 @@ pub(super) fn print_output(controller: &mut Controller) -> anyhow::Result<()> {
                 let body = indented(body);
                 out::line(format_args!("{time} <you> {body}  \u{2713} {seq} {durability}"))?;
             }
-            OutputLine::Aside(text) => out::line(format_args!("* {text}"))?,
+            OutputLine::Status(text) => out::line(format_args!("* {text}"))?,
         }
     }
     Ok(())

@@ -36,8 +36,8 @@ pub(super) use self::files::with_files;
 pub(super) use self::messages::{Delivery, DisplayedMessage, Pending};
 pub(super) use self::receipts::{ReadState, ReceiptStatus};
 
-/// Maximum number of asides (status lines) kept per room, and outside any room.
-const ASIDES_MAX: usize = 200;
+/// Maximum number of status lines kept per room, and outside any room.
+const STATUS_LINES_MAX: usize = 200;
 
 pub(super) struct Model {
     pub(super) me: UserId,
@@ -48,7 +48,7 @@ pub(super) struct Model {
     pub(super) rooms: Vec<Room>,
     pub(super) current: Option<usize>,
     /// Status lines that belong to no room.
-    pub(super) asides: VecDeque<String>,
+    pub(super) status_lines: VecDeque<String>,
     /// Input queued for the room that is being opened.
     pub(super) typed_ahead: VecDeque<String>,
     /// Progress text of the current file transfer.
@@ -64,7 +64,7 @@ pub(super) struct Model {
 pub(super) enum Link {
     Connecting,
     Up { region: String },
-    Down { why: String },
+    Down { reason: String },
 }
 
 /// A conversation.
@@ -85,16 +85,16 @@ pub(super) struct Room {
     /// The user's own messages that have not yet been delivered back to this client.
     pub(super) pending: Vec<Pending>,
     /// Status lines, each with the seq of the message that it follows.
-    pub(super) asides: VecDeque<(u64, String)>,
+    pub(super) status_lines: VecDeque<(u64, String)>,
     pub(super) unread: u64,
     /// Messages sent before this time are not announced while another room is open.
     muted_until_ms: u64,
-    reading: ReadState,
+    read_state: ReadState,
     pub(super) topic: Option<String>,
     /// Seqs of the pinned messages.
     pins: Vec<u64>,
     /// Users who are typing, with the time at which each indicator expires.
-    writers: BTreeMap<String, Instant>,
+    typing_users: BTreeMap<String, Instant>,
     /// Whether the members and the newest page of history have been requested.
     pub(super) opened: bool,
 }
@@ -104,7 +104,7 @@ pub(super) struct Room {
 pub(super) enum OutputLine {
     Message { room: Option<String>, time: String, sender: String, body: String },
     Delivered { seq: u64, time: String, body: String, durability: Durability },
-    Aside(String),
+    Status(String),
 }
 
 impl Model {
@@ -116,7 +116,7 @@ impl Model {
             link: Link::Connecting,
             rooms: Vec::new(),
             current: None,
-            asides: VecDeque::new(),
+            status_lines: VecDeque::new(),
             typed_ahead: VecDeque::new(),
             transfer: None,
             bell: bell::Bell::default(),
@@ -126,7 +126,7 @@ impl Model {
     }
 
     /// Takes the output produced since the last call.
-    pub(super) fn output(&mut self) -> impl Iterator<Item = OutputLine> + use<> {
+    pub(super) fn take_output(&mut self) -> impl Iterator<Item = OutputLine> + use<> {
         std::mem::take(&mut self.output).into_iter()
     }
 
@@ -151,29 +151,29 @@ impl Model {
         by_number.or_else(|| self.rooms.iter().position(named))
     }
 
-    pub(super) fn connected(&mut self, region: &str) {
-        let again = matches!(self.link, Link::Down { .. });
+    pub(super) fn on_connected(&mut self, region: &str) {
+        let is_reconnect = matches!(self.link, Link::Down { .. });
         let region = sanitize(region);
-        if again {
-            self.aside(format!("reconnected to {region}"));
+        if is_reconnect {
+            self.show_status(format!("reconnected to {region}"));
         } else if matches!(self.link, Link::Connecting) {
-            self.aside(format!("connected to {region} as {}", sanitize(self.me.as_str())));
+            self.show_status(format!("connected to {region} as {}", sanitize(self.me.as_str())));
         }
         self.link = Link::Up { region };
     }
 
-    pub(super) fn disconnected(&mut self, why: &str) {
-        let why = sanitize(why);
-        self.aside(format!("connection lost ({why}); trying another edge"));
-        self.link = Link::Down { why };
+    pub(super) fn on_disconnected(&mut self, reason: &str) {
+        let reason = sanitize(reason);
+        self.show_status(format!("connection lost ({reason}); trying another edge"));
+        self.link = Link::Down { reason };
     }
 
-    /// Shows an aside: a status line in the current room, or outside any room if none is open.
-    pub(super) fn aside(&mut self, text: String) {
-        self.output.push_back(OutputLine::Aside(text.clone()));
+    /// Shows a status line in the current room, or outside any room if none is open.
+    pub(super) fn show_status(&mut self, text: String) {
+        self.output.push_back(OutputLine::Status(text.clone()));
         match self.current {
-            Some(n) => self.rooms[n].aside(text),
-            None => push_bounded(&mut self.asides, text, ASIDES_MAX),
+            Some(n) => self.rooms[n].show_status(text),
+            None => push_bounded(&mut self.status_lines, text, STATUS_LINES_MAX),
         }
     }
 
@@ -183,22 +183,22 @@ impl Model {
         self.rooms[n].unread = 0;
     }
 
-    fn local(&self, ts_ms: u64) -> Option<OffsetDateTime> {
+    fn local_time(&self, ts_ms: u64) -> Option<OffsetDateTime> {
         let at = OffsetDateTime::from_unix_timestamp(i64::try_from(ts_ms / 1000).ok()?).ok()?;
         at.checked_to_offset(self.offset)
     }
 
     /// Formats a timestamp as local time, such as `12:30`.
-    fn clock(&self, ts_ms: u64) -> String {
-        self.local(ts_ms)
+    fn format_time(&self, ts_ms: u64) -> String {
+        self.local_time(ts_ms)
             .map_or_else(|| "--:--".to_owned(), |at| format!("{:02}:{:02}", at.hour(), at.minute()))
     }
 }
 
 impl Room {
-    fn aside(&mut self, text: String) {
+    fn show_status(&mut self, text: String) {
         let after = self.last_seq().unwrap_or_default();
-        push_bounded(&mut self.asides, (after, text), ASIDES_MAX);
+        push_bounded(&mut self.status_lines, (after, text), STATUS_LINES_MAX);
     }
 
     /// Returns the seq of the oldest loaded message.

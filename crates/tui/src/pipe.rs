@@ -22,7 +22,7 @@ use super::lines::{finish, print_output};
 /// seconds.
 const STALL_MAX: Duration = Duration::from_secs(120);
 /// Time to wait after Ctrl-C for the ack of the line in flight.
-const LAST_LINE: Duration = Duration::from_secs(2);
+const LAST_ACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends every line from stdin.
 ///
@@ -40,11 +40,11 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
     if sent.is_err() && controller.sending() > 0 {
         // The outcome of the line in flight determines where to resume. The wait is short, so that
         // one signal is enough to stop the command.
-        let _ = timeout(LAST_LINE, pipe.settle(&mut controller, &mut events)).await;
+        let _ = timeout(LAST_ACK_TIMEOUT, pipe.wait_for_ack(&mut controller, &mut events)).await;
     }
     pipe.reporter.progress.finish_and_clear();
     controller.close().await;
-    sent.map_err(|error| error.context(pipe.how_far(controller.sending() > 0)))
+    sent.map_err(|error| error.context(pipe.resume_hint(controller.sending() > 0)))
 }
 
 struct Pipe {
@@ -56,14 +56,18 @@ struct Pipe {
 
 /// Receives events from the mesh and prints them.
 struct EventReporter {
-    slowed: bool,
+    rate_limit_shown: bool,
     progress: ProgressBar,
 }
 
 impl Pipe {
     fn new() -> Self {
         let lines = Lines::new(tokio::io::stdin());
-        Self { lines, done: 0, reporter: EventReporter { slowed: false, progress: progress() } }
+        Self {
+            lines,
+            done: 0,
+            reporter: EventReporter { rate_limit_shown: false, progress: progress() },
+        }
     }
 
     async fn send(
@@ -72,18 +76,18 @@ impl Pipe {
         events: &mut Events,
     ) -> anyhow::Result<()> {
         loop {
-            self.settle(controller, events).await?;
+            self.wait_for_ack(controller, events).await?;
             let line = tokio::select! {
                 line = self.lines.next() => line?,
                 // Keep handling incoming messages while waiting for input.
-                flow = self.reporter.listen(controller, events) => match flow? {
-                    Flow::On => continue,
+                flow = self.reporter.handle_next(controller, events) => match flow? {
+                    Flow::Continue => continue,
                     Flow::Quit | Flow::Rejected => return controller.check_failures(),
                 },
             };
             match line {
                 Some(line) if line.trim().is_empty() => {}
-                Some(line) => controller.say(line),
+                Some(line) => controller.send_text(line),
                 None => {
                     return finish(controller, events)
                         .await
@@ -95,18 +99,18 @@ impl Pipe {
 
     /// Waits until the conversation is open and the line in flight has been acknowledged or
     /// rejected.
-    async fn settle(
+    async fn wait_for_ack(
         &mut self,
         controller: &mut Controller,
         events: &mut Events,
     ) -> anyhow::Result<()> {
-        let given_up = Instant::now() + STALL_MAX;
+        let deadline = Instant::now() + STALL_MAX;
         while controller.is_opening() || controller.sending() > 0 {
             tokio::select! {
-                flow = self.reporter.listen(controller, events) => if flow? != Flow::On {
+                flow = self.reporter.handle_next(controller, events) => if flow? != Flow::Continue {
                     return controller.check_failures();
                 },
-                () = sleep_until(given_up) => anyhow::bail!(
+                () = sleep_until(deadline) => anyhow::bail!(
                     "no acknowledgement from the mesh for {} s",
                     STALL_MAX.as_secs()
                 ),
@@ -119,7 +123,7 @@ impl Pipe {
         Ok(())
     }
 
-    fn how_far(&self, in_doubt: bool) -> String {
+    fn resume_hint(&self, in_doubt: bool) -> String {
         let next = self.done + 1;
         let sent = match self.done {
             0 => "no lines were sent".to_owned(),
@@ -135,21 +139,21 @@ impl Pipe {
 
 impl EventReporter {
     /// Handles one event or task outcome. Cancel safe.
-    async fn listen(
+    async fn handle_next(
         &mut self,
         controller: &mut Controller,
         events: &mut Events,
     ) -> anyhow::Result<Flow> {
         let flow = tokio::select! {
-            outcome = controller.outcome() => controller.settle(outcome),
+            outcome = controller.next_outcome() => controller.on_outcome(outcome),
             Some(event) = events.next() => match event {
                 Event::RateLimited { .. } => {
-                    if !std::mem::replace(&mut self.slowed, true) {
+                    if !std::mem::replace(&mut self.rate_limit_shown, true) {
                         self.progress.suspend(|| out::note(format_args!("hearth: {RATE_LIMIT_NOTICE}")));
                     }
-                    Flow::On
+                    Flow::Continue
                 }
-                event => controller.event(event),
+                event => controller.on_event(event),
             },
         };
         self.progress.suspend(|| print_output(controller))?;
@@ -183,7 +187,7 @@ fn progress() -> ProgressBar {
 struct Lines<R> {
     reader: BufReader<R>,
     /// The bytes of the next line that have been read so far.
-    begun: Vec<u8>,
+    partial: Vec<u8>,
     /// Number of lines read.
     number: u64,
     bytes: u64,
@@ -191,7 +195,7 @@ struct Lines<R> {
 
 impl<R: AsyncRead + Unpin> Lines<R> {
     fn new(reader: R) -> Self {
-        Self { reader: BufReader::new(reader), begun: Vec::new(), number: 0, bytes: 0 }
+        Self { reader: BufReader::new(reader), partial: Vec::new(), number: 0, bytes: 0 }
     }
 
     /// Returns the next line without its LF or CRLF terminator, or `None` at the end of the input.
@@ -202,12 +206,12 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     async fn next(&mut self) -> anyhow::Result<Option<String>> {
         // A byte order mark and the line terminator do not count towards the message size.
         const LINE_MAX: usize = limits::BODY_BYTES + "\u{feff}\r\n".len();
-        let room = (LINE_MAX + 1).saturating_sub(self.begun.len()) as u64;
-        (&mut self.reader).take(room).read_until(b'\n', &mut self.begun).await?;
-        if self.begun.is_empty() {
+        let capacity = (LINE_MAX + 1).saturating_sub(self.partial.len()) as u64;
+        (&mut self.reader).take(capacity).read_until(b'\n', &mut self.partial).await?;
+        if self.partial.is_empty() {
             return Ok(None);
         }
-        let mut line = std::mem::take(&mut self.begun);
+        let mut line = std::mem::take(&mut self.partial);
         self.bytes += line.len() as u64;
         let number = self.number + 1;
         let too_long = || {
@@ -253,9 +257,9 @@ mod tests {
             (lines, error),
             (vec!["one".into(), "".into(), "\t/two  ".into(), "three".into()], None)
         );
-        let most = "é".repeat(limits::BODY_BYTES / 2);
-        let (lines, error) = read(format!("{most}\r\n{most}").as_bytes()).await;
-        assert_eq!((lines, error), (vec![most.clone(), most], None));
+        let longest = "é".repeat(limits::BODY_BYTES / 2);
+        let (lines, error) = read(format!("{longest}\r\n{longest}").as_bytes()).await;
+        assert_eq!((lines, error), (vec![longest.clone(), longest], None));
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use wire::client::person::{PatchConversationSettings, PatchMe, UserPayload};
 /// A one-line message for the user, or the request's error.
 pub(super) type Notice = Result<String, HttpError>;
 
-pub(super) async fn name(http: Http, name: String) -> Notice {
+pub(super) async fn set_name(http: Http, name: String) -> Notice {
     let patch = PatchMe { display_name: Some(Some(name)), ..PatchMe::default() };
     let me = http.change_me(&patch).await?;
     let name = me.display_name.unwrap_or(me.user_id);
@@ -16,18 +16,20 @@ pub(super) async fn name(http: Http, name: String) -> Notice {
 
 pub(super) async fn whois(http: Http, user: String) -> Notice {
     let found = http.users(&[user]).await?;
-    Ok(found.first().map_or_else(|| "that user's home region is not responding".to_owned(), words))
+    Ok(found
+        .first()
+        .map_or_else(|| "that user's home region is not responding".to_owned(), describe))
 }
 
-pub(super) async fn find(http: Http, begins: String) -> Notice {
-    let found = http.find_users(&begins).await?;
+pub(super) async fn find(http: Http, prefix: String) -> Notice {
+    let found = http.find_users(&prefix).await?;
     Ok(match &found[..] {
-        [] => format!("no users match {begins}"),
-        found => found.iter().map(words).collect::<Vec<_>>().join("; "),
+        [] => format!("no users match {prefix}"),
+        found => found.iter().map(describe).collect::<Vec<_>>().join("; "),
     })
 }
 
-fn words(user: &UserPayload) -> String {
+fn describe(user: &UserPayload) -> String {
     let UserPayload { user_id, display_name, status_text, .. } = user;
     match (display_name, status_text) {
         (Some(name), Some(status)) => format!("{user_id} is {name}: {status}"),

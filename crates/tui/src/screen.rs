@@ -34,17 +34,17 @@ struct View {
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     // Install the signal handlers first. Otherwise a signal could terminate the process without
     // restoring the terminal.
-    let all = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
-    let mut interrupts = Interrupts::listen(&all)?;
-    let mut screen = Screen::take()?;
-    let left = tokio::select! {
-        left = show(&mut screen, &mut controller, &mut events) => left,
+    let signals = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
+    let mut interrupts = Interrupts::listen(&signals)?;
+    let mut screen = Screen::enter()?;
+    let result = tokio::select! {
+        result = event_loop(&mut screen, &mut controller, &mut events) => result,
         interrupted = interrupts.next() => Err(interrupted.into()),
     };
     drop(screen);
-    let outcome = match left {
+    let outcome = match result {
         Ok(()) => tokio::select! {
-            sent = send_rest(&mut controller, &mut events) => sent,
+            sent = flush_pending(&mut controller, &mut events) => sent,
             interrupted = interrupts.next() => Err(interrupted.into()),
         },
         Err(error) => Err(error),
@@ -55,21 +55,21 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
 
 /// Waits for the messages in flight. Earlier failures are cleared, because the user has already
 /// seen them.
-async fn send_rest(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
+async fn flush_pending(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
     controller.clear_failures();
     if controller.sending() > 0 {
         out::note("waiting for the last messages to be sent; press Ctrl-C to quit now");
     }
     while controller.sending() > 0 {
         tokio::select! {
-            outcome = controller.outcome() => { controller.settle(outcome); }
-            Some(event) = events.next() => { controller.event(event); }
+            outcome = controller.next_outcome() => { controller.on_outcome(outcome); }
+            Some(event) = events.next() => { controller.on_event(event); }
         }
     }
     controller.check_failures()
 }
 
-async fn show(
+async fn event_loop(
     screen: &mut Screen,
     controller: &mut Controller,
     events: &mut Events,
@@ -79,39 +79,39 @@ async fn show(
         View { composer: Composer::new(), drafts: HashMap::new(), scroll: Scroll::default() };
     loop {
         // Discard the line-mode output, because the screen renders the model directly.
-        controller.model.output().for_each(drop);
+        controller.model.take_output().for_each(drop);
         let View { composer, scroll, .. } = &mut view;
         screen.0.draw(|frame| *scroll = draw::draw(frame, &controller.model, composer, *scroll))?;
         if std::mem::take(&mut controller.model.bell.is_due) {
             screen.ring()?;
         }
         if scroll.lines == 0 {
-            controller.seen();
+            controller.mark_read();
         }
         // A typing indicator can expire without an event, so wake up to redraw.
-        let stops_writing = controller.model.writing_until(Instant::now());
+        let typing_expiry = controller.model.typing_expiry(Instant::now());
         let flow = tokio::select! {
-            () = over(stops_writing) => Flow::On,
-            Some(event) = events.next() => take(event, controller, events),
-            outcome = controller.outcome() => controller.settle(outcome),
+            () = wait_for_expiry(typing_expiry) => Flow::Continue,
+            Some(event) = events.next() => handle_burst(event, controller, events),
+            outcome = controller.next_outcome() => controller.on_outcome(outcome),
             Some(input) = keys.recv() => {
                 let mut burst = vec![input?];
                 while burst.len() < BURST_MAX && let Ok(input) = keys.try_recv() {
                     burst.push(input?);
                 }
-                view.take(burst, controller)
+                view.handle_burst(burst, controller)
             }
             _ = &mut hangup => return Err(Interrupted::Hangup.into()),
         };
         match flow {
-            Flow::On => {}
+            Flow::Continue => {}
             Flow::Quit => return Ok(()),
             Flow::Rejected => return controller.check_failures(),
         }
     }
 }
 
-async fn over(at: Option<Instant>) {
+async fn wait_for_expiry(at: Option<Instant>) {
     match at {
         // Wake up slightly later, so that the indicator has expired.
         Some(at) => tokio::time::sleep_until((at + Duration::from_millis(1)).into()).await,
@@ -120,21 +120,21 @@ async fn over(at: Option<Instant>) {
 }
 
 /// Handles an event and any further events that are already queued.
-fn take(event: Event, controller: &mut Controller, events: &mut Events) -> Flow {
-    let mut flow = controller.event(event);
+fn handle_burst(event: Event, controller: &mut Controller, events: &mut Events) -> Flow {
+    let mut flow = controller.on_event(event);
     for _ in 0..BURST_MAX {
-        if flow != Flow::On {
+        if flow != Flow::Continue {
             break;
         }
         let Some(event) = events.try_next() else { break };
-        flow = controller.event(event);
+        flow = controller.on_event(event);
     }
     flow
 }
 
 impl View {
     /// Handles the input received since the last frame, stopping if the user quits.
-    fn take(&mut self, burst: Vec<Input>, controller: &mut Controller) -> Flow {
+    fn handle_burst(&mut self, burst: Vec<Input>, controller: &mut Controller) -> Flow {
         // Insert consecutive characters as one batch. A terminal without bracketed paste can send
         // thousands of them.
         let mut typed = String::new();
@@ -145,73 +145,73 @@ impl View {
                 typed.push(c);
                 continue;
             }
-            self.write(&std::mem::take(&mut typed), controller);
+            self.insert_text(&std::mem::take(&mut typed), controller);
             let flow = match input {
                 Input::Key(key) if key.kind != KeyEventKind::Release => {
-                    let before = open_room(controller);
-                    let flow = self.press(key, controller);
-                    self.moved(before, open_room(controller));
+                    let before = current_room(controller);
+                    let flow = self.on_key(key, controller);
+                    self.swap_draft(before, current_room(controller));
                     flow
                 }
                 Input::Paste(text) => {
                     if let Err(error) = self.composer.paste(&text) {
-                        controller.model.aside(format!("not pasted: {error}"));
+                        controller.model.show_status(format!("not pasted: {error}"));
                     }
-                    Flow::On
+                    Flow::Continue
                 }
                 // A resize takes effect in the next frame.
-                _ => Flow::On,
+                _ => Flow::Continue,
             };
-            if flow != Flow::On {
+            if flow != Flow::Continue {
                 return flow;
             }
         }
-        self.write(&typed, controller);
-        controller.writes(!self.composer.is_empty());
-        Flow::On
+        self.insert_text(&typed, controller);
+        controller.set_typing(!self.composer.is_empty());
+        Flow::Continue
     }
 
     /// Swaps the composer's contents when the user switches rooms, so that each room keeps its
     /// draft.
-    fn moved(&mut self, from: Option<ConversationId>, to: Option<ConversationId>) {
+    fn swap_draft(&mut self, from: Option<ConversationId>, to: Option<ConversationId>) {
         if let (Some(from), Some(to)) = (from, to)
             && from != to
         {
-            let there = self.drafts.remove(&to).unwrap_or_else(Composer::new);
-            let begun = std::mem::replace(&mut self.composer, there);
-            self.drafts.insert(from, begun);
+            let restored = self.drafts.remove(&to).unwrap_or_else(Composer::new);
+            let unsent = std::mem::replace(&mut self.composer, restored);
+            self.drafts.insert(from, unsent);
         }
     }
 
-    fn write(&mut self, typed: &str, controller: &mut Controller) {
+    fn insert_text(&mut self, typed: &str, controller: &mut Controller) {
         if typed.is_empty() {
             return;
         }
         if let Err(error) = self.composer.insert(typed) {
-            controller.model.aside(format!("input discarded: {error}"));
+            controller.model.show_status(format!("input discarded: {error}"));
         }
     }
 
-    fn press(&mut self, key: KeyEvent, controller: &mut Controller) -> Flow {
+    fn on_key(&mut self, key: KeyEvent, controller: &mut Controller) -> Flow {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         let newline = key.modifiers.intersects(KeyModifiers::ALT | KeyModifiers::SHIFT);
         match key.code {
             KeyCode::Char('c') if control => return Flow::Quit,
             KeyCode::Char('d') if control && self.composer.is_empty() => return Flow::Quit,
-            KeyCode::Char('n') if control => self.turn(controller, 1),
-            KeyCode::Char('p') if control => self.turn(controller, -1),
-            KeyCode::Char('j') if control => self.write("\n", controller),
-            KeyCode::Enter if newline => self.write("\n", controller),
-            KeyCode::Tab => self.turn(controller, 1),
-            KeyCode::BackTab => self.turn(controller, -1),
+            KeyCode::Char('n') if control => self.cycle_room(controller, 1),
+            KeyCode::Char('p') if control => self.cycle_room(controller, -1),
+            KeyCode::Char('j') if control => self.insert_text("\n", controller),
+            KeyCode::Enter if newline => self.insert_text("\n", controller),
+            KeyCode::Tab => self.cycle_room(controller, 1),
+            KeyCode::BackTab => self.cycle_room(controller, -1),
             KeyCode::PageUp => {
-                let more = controller
+                let has_older = controller
                     .model
                     .room()
                     .and_then(|room| room.first_seq())
                     .is_some_and(|seq| seq > 1);
-                if self.scroll.is_top && more {
-                    controller.older();
+                if self.scroll.is_top && has_older {
+                    controller.load_older();
                 }
                 self.scroll.lines += self.scroll.page;
             }
@@ -220,25 +220,26 @@ impl View {
             }
             KeyCode::Enter => {
                 self.scroll.lines = 0;
-                return controller.enter(&self.composer.enter());
+                return controller.submit(&self.composer.submit());
             }
-            _ => self.composer.press(key),
+            _ => self.composer.on_key(key),
         }
-        Flow::On
+        Flow::Continue
     }
 
     /// Switches to the next or previous room.
-    fn turn(&mut self, controller: &mut Controller, by: isize) {
+    fn cycle_room(&mut self, controller: &mut Controller, step: isize) {
         let rooms = controller.model.rooms.len() as isize;
         if rooms > 0 {
-            let now = controller.model.current.map_or(if by > 0 { -1 } else { 0 }, |n| n as isize);
-            controller.go((now + by).rem_euclid(rooms) as usize);
+            let current =
+                controller.model.current.map_or(if step > 0 { -1 } else { 0 }, |n| n as isize);
+            controller.switch_room((current + step).rem_euclid(rooms) as usize);
             self.scroll = Scroll::default();
         }
     }
 }
 
-fn open_room(controller: &Controller) -> Option<ConversationId> {
+fn current_room(controller: &Controller) -> Option<ConversationId> {
     controller.model.room().map(|room| room.id)
 }
 

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 /// terminal's buffer.
 const KEYS_MAX: usize = 1_024;
 /// The exit code that Rust uses for a panic.
-const PANICKED: i32 = 101;
+const PANIC_EXIT_CODE: i32 = 101;
 
 /// The terminal in full-screen mode. Dropping it restores the terminal's previous state.
 pub(super) struct Screen(pub(super) DefaultTerminal);
@@ -31,9 +31,9 @@ impl Screen {
     ///
     /// # Errors
     /// Fails if the terminal does not support the required modes.
-    pub(super) fn take() -> io::Result<Self> {
+    pub(super) fn enter() -> io::Result<Self> {
         let screen = Self(Terminal::new(CrosstermBackend::new(stdout()))?);
-        end_on_panic();
+        exit_on_panic();
         enable_raw_mode()?;
         execute!(stdout(), EnterAlternateScreen, EnableBracketedPaste)?;
         Ok(screen)
@@ -58,12 +58,12 @@ fn restore() {
 
 /// Installs a panic hook that restores the terminal, so that the panic message is readable, and
 /// exits. Otherwise the remaining tasks would keep drawing on the restored terminal.
-fn end_on_panic() {
-    let before = panic::take_hook();
+fn exit_on_panic() {
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         restore();
-        before(info);
-        process::exit(PANICKED);
+        previous_hook(info);
+        process::exit(PANIC_EXIT_CODE);
     }));
 }
 

@@ -11,8 +11,9 @@
 //!   default: mark it `#[serde(default)]` in a record, or read it with [`Reader::optional`] in a
 //!   numbered value.
 //!
-//! Messages and drafts keep unrecognized fields when they are re-encoded ([`UnknownFields`]). Changes are
-//! never re-encoded; their original bytes are forwarded ([`Recorded`](crate::change::Recorded)).
+//! Messages and drafts keep unrecognized fields when they are re-encoded ([`UnknownFields`]).
+//! Changes are never re-encoded; their original bytes are forwarded
+//! ([`Recorded`](crate::change::Recorded)).
 //!
 //! Frames between nodes carry no length because the mesh delimits them.
 
@@ -160,8 +161,8 @@ fn malformed(error: &postcard::Error) -> CodecError {
 
 /// Appends `fields` to `out`.
 pub fn write<T: Serialize + ?Sized>(fields: &T, out: &mut Vec<u8>) {
-    let whole = postcard::to_extend(fields, std::mem::take(out));
-    *out = whole.expect("serializing to memory cannot fail");
+    let extended = postcard::to_extend(fields, std::mem::take(out));
+    *out = extended.expect("serializing to memory cannot fail");
 }
 
 /// Decodes the fields of a struct. Trailing fields from a newer version are skipped, and missing
@@ -339,11 +340,11 @@ macro_rules! kinds {
 pub(crate) use kinds;
 
 pub(crate) fn serialize_numbered<T: Numbered, S: Serializer>(
-    form: &T,
+    value: &T,
     to: S,
 ) -> Result<S::Ok, S::Error> {
     let mut fields = Vec::with_capacity(128);
-    let Head { kind, flags } = form.pack(&mut fields);
+    let Head { kind, flags } = value.pack(&mut fields);
     (kind, flags, AsBytes(&fields)).serialize(to)
 }
 
@@ -363,10 +364,10 @@ impl Serialize for AsBytes<'_> {
 }
 
 /// Encodes a top-level frame as its header followed by its fields.
-pub(crate) fn to_frame<T: Numbered>(form: &T) -> Bytes {
+pub(crate) fn to_frame<T: Numbered>(value: &T) -> Bytes {
     let mut frame = Vec::with_capacity(128);
     frame.extend_from_slice(&[0; 3]);
-    let Head { kind, flags } = form.pack(&mut frame);
+    let Head { kind, flags } = value.pack(&mut frame);
     frame[..2].copy_from_slice(&kind.to_be_bytes());
     frame[2] = flags;
     frame.into()

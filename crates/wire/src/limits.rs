@@ -44,7 +44,7 @@ pub const STATUS_TEXT_BYTES: usize = 512;
 /// searchable.
 pub const PEOPLE_PER_LETTER: usize = 50_000;
 /// Maximum number of results of a directory search.
-pub const PEOPLE_FOUND: u16 = 20;
+pub const PEOPLE_RESULTS_MAX: u16 = 20;
 /// Maximum number of profiles read in one request.
 pub const USERS_PER_REQUEST: usize = 200;
 /// Maximum length of a media id.

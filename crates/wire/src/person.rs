@@ -124,7 +124,7 @@ pub fn fold_case(name: &str) -> SmolStr {
 impl ProfileChange {
     /// Returns the profile and settings with this update applied.
     #[must_use]
-    pub fn on(&self, profile: &Profile, settings: &UserSettings) -> (Profile, UserSettings) {
+    pub fn apply_to(&self, profile: &Profile, settings: &UserSettings) -> (Profile, UserSettings) {
         let text = |new: &Option<SmolStr>, old: &SmolStr| new.as_ref().unwrap_or(old).clone();
         let profile = Profile {
             display_name: text(&self.display_name, &profile.display_name),
@@ -143,7 +143,7 @@ impl ProfileChange {
 impl ConversationSettingsChange {
     /// Returns the settings with this update applied.
     #[must_use]
-    pub fn on(&self, settings: ConversationSettings) -> ConversationSettings {
+    pub fn apply_to(&self, settings: ConversationSettings) -> ConversationSettings {
         ConversationSettings {
             muted_until_ms: self.muted_until_ms.unwrap_or(settings.muted_until_ms),
             notify: self.notify.unwrap_or(settings.notify),

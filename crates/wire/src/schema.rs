@@ -13,7 +13,8 @@ use crate::limits;
 /// Matches a media id or the empty string.
 pub(crate) const OPTIONAL_MEDIA_ID: &str = "^[A-Za-z0-9_-]{0,64}$";
 
-/// Returns a pattern that excludes the characters of [`is_unprintable`](crate::ids::is_unprintable).
+/// Returns a pattern that excludes the characters of
+/// [`is_unprintable`](crate::ids::is_unprintable).
 pub(crate) fn printable(quantifier: char) -> String {
     let basic = r"\u0000-\u001F\u007F-\u009F\u061C\u200E\u200F\u2028-\u202E\u2066-\u2069\uFDD0-\uFDEF\uFFFE\uFFFF";
     // Regex dialects share no escape for the other planes, so these characters appear literally.

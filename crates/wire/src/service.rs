@@ -79,7 +79,7 @@ pub fn locator(tenant: &TenantId, region: Option<RegionId>, rest: &str) -> Strin
 
 /// Parses the output of [`locator`].
 #[must_use]
-pub fn locate(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)> {
+pub fn parse_locator(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)> {
     let (tenant, rest) = locator.split_once('.')?;
     let (region, rest) = rest.split_once('.')?;
     let region = if region == "any" { None } else { Some(RegionId(region.parse().ok()?)) };

@@ -145,7 +145,7 @@ impl Features {
 
     /// Returns the intersection of two sets.
     #[must_use]
-    pub fn shared_with(&self, other: &Self) -> Self {
+    pub fn intersection(&self, other: &Self) -> Self {
         Self(self.0.intersection(&other.0).copied().collect())
     }
 
@@ -226,7 +226,7 @@ mod tests {
             (older.missing(None), older.missing(Some(Feature::Moves))),
             (None, Some(Feature::Moves))
         );
-        assert_eq!(older.shared_with(&Features::all()), older);
+        assert_eq!(older.intersection(&Features::all()), older);
         assert!(missing_feature(Feature::Moves).code.is_retryable());
     }
 

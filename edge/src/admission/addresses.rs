@@ -64,10 +64,10 @@ pub(crate) fn prefix_of(address: IpAddr) -> IpAddr {
 
 impl AddressLimiter {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
-        let number = |max: usize| u32::try_from(max).unwrap_or(u32::MAX);
+        let to_u32 = |max: usize| u32::try_from(max).unwrap_or(u32::MAX);
         Arc::new(Self {
-            connections_max: number(limits.connections_per_address),
-            unauthenticated_max: number(limits.strangers_per_minute),
+            connections_max: to_u32(limits.connections_per_address),
+            unauthenticated_max: to_u32(limits.strangers_per_minute),
             count_loopback: limits.count_loopback,
             connections: KeyedSemaphore::default(),
             unauthenticated: KeyedSemaphore::default(),
@@ -161,10 +161,10 @@ mod tests {
             ["2001:db8::1", "2001:db8::2", "2001:db8::ffff:1"],
             ["127.0.0.1", "127.0.0.1", "127.0.0.1"],
         ] {
-            let held = [one, other].map(|from| addresses.connect(address(from)).unwrap());
+            let permits = [one, other].map(|from| addresses.connect(address(from)).unwrap());
             assert!(addresses.connect(address(third)).is_err(), "{third}");
             assert!(addresses.connect(address("2001:db8:0:1::1")).is_ok());
-            drop(held);
+            drop(permits);
             assert!(addresses.connect(address(third)).is_ok());
         }
     }
@@ -175,7 +175,7 @@ mod tests {
         for _ in 0..10 {
             addresses.track_unauthenticated(from).unwrap().mark_authenticated();
         }
-        let stays = addresses.track_unauthenticated(from).unwrap();
+        let still_open = addresses.track_unauthenticated(from).unwrap();
         drop(addresses.track_unauthenticated(from).unwrap());
         addresses.evict_expired();
         assert!(
@@ -187,7 +187,7 @@ mod tests {
         addresses.evict_expired();
         let second = addresses.track_unauthenticated(from).unwrap();
         assert!(addresses.track_unauthenticated(from).is_err(), "the open connection still counts");
-        stays.mark_authenticated();
+        still_open.mark_authenticated();
         assert!(addresses.track_unauthenticated(from).is_ok());
         second.mark_authenticated();
     }
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn loopback_is_exempt_when_configured() {
         let addresses = two_each(false);
-        let held: Vec<_> = (0..3).map(|_| addresses.connect(address("127.0.0.1"))).collect();
-        assert!(held.iter().all(|held| matches!(held, Ok(None))));
+        let permits: Vec<_> = (0..3).map(|_| addresses.connect(address("127.0.0.1"))).collect();
+        assert!(permits.iter().all(|permits| matches!(permits, Ok(None))));
     }
 }

@@ -39,7 +39,7 @@ struct State {
     eviction_order: BTreeSet<(Evictable, u64, u64)>,
     /// Evictions since the last warning.
     evicted: u64,
-    logged: Option<Instant>,
+    last_warned_at: Option<Instant>,
 }
 
 struct Slot {
@@ -67,7 +67,7 @@ pub(crate) struct Connection {
     /// Whether the last response was a 429.
     throttled: AtomicBool,
     /// Requests whose response is not complete.
-    open: AtomicU32,
+    open_requests: AtomicU32,
     /// Total number of requests.
     requests: AtomicU32,
     /// Requests received since the client last paused.
@@ -86,30 +86,30 @@ impl Connections {
     }
 
     /// Waits for a slot and acquires it. Cancel safe.
-    pub(crate) async fn take(self: &Arc<Self>) -> Arc<Connection> {
+    pub(crate) async fn acquire(self: &Arc<Self>) -> Arc<Connection> {
         loop {
-            if let Some(connection) = self.try_take() {
+            if let Some(connection) = self.try_acquire() {
                 return connection;
             }
             self.freed.notified().await;
         }
     }
 
-    fn try_take(self: &Arc<Self>) -> Option<Arc<Connection>> {
+    fn try_acquire(self: &Arc<Self>) -> Option<Arc<Connection>> {
         let mut state = self.state.lock();
         if state.slots.len() >= self.max {
-            let (why, _, number) = state.eviction_order.pop_first()?;
+            let (reason, _, number) = state.eviction_order.pop_first()?;
             if let Some(slot) = state.slots.remove(&number) {
                 slot.evicted.cancel();
             }
-            state.note_evicted(why);
+            state.record_eviction(reason);
         }
         state.counter += 1;
         let (number, evicted) = (state.counter, CancellationToken::new());
         let evictable = (Evictable::Unauthenticated, number);
         state.eviction_order.insert((evictable.0, evictable.1, number));
         state.slots.insert(number, Slot { evictable: Some(evictable), evicted: evicted.clone() });
-        metrics::gauge!("hearth_edge_http_connections").set(count(state.slots.len()));
+        metrics::gauge!("hearth_edge_http_connections").set(as_f64(state.slots.len()));
         drop(state);
         Some(Arc::new(Connection {
             connections: self.clone(),
@@ -119,7 +119,7 @@ impl Connections {
             unauthenticated: Mutex::default(),
             exhausted: Notify::new(),
             throttled: AtomicBool::new(false),
-            open: AtomicU32::new(0),
+            open_requests: AtomicU32::new(0),
             requests: AtomicU32::new(0),
             pipelined: AtomicU32::new(0),
             reader: AtomicWaker::new(),
@@ -127,38 +127,38 @@ impl Connections {
     }
 }
 
-fn count(n: usize) -> f64 {
+fn as_f64(n: usize) -> f64 {
     f64::from(u32::try_from(n).unwrap_or(u32::MAX))
 }
 
 impl State {
-    fn set(&mut self, number: u64, evictable: Option<Evictable>) {
+    fn set_evictable(&mut self, number: u64, evictable: Option<Evictable>) {
         self.counter += 1;
         let since = self.counter;
         let Some(slot) = self.slots.get_mut(&number) else { return };
-        if let Some((why, since)) = slot.evictable.take() {
-            self.eviction_order.remove(&(why, since, number));
+        if let Some((reason, since)) = slot.evictable.take() {
+            self.eviction_order.remove(&(reason, since, number));
         }
-        if let Some(why) = evictable {
-            slot.evictable = Some((why, since));
-            self.eviction_order.insert((why, since, number));
+        if let Some(reason) = evictable {
+            slot.evictable = Some((reason, since));
+            self.eviction_order.insert((reason, since, number));
         }
     }
 
-    fn note_evicted(&mut self, why: Evictable) {
-        let kind = match why {
+    fn record_eviction(&mut self, reason: Evictable) {
+        let kind = match reason {
             Evictable::Unauthenticated => "unproven",
             Evictable::Idle => "idle",
         };
         metrics::counter!("hearth_edge_connections_evicted_total", "kind" => kind).increment(1);
         self.evicted += 1;
-        if self.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+        if self.last_warned_at.is_none_or(|warned_at| warned_at.elapsed() >= LOG_INTERVAL) {
             tracing::warn!(
                 connections = self.slots.len() + 1,
                 evicted = self.evicted,
                 "connection limit reached, evicting unauthenticated and idle connections"
             );
-            (self.evicted, self.logged) = (0, Some(Instant::now()));
+            (self.evicted, self.last_warned_at) = (0, Some(Instant::now()));
         }
     }
 }
@@ -172,7 +172,7 @@ impl Connection {
     /// Records that a request on this connection presented a valid token.
     pub(crate) fn mark_authenticated(&self) {
         if !self.authenticated.swap(true, Ordering::Relaxed) {
-            self.connections.state.lock().set(self.number, None);
+            self.connections.state.lock().set_evictable(self.number, None);
             if let Some(unauthenticated) = self.unauthenticated.lock().take() {
                 unauthenticated.mark_authenticated();
             }
@@ -191,10 +191,10 @@ impl Connection {
 
     /// Waits until a request may be handled. Requests of unauthenticated and throttled connections
     /// pass one at a time, and all other ready tasks run between two of them. Cancel safe.
-    pub(crate) async fn wait_turn(&self) {
+    pub(crate) async fn wait_for_priority(&self) {
         if !self.is_authenticated() || self.throttled.load(Ordering::Relaxed) {
             // The semaphore is never closed.
-            let _turn = self.connections.low_priority.acquire().await;
+            let _permit = self.connections.low_priority.acquire().await;
             tokio::task::yield_now().await;
         }
     }
@@ -216,12 +216,12 @@ impl Connection {
     }
 
     /// Records the start of a request.
-    pub(crate) fn request(self: &Arc<Self>) -> OpenRequest {
+    pub(crate) fn begin_request(self: &Arc<Self>) -> OpenRequest {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.pipelined.fetch_add(1, Ordering::Relaxed);
-        let first = self.open.fetch_add(1, Ordering::Relaxed) == 0;
+        let first = self.open_requests.fetch_add(1, Ordering::Relaxed) == 0;
         if first && self.is_authenticated() {
-            self.connections.state.lock().set(self.number, None);
+            self.connections.state.lock().set_evictable(self.number, None);
         }
         OpenRequest(self.clone())
     }
@@ -233,7 +233,7 @@ impl Connection {
 
     /// Returns whether a request is in progress.
     pub(crate) fn is_busy(&self) -> bool {
-        self.open.load(Ordering::Relaxed) > 0
+        self.open_requests.load(Ordering::Relaxed) > 0
     }
 
     /// Returns the number of requests received since the client last paused.
@@ -242,7 +242,7 @@ impl Connection {
     }
 
     /// Records that the client has no more input pending.
-    pub(crate) fn note_waiting(&self) {
+    pub(crate) fn reset_pipelined(&self) {
         self.pipelined.store(0, Ordering::Relaxed);
     }
 
@@ -259,9 +259,9 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.connections.state.lock();
-        state.set(self.number, None);
+        state.set_evictable(self.number, None);
         state.slots.remove(&self.number);
-        metrics::gauge!("hearth_edge_http_connections").set(count(state.slots.len()));
+        metrics::gauge!("hearth_edge_http_connections").set(as_f64(state.slots.len()));
         drop(state);
         self.connections.freed.notify_one();
     }
@@ -270,12 +270,16 @@ impl Drop for Connection {
 impl Drop for OpenRequest {
     fn drop(&mut self) {
         let connection = &self.0;
-        if connection.open.fetch_sub(1, Ordering::AcqRel) != 1 {
+        if connection.open_requests.fetch_sub(1, Ordering::AcqRel) != 1 {
             return;
         }
         connection.reader.wake();
         if connection.is_authenticated() {
-            connection.connections.state.lock().set(connection.number, Some(Evictable::Idle));
+            connection
+                .connections
+                .state
+                .lock()
+                .set_evictable(connection.number, Some(Evictable::Idle));
             connection.connections.freed.notify_one();
         }
     }
@@ -293,58 +297,61 @@ mod tests {
 
     #[test]
     fn the_oldest_unauthenticated_connection_is_evicted_before_the_longest_idle_one() {
-        let all = Connections::new(3);
-        let [first, second, third] = [(); 3].map(|()| all.try_take().unwrap());
+        let connections = Connections::new(3);
+        let [first, second, third] = [(); 3].map(|()| connections.try_acquire().unwrap());
         first.mark_authenticated();
-        let fourth = all.try_take().unwrap();
+        let fourth = connections.try_acquire().unwrap();
         assert!(is_evicted(&second) && !is_evicted(&first) && !is_evicted(&third));
         // The evicted connection closes. Its slot has already been reassigned.
         drop(second);
         for idle in [&fourth, &third, &first] {
             idle.mark_authenticated();
-            drop(idle.request());
+            drop(idle.begin_request());
         }
-        let fifth = all.try_take().unwrap();
+        let fifth = connections.try_acquire().unwrap();
         assert!(is_evicted(&fourth) && !is_evicted(&third) && !is_evicted(&first));
-        let sixth = all.try_take().unwrap();
+        let sixth = connections.try_acquire().unwrap();
         assert!(
             is_evicted(&fifth) && !is_evicted(&third),
             "unauthenticated connections evict each other"
         );
         drop(sixth);
-        assert_eq!(all.state.lock().slots.len(), 2);
+        assert_eq!(connections.state.lock().slots.len(), 2);
     }
 
     #[tokio::test]
     async fn a_throttled_connection_has_low_priority_until_a_request_succeeds() {
-        let all = Connections::new(1);
-        let user = all.try_take().unwrap();
+        let connections = Connections::new(1);
+        let user = connections.try_acquire().unwrap();
         user.mark_authenticated();
-        let _permit = all.low_priority.acquire().await;
+        let _permit = connections.low_priority.acquire().await;
         for is_throttled in [false, true, false] {
             user.set_throttled(is_throttled);
-            assert_eq!(user.wait_turn().now_or_never().is_none(), is_throttled);
+            assert_eq!(user.wait_for_priority().now_or_never().is_none(), is_throttled);
         }
     }
 
     #[tokio::test]
     async fn an_authenticated_connection_is_not_evicted_during_a_request() {
-        let all = Connections::new(1);
-        let busy = all.try_take().unwrap();
+        let connections = Connections::new(1);
+        let busy = connections.try_acquire().unwrap();
         busy.mark_authenticated();
-        let (one, other) = (busy.request(), busy.request());
-        assert!(all.try_take().is_none());
+        let (one, other) = (busy.begin_request(), busy.begin_request());
+        assert!(connections.try_acquire().is_none());
         drop(one);
-        assert!(all.try_take().is_none());
+        assert!(connections.try_acquire().is_none());
         let waiting = tokio::spawn({
-            let all = all.clone();
-            async move { all.take().await }
+            let connections = connections.clone();
+            async move { connections.acquire().await }
         });
         tokio::task::yield_now().await;
         drop(other);
         waiting.await.unwrap();
         assert!(is_evicted(&busy));
         drop(busy);
-        assert!(all.state.lock().slots.is_empty() && all.state.lock().eviction_order.is_empty());
+        assert!(
+            connections.state.lock().slots.is_empty()
+                && connections.state.lock().eviction_order.is_empty()
+        );
     }
 }

@@ -109,39 +109,40 @@ mod tests {
 
     #[test]
     fn overload_lowers_the_limit_and_spreads_retries() {
-        let begun = Instant::now();
-        let limiter = HandshakeLimiter::new(1_000, begun);
-        let all: Vec<_> = (0..1_000).map(|_| limiter.try_acquire(begun).ok().unwrap()).collect();
-        assert_eq!(limiter.try_acquire(begun).err(), Some(RETRY_MIN));
+        let started = Instant::now();
+        let limiter = HandshakeLimiter::new(1_000, started);
+        let all: Vec<_> = (0..1_000).map(|_| limiter.try_acquire(started).ok().unwrap()).collect();
+        assert_eq!(limiter.try_acquire(started).err(), Some(RETRY_MIN));
         drop(all);
-        let mut now = begun;
+        let mut now = started;
         for _ in 0..20 {
             now += INTERVAL;
             limiter.sample(DELAY_TARGET * 2, true, now);
         }
-        let mut held: Vec<_> = (0..128).map(|_| limiter.try_acquire(now).ok().unwrap()).collect();
+        let mut permits: Vec<_> =
+            (0..128).map(|_| limiter.try_acquire(now).ok().unwrap()).collect();
         // Ten handshakes complete per interval while more are waiting.
         for _ in 0..40 {
-            held.drain(..10);
-            held.extend((0..10).map_while(|_| limiter.try_acquire(now).ok()));
+            permits.drain(..10);
+            permits.extend((0..10).map_while(|_| limiter.try_acquire(now).ok()));
             assert!(limiter.try_acquire(now).is_err());
             now += INTERVAL;
             limiter.sample(DELAY_TARGET * 2, true, now);
         }
         now += RETRY_MAX;
         let waits: Vec<_> = (0..=80).map(|_| limiter.try_acquire(now).err().unwrap()).collect();
-        let second = waits[80] - waits[0];
+        let span = waits[80] - waits[0];
         assert!(
-            (second.as_secs_f64() - 1.0).abs() < 0.2,
-            "retries are spaced at 80 per second: {second:?}"
+            (span.as_secs_f64() - 1.0).abs() < 0.2,
+            "retries are spaced at 80 per second: {span:?}"
         );
         assert!((0..10_000).all(|_| limiter.try_acquire(now).err().unwrap() <= RETRY_MAX));
         for _ in 0..40 {
             limiter.sample(Duration::ZERO, true, now);
         }
-        held.extend((0..2_000).map_while(|_| limiter.try_acquire(now).ok()));
-        assert_eq!(held.len(), 1_000, "the limit has recovered");
-        held.clear();
+        permits.extend((0..2_000).map_while(|_| limiter.try_acquire(now).ok()));
+        assert_eq!(permits.len(), 1_000, "the limit has recovered");
+        permits.clear();
         limiter.sample(DELAY_TARGET * 9, false, now);
         assert!(limiter.try_acquire(now).is_err(), "new sessions are shed");
         limiter.sample(DELAY_TARGET * 9, true, now);

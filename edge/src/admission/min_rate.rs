@@ -24,28 +24,28 @@ impl MinRate {
 /// The progress of reading one request head or body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadProgress {
-    begun: Instant,
-    last: Instant,
+    started: Instant,
+    last_read: Instant,
     bytes: usize,
 }
 
 impl ReadProgress {
     pub(crate) fn begin() -> Self {
-        let begun = Instant::now();
-        Self { begun, last: begun, bytes: 0 }
+        let started = Instant::now();
+        Self { started, last_read: started, bytes: 0 }
     }
 
     /// Records a read.
-    pub(crate) fn note(&mut self, bytes: usize) {
+    pub(crate) fn record(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
-        self.last = Instant::now();
+        self.last_read = Instant::now();
     }
 
     /// Returns the time by which more data must arrive.
     pub(crate) fn deadline(&self, min_rate: MinRate) -> Instant {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
-        let earned = Duration::from_secs(1) * bytes / min_rate.bytes_per_second.max(1);
-        (self.begun + min_rate.pause + earned).min(self.last + min_rate.pause)
+        let allowance = Duration::from_secs(1) * bytes / min_rate.bytes_per_second.max(1);
+        (self.started + min_rate.pause + allowance).min(self.last_read + min_rate.pause)
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
             if Instant::now() > progress.deadline(PACE) {
                 return n;
             }
-            progress.note(bytes);
+            progress.record(bytes);
         }
         pieces
     }

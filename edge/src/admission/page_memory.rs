@@ -26,9 +26,9 @@ const SHARES: usize = 16;
 /// How far a user may run ahead of the sustained byte rate.
 const BURST: Duration = Duration::from_secs(4);
 /// The ratio of the peak rate within a burst to the sustained rate.
-const PEAK: u32 = 8;
+const PEAK_RATIO: u32 = 8;
 /// How long a query waits for the user's previous page, whose home may be distant or down.
-const OVERLAP: Duration = Duration::from_millis(15);
+const PREVIOUS_PAGE_WAIT: Duration = Duration::from_millis(15);
 
 pub(crate) struct PageBudget {
     total: Arc<Semaphore>,
@@ -86,7 +86,7 @@ impl PageBudget {
         let user = self.user_budget(actor)?;
         // Acquire the user's share first, so that waiting for it does not block other users.
         let share = user.memory.clone().acquire_many_owned(units).await.ok()?;
-        let in_flight = Some(user.wait_turn().await);
+        let in_flight = Some(user.wait_until_allowed().await);
         let total = self.total.clone().acquire_many_owned(units).await.ok()?;
         Some(Reservation { share, total, user, bytes_per_second, in_flight })
     }
@@ -114,10 +114,10 @@ impl PageBudget {
 
 impl UserBudget {
     /// Waits until the user may request the next page.
-    async fn wait_turn(&self) -> DropGuard {
+    async fn wait_until_allowed(&self) -> DropGuard {
         let mut last_page = self.last_page.lock().await;
         if let Some(page) = &*last_page {
-            _ = tokio::time::timeout(OVERLAP, page.cancelled()).await;
+            _ = tokio::time::timeout(PREVIOUS_PAGE_WAIT, page.cancelled()).await;
         }
         while let Some(until) = self.blocked_until() {
             tokio::time::sleep_until(until).await;
@@ -129,7 +129,10 @@ impl UserBudget {
     fn blocked_until(&self) -> Option<Instant> {
         let schedule = self.schedule.lock();
         // Small pages are not spaced, because timers are too coarse for that.
-        let until = schedule.sustained.checked_sub(BURST).max(schedule.peak.checked_sub(OVERLAP));
+        let until = schedule
+            .sustained
+            .checked_sub(BURST)
+            .max(schedule.peak.checked_sub(PREVIOUS_PAGE_WAIT));
         until.filter(|at| *at > Instant::now())
     }
 
@@ -138,7 +141,7 @@ impl UserBudget {
         let (cost, now) = (Duration::from_secs_f64(seconds), Instant::now());
         let mut schedule = self.schedule.lock();
         schedule.sustained = schedule.sustained.max(now) + cost;
-        schedule.peak = schedule.peak.max(now) + cost / PEAK;
+        schedule.peak = schedule.peak.max(now) + cost / PEAK_RATIO;
     }
 }
 
@@ -224,7 +227,7 @@ mod tests {
                 page.shrink_to(MIB);
                 pages += 1;
                 assert!(reserve("ann").is_none(), "large pages are spaced");
-                tokio::time::advance(Duration::from_secs(1) / PEAK).await;
+                tokio::time::advance(Duration::from_secs(1) / PEAK_RATIO).await;
             }
             pages
         };

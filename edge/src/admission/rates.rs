@@ -68,10 +68,10 @@ struct Buckets {
 
 /// Creates an unkeyed limiter of `max` events per second.
 pub(crate) fn per_second(max: u16) -> DirectLimiter {
-    single(Quota::per_second(non_zero(max)))
+    direct(Quota::per_second(non_zero(max)))
 }
 
-fn single(quota: Quota) -> DirectLimiter {
+fn direct(quota: Quota) -> DirectLimiter {
     RateLimiter::new(quota, InMemoryState::default(), MonotonicClock)
 }
 
@@ -81,18 +81,18 @@ fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
 
 impl TenantBuckets {
     fn new(limits: &TenantLimits) -> Self {
-        let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.of_bots()));
-        Self { all_sends: people.quotas.all_sends.map(single), people, bots }
+        let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.for_bots()));
+        Self { all_sends: people.quotas.all_sends.map(direct), people, bots }
     }
 
-    fn of(&self, user: Option<&UserId>) -> &Buckets {
+    fn for_user(&self, user: Option<&UserId>) -> &Buckets {
         if user.is_some_and(UserId::is_bot) { &self.bots } else { &self.people }
     }
 }
 
 impl Buckets {
     fn new(limits: &TenantLimits) -> Self {
-        let quotas = Quotas::of(limits);
+        let quotas = Quotas::from_limits(limits);
         Self {
             sends: keyed(quotas.sends),
             conversations: keyed(quotas.conversations),
@@ -153,14 +153,15 @@ impl RateLimits {
     /// Applies the tenants' current limits. The buckets of a tenant are reset if its limits have
     /// changed.
     pub(crate) fn set_tenant_limits(&self, world: &World) {
-        let mut known = self.tenants.write();
+        let mut tenants = self.tenants.write();
         let buckets = world.tenants.iter().map(|tenant| {
-            let kept = known.get(&tenant.id).filter(|kept| kept.people.limits == tenant.limits);
+            let existing =
+                tenants.get(&tenant.id).filter(|existing| existing.people.limits == tenant.limits);
             let buckets =
-                kept.cloned().unwrap_or_else(|| Arc::new(TenantBuckets::new(&tenant.limits)));
+                existing.cloned().unwrap_or_else(|| Arc::new(TenantBuckets::new(&tenant.limits)));
             (tenant.id.clone(), buckets)
         });
-        *known = buckets.collect();
+        *tenants = buckets.collect();
     }
 
     /// While messages are shed, each one costs a full second of its user's quota. Heavy senders are
@@ -169,12 +170,13 @@ impl RateLimits {
         self.is_shedding.store(is_shedding, Ordering::Relaxed);
     }
 
-    fn of(&self, tenant: &TenantId) -> Option<Arc<TenantBuckets>> {
+    fn tenant_buckets(&self, tenant: &TenantId) -> Option<Arc<TenantBuckets>> {
         self.tenants.read().get(tenant).cloned()
     }
 
     pub(crate) fn limits(&self, tenant: &TenantId) -> TenantLimits {
-        self.of(tenant).map_or_else(TenantLimits::default, |found| found.people.limits.clone())
+        self.tenant_buckets(tenant)
+            .map_or_else(TenantLimits::default, |found| found.people.limits.clone())
     }
 
     /// Returns the per-user byte rate for history: one average page for each allowed request.
@@ -185,7 +187,8 @@ impl RateLimits {
 
     /// Returns the per-user byte rate for large frames, which grows with the message rate limit.
     pub(crate) fn frame_bytes_per_second(&self, tenant: &TenantId) -> u64 {
-        let sends = self.of(tenant).map_or(0, |found| found.people.limits.sends_per_second);
+        let sends =
+            self.tenant_buckets(tenant).map_or(0, |found| found.people.limits.sends_per_second);
         u64::from(sends.max(TenantLimits::default().sends_per_second)) * FRAME_BYTES_PER_SEND
     }
 
@@ -193,51 +196,52 @@ impl RateLimits {
     ///
     /// # Errors
     /// `rate_limited` with a retry delay, or `overloaded` for a message while messages are shed.
-    pub(crate) fn take(&self, actor: &Actor, request: RequestKind) -> Result<(), Refusal> {
+    pub(crate) fn acquire(&self, actor: &Actor, request: RequestKind) -> Result<(), Refusal> {
         // Unknown tenants are rejected elsewhere.
-        let Some(tenant) = self.of(&actor.tenant) else { return Ok(()) };
-        let buckets = tenant.of(Some(&actor.user));
+        let Some(tenant) = self.tenant_buckets(&actor.tenant) else { return Ok(()) };
+        let buckets = tenant.for_user(Some(&actor.user));
         let (user, is_shedding) = (&actor.user, self.is_shedding.load(Ordering::Relaxed));
-        let (taken, kind, what, count) = match request {
+        let (result, kind, resource, count) = match request {
             RequestKind::Send => {
                 // Check the user first, so that a rejected message does not consume the tenant's
                 // quota.
-                let waits = self.regional.take(&actor.tenant, Some(user), SEND, 0);
-                let price = if is_shedding { buckets.limits.sends_per_second } else { 1 };
-                let taken = waits.and_then(|()| take_n(&buckets.sends, user, price.into()));
-                let taken = taken.and_then(|()| match &tenant.all_sends {
+                let regional = self.regional.acquire(&actor.tenant, Some(user), SEND, 0);
+                let cost = if is_shedding { buckets.limits.sends_per_second } else { 1 };
+                let result = regional.and_then(|()| acquire_n(&buckets.sends, user, cost.into()));
+                let result = result.and_then(|()| match &tenant.all_sends {
                     Some(all) => all
                         .check()
-                        .map_err(|wait| wait_of(&wait))
-                        .and_then(|()| self.regional.take(&actor.tenant, None, ALL_SENDS, 1)),
+                        .map_err(|wait| retry_delay(&wait))
+                        .and_then(|()| self.regional.acquire(&actor.tenant, None, ALL_SENDS, 1)),
                     None => Ok(()),
                 });
-                (taken, SEND, "messages", 1)
+                (result, SEND, "messages", 1)
             }
-            RequestKind::Frame => (take_one(&buckets.frames, user), FRAME, "frames", 1),
-            RequestKind::Request => (take_one(&buckets.requests, user), REQUEST, "requests", 1),
+            RequestKind::Frame => (acquire_one(&buckets.frames, user), FRAME, "frames", 1),
+            RequestKind::Request => (acquire_one(&buckets.requests, user), REQUEST, "requests", 1),
             RequestKind::Conversation => {
-                (take_one(&buckets.conversations, user), CONVERSATION, "new conversations", 1)
+                (acquire_one(&buckets.conversations, user), CONVERSATION, "new conversations", 1)
             }
             RequestKind::Members(n) => {
-                (take_n(&buckets.members, user, n), MEMBERS, "new members", n)
+                (acquire_n(&buckets.members, user, n), MEMBERS, "new members", n)
             }
         };
-        let taken = taken.and_then(|()| self.regional.take(&actor.tenant, Some(user), kind, count));
-        taken.map_err(|wait| {
+        let result =
+            result.and_then(|()| self.regional.acquire(&actor.tenant, Some(user), kind, count));
+        result.map_err(|wait| {
             let wait = wait.max(RETRY_MIN);
             if request == RequestKind::Send && is_shedding {
-                return shedding::refused(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
+                return shedding::overloaded(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
             }
-            refused(wait, kind, what)
+            rate_limited(wait, kind, resource)
         })
     }
 
     /// Converts local usage into a regional charge. Returns `None` if the tenant no longer has this
     /// limit.
-    pub(crate) fn charge(&self, Usage { key, count }: &Usage) -> Option<Charge> {
+    pub(crate) fn to_charge(&self, Usage { key, count }: &Usage) -> Option<Charge> {
         let (tenant, user, kind) = key.clone();
-        let quota = self.of(&tenant)?.of(user.as_ref()).quota(kind)?;
+        let quota = self.tenant_buckets(&tenant)?.for_user(user.as_ref()).quota(kind)?;
         let (cost, burst) = as_durations(quota, *count);
         Some(Charge { tenant, user, kind, cost, burst })
     }
@@ -262,35 +266,35 @@ impl RateLimits {
     }
 }
 
-fn take_one<K: Hash + Eq + Clone>(bucket: &KeyedLimiter<K>, key: &K) -> Result<(), Duration> {
-    bucket.check_key(key).map_err(|wait| wait_of(&wait))
+fn acquire_one<K: Hash + Eq + Clone>(bucket: &KeyedLimiter<K>, key: &K) -> Result<(), Duration> {
+    bucket.check_key(key).map_err(|wait| retry_delay(&wait))
 }
 
 /// Takes `n` tokens, capped at the bucket's capacity. The size of a single request is limited
 /// elsewhere.
-fn take_n(bucket: &KeyedLimiter<UserId>, key: &UserId, n: u32) -> Result<(), Duration> {
+fn acquire_n(bucket: &KeyedLimiter<UserId>, key: &UserId, n: u32) -> Result<(), Duration> {
     let Some(n) = NonZeroU32::new(n) else { return Ok(()) };
     match bucket.check_key_n(key, n) {
-        Ok(taken) => taken.map_err(|wait| wait_of(&wait)),
+        Ok(result) => result.map_err(|wait| retry_delay(&wait)),
         Err(governor::InsufficientCapacity(max)) => {
             let max = NonZeroU32::new(max).unwrap_or(NonZeroU32::MIN);
             match bucket.check_key_n(key, max) {
-                Ok(taken) => taken.map_err(|wait| wait_of(&wait)),
+                Ok(result) => result.map_err(|wait| retry_delay(&wait)),
                 Err(_) => Ok(()),
             }
         }
     }
 }
 
-fn wait_of(wait: &NotUntil<Instant>) -> Duration {
+fn retry_delay(wait: &NotUntil<Instant>) -> Duration {
     wait.wait_time_from(MonotonicClock.now())
 }
 
 /// Builds a `rate_limited` error and counts it.
-pub(crate) fn refused(wait: Duration, kind: &'static str, what: &str) -> Refusal {
+pub(crate) fn rate_limited(wait: Duration, kind: &'static str, resource: &str) -> Refusal {
     metrics::counter!("hearth_edge_rate_limited_total", "kind" => kind).increment(1);
     let refusal =
-        Refusal::new(ErrorCode::RateLimited, format!("rate limit exceeded: too many {what}"));
+        Refusal::new(ErrorCode::RateLimited, format!("rate limit exceeded: too many {resource}"));
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     Refusal { retry_after_ms: Some(wait_ms), ..refusal }
 }
@@ -306,20 +310,20 @@ mod tests {
         Actor { tenant, user, device: None }
     }
 
-    fn taken(rates: &RateLimits, user: &str, request: RequestKind, times: u32) -> u32 {
-        (0..times).map(|_| u32::from(rates.take(&actor(user), request).is_ok())).sum()
+    fn count_admitted(rates: &RateLimits, user: &str, request: RequestKind, times: u32) -> u32 {
+        (0..times).map(|_| u32::from(rates.acquire(&actor(user), request).is_ok())).sum()
     }
 
     #[test]
     fn each_user_has_a_separate_burst_of_each_kind() {
         let rates = RateLimits::new(&World::default_world());
         // On a slow machine some tokens may have been refilled.
-        assert!((60..100).contains(&taken(&rates, "ann", RequestKind::Send, 500)));
-        assert!((50..52).contains(&taken(&rates, "ann", RequestKind::Conversation, 500)));
-        assert_eq!(taken(&rates, "bob", RequestKind::Send, 60), 60);
-        assert_eq!(taken(&rates, "ann", RequestKind::Request, 600), 600);
-        assert_eq!(taken(&rates, "ann", RequestKind::Members(1_000), 100), 10);
-        let wait = rates.take(&actor("ann"), RequestKind::Members(1_000)).unwrap_err();
+        assert!((60..100).contains(&count_admitted(&rates, "ann", RequestKind::Send, 500)));
+        assert!((50..52).contains(&count_admitted(&rates, "ann", RequestKind::Conversation, 500)));
+        assert_eq!(count_admitted(&rates, "bob", RequestKind::Send, 60), 60);
+        assert_eq!(count_admitted(&rates, "ann", RequestKind::Request, 600), 600);
+        assert_eq!(count_admitted(&rates, "ann", RequestKind::Members(1_000), 100), 10);
+        let wait = rates.acquire(&actor("ann"), RequestKind::Members(1_000)).unwrap_err();
         assert_eq!(wait.code, ErrorCode::RateLimited);
         assert!(wait.retry_after_ms.is_some_and(|ms| (300_000..361_000).contains(&ms)), "{wait:?}");
     }
@@ -327,8 +331,8 @@ mod tests {
     #[test]
     fn bots_have_separate_limits() {
         let rates = RateLimits::new(&World::default_world());
-        assert!((150..500).contains(&taken(&rates, "bot:1", RequestKind::Send, 500)));
-        assert_eq!(taken(&rates, "bot:1", RequestKind::Request, 3_000), 3_000);
+        assert!((150..500).contains(&count_admitted(&rates, "bot:1", RequestKind::Send, 500)));
+        assert_eq!(count_admitted(&rates, "bot:1", RequestKind::Request, 3_000), 3_000);
     }
 
     #[test]
@@ -337,13 +341,13 @@ mod tests {
         rates.set_shedding(true);
         for user in ["ann", "bob"] {
             // On a slow machine some tokens may have been refilled.
-            assert!((3..10).contains(&taken(&rates, user, RequestKind::Send, 100)));
+            assert!((3..10).contains(&count_admitted(&rates, user, RequestKind::Send, 100)));
         }
-        let refused = rates.take(&actor("ann"), RequestKind::Send).unwrap_err();
+        let refused = rates.acquire(&actor("ann"), RequestKind::Send).unwrap_err();
         assert_eq!(refused.code, ErrorCode::Overloaded);
         assert!(refused.retry_after_ms.is_some_and(|ms| ms <= 1_000), "{refused:?}");
         rates.set_shedding(false);
-        assert!(taken(&rates, "carl", RequestKind::Send, 60) == 60);
+        assert!(count_admitted(&rates, "carl", RequestKind::Send, 60) == 60);
     }
 
     #[test]
@@ -352,9 +356,9 @@ mod tests {
         world.tenants[0].limits.tenant_sends_per_second = Some(5);
         let rates = RateLimits::new(&world);
         let sent: u32 =
-            (0..50).map(|n| taken(&rates, &format!("u{n}"), RequestKind::Send, 1)).sum();
+            (0..50).map(|n| count_admitted(&rates, &format!("u{n}"), RequestKind::Send, 1)).sum();
         assert!((5..40).contains(&sent), "{sent}");
-        let buckets = rates.of(&world.tenants[0].id).unwrap();
+        let buckets = rates.tenant_buckets(&world.tenants[0].id).unwrap();
         assert_eq!(buckets.people.sends.len(), 50);
         while !buckets.people.sends.is_empty() {
             rates.evict_expired();
@@ -363,11 +367,11 @@ mod tests {
 
     /// Performs the once-a-second sync with the region cache.
     async fn sync_region(rates: &RateLimits, region: &InProcess) {
-        let taken = rates.regional.taken();
-        let charges: Vec<_> = taken.iter().filter_map(|taken| rates.charge(taken)).collect();
+        let usage = rates.regional.drain_usage();
+        let charges: Vec<_> = usage.iter().filter_map(|usage| rates.to_charge(usage)).collect();
         let waits = region.charge(&charges).await.unwrap();
         for (Charge { tenant, user, kind, .. }, wait) in charges.into_iter().zip(waits) {
-            rates.regional.refuse((tenant, user, kind), wait);
+            rates.regional.block((tenant, user, kind), wait);
         }
     }
 
@@ -378,25 +382,29 @@ mod tests {
         for rates in &edges {
             rates.regional.set_alone(false);
             // No edge reaches its local limit.
-            assert_eq!(taken(rates, "ann", RequestKind::Send, 50), 50);
+            assert_eq!(count_admitted(rates, "ann", RequestKind::Send, 50), 50);
             sync_region(rates, &region).await;
         }
         assert_eq!(
-            taken(&edges[0], "ann", RequestKind::Send, 1),
+            count_admitted(&edges[0], "ann", RequestKind::Send, 1),
             1,
             "this edge synced before the others"
         );
         sync_region(&edges[0], &region).await;
         for rates in [&edges[0], &edges[5]] {
-            let refused = rates.take(&actor("ann"), RequestKind::Send).unwrap_err();
+            let refused = rates.acquire(&actor("ann"), RequestKind::Send).unwrap_err();
             assert_eq!(refused.code, ErrorCode::RateLimited);
             assert_eq!(
-                taken(rates, "bob", RequestKind::Send, 50),
+                count_admitted(rates, "bob", RequestKind::Send, 50),
                 50,
                 "other users are not affected"
             );
         }
         edges[0].regional.set_alone(true);
-        assert_eq!(taken(&edges[0], "ann", RequestKind::Send, 1), 1, "the other edges are gone");
+        assert_eq!(
+            count_admitted(&edges[0], "ann", RequestKind::Send, 1),
+            1,
+            "the other edges are gone"
+        );
     }
 }

@@ -46,12 +46,12 @@ pub(crate) fn alternatives(env: &Env, tenant: &TenantId) -> Vec<String> {
 
 fn urls(env: &Env, regions: &[RegionId]) -> Vec<String> {
     let edges = (env.edges)();
-    let of = |region: &RegionId| {
+    let region_urls = |region: &RegionId| {
         let region = *region;
         edges
             .iter()
-            .filter(move |(at, url)| *at == region && *url != env.public_url)
+            .filter(move |(edge_region, url)| *edge_region == region && *url != env.public_url)
             .map(|(_, url)| url.clone())
     };
-    regions.iter().flat_map(of).collect()
+    regions.iter().flat_map(region_urls).collect()
 }

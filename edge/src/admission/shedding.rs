@@ -45,14 +45,14 @@ impl Shedding {
     /// `overloaded`, with a retry delay.
     pub(crate) fn admit(&self, work: Work) -> Result<(), Refusal> {
         if self.sheds(work) {
-            return Err(refused(rand::random_range(RETRY_MS.0..RETRY_MS.1)));
+            return Err(overloaded(rand::random_range(RETRY_MS.0..RETRY_MS.1)));
         }
         Ok(())
     }
 }
 
 /// Builds an `overloaded` error and counts it.
-pub(crate) fn refused(retry_after_ms: u64) -> Refusal {
+pub(crate) fn overloaded(retry_after_ms: u64) -> Refusal {
     metrics::counter!("hearth_edge_overloaded_total").increment(1);
     let refusal = Refusal::new(ErrorCode::Overloaded, "this edge is overloaded; retry later");
     Refusal { retry_after_ms: Some(retry_after_ms), ..refusal }

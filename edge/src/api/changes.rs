@@ -48,12 +48,12 @@ pub(crate) async fn changes(
     page::check_ver(head_ver, at_least_ver)?;
     // Some changes are invisible to clients, but the page's `ver` still covers them.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
-    let seen = |delivery: Delivery| {
+    let to_json = |delivery: Delivery| {
         let event = shared.dispatcher.encoder.encode(delivery);
-        let json = event.seen_by(&reader)?.json().to_vec();
+        let json = event.frame_for(&reader)?.json().to_vec();
         RawValue::from_string(String::from_utf8(json).ok()?).ok()
     };
     let bytes = changes.iter().map(|delivery| page::json_size(&delivery.change)).sum();
     let empty = ChangesResponse { changes: Vec::new(), ver, has_more: ver < head_ver };
-    Ok(page::respond(reservation, empty, changes.into_iter().filter_map(seen), bytes).await)
+    Ok(page::respond(reservation, empty, changes.into_iter().filter_map(to_json), bytes).await)
 }

@@ -39,7 +39,7 @@ pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
     uri: Uri,
 ) -> Result<JsonResponse<ConfigResponse>, Refused> {
-    Parameters::<NoParams>::of(&uri)?;
+    Parameters::<NoParams>::from_uri(&uri)?;
     let edges = (shared.env.edges)().into_iter();
     let edges =
         edges.map(|(region, url)| EdgeEntry { region: shared.env.world.region_name(region), url });
@@ -79,7 +79,7 @@ pub(super) async fn dev_token(
             "only pages served from localhost may request a development token",
         ));
     }
-    Parameters::<NoParams>::of(request.uri())?;
+    Parameters::<NoParams>::from_uri(request.uri())?;
     let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
     let tenant = match tenant {

@@ -25,7 +25,7 @@ use crate::shared::Shared;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 const VIEW: Query = Query::View { members_after: None };
 
-pub(super) fn group(
+pub(super) fn group_payload(
     shared: &Shared,
     answer: Result<Answer, Refusal>,
 ) -> Result<(GroupPayload, bool), Refused> {
@@ -46,19 +46,19 @@ pub(crate) async fn open(
             "kind must be direct; create groups with POST /v1/groups",
         ));
     }
-    let with = user_id(&request.user_id)?;
-    let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &with);
+    let peer = user_id(&request.user_id)?;
+    let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &peer);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     // An existing conversation does not count against any limit.
     match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {}
-        existing => return Ok(JsonResponse(group(&shared, existing)?.0).into_response()),
+        existing => return Ok(JsonResponse(group_payload(&shared, existing)?.0).into_response()),
     }
-    shared.admission.rates.take(&user.actor, RequestKind::Conversation)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     check_conversation_quota(&shared, &user.actor).await?;
-    known_users::check(&shared.route, &user.actor, std::slice::from_ref(&with)).await?;
-    let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with }).await;
-    let (group, created) = group(&shared, answer)?;
+    known_users::check(&shared.route, &user.actor, std::slice::from_ref(&peer)).await?;
+    let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with: peer }).await;
+    let (group, created) = group_payload(&shared, answer)?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, JsonResponse(group)).into_response())
 }
@@ -73,7 +73,7 @@ pub(crate) async fn create_group(
     let kind = kind.unwrap_or(ConversationKind::Group);
     check_kind(&shared, kind)?;
     let members = user_ids(&members)?;
-    let home = home(&shared, &user, home_region.as_deref())?;
+    let home = choose_home(&shared, &user, home_region.as_deref())?;
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
     let durability =
         durability.or(tenant.map(|tenant| tenant.durability)).unwrap_or(wire::Durability::Region);
@@ -87,13 +87,13 @@ pub(crate) async fn create_group(
                 "the tenant's zone does not offer durability {durability}: it has too few regions"
             ))
         })?;
-    shared.admission.rates.take(&user.actor, RequestKind::Conversation)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members };
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok((StatusCode::CREATED, JsonResponse(group(&shared, answer)?.0)))
+    Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
 }
 
 /// Checks that a conversation of this kind can be created.
@@ -117,14 +117,14 @@ pub(super) async fn check_conversation_quota(
     shared: &Shared,
     actor: &Actor,
 ) -> Result<(), Refused> {
-    let most = shared.admission.rates.limits(&actor.tenant).conversations_per_user;
-    let Some(own) = shared.env.world.user_stream_id(&actor.tenant, &actor.user) else {
+    let max = shared.admission.rates.limits(&actor.tenant).conversations_per_user;
+    let Some(user_stream) = shared.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return Ok(());
     };
-    let count = shared.route.query(own, Some(actor.clone()), Query::ConversationCount);
+    let count = shared.route.query(user_stream, Some(actor.clone()), Query::ConversationCount);
     match tokio::time::timeout(COUNT_TIMEOUT, count).await {
-        Ok(Ok(Answer::ConversationCount(count))) if count >= u32::from(most) => {
-            let message = format!("you are in {count} conversations; the limit is {most}");
+        Ok(Ok(Answer::ConversationCount(count))) if count >= u32::from(max) => {
+            let message = format!("you are in {count} conversations; the limit is {max}");
             Err(Refused::new(ErrorCode::QuotaExceeded, message))
         }
         // Fail open if the count is unavailable.
@@ -139,15 +139,15 @@ pub(super) fn charge_added_members(
     members: &[UserId],
 ) -> Result<(), Refused> {
     let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
-    Ok(shared.admission.rates.take(&user.actor, RequestKind::Members(count))?)
+    Ok(shared.admission.rates.acquire(&user.actor, RequestKind::Members(count))?)
 }
 
 /// Returns the home region of a new group: the requested one, or the tenant's default for this
 /// edge.
-fn home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionId, Refused> {
+fn choose_home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionId, Refused> {
     let tenant = &user.actor.tenant;
     let Some(requested) = requested else {
-        let home = shared.env.world.birth_home(tenant, shared.env.node.region);
+        let home = shared.env.world.default_home(tenant, shared.env.node.region);
         return home.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };
     let region = shared.env.world.region_by_name(requested);
@@ -181,7 +181,7 @@ pub(crate) async fn view(
     let id = path.conversation(&shared, &user)?;
     let members_after = members_after.as_deref().map(user_id).transpose()?;
     let answer = shared.route.query(id, Some(user.actor), Query::View { members_after }).await;
-    Ok(JsonResponse(group(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 
 /// `POST /v1/groups/{id}/members`
@@ -202,5 +202,5 @@ pub(crate) async fn change_members(
     known_users::check(&shared.route, &user.actor, &add).await?;
     let command = UserCommand::ChangeMembers { add, remove, roles };
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok(JsonResponse(group(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }

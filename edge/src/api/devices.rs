@@ -71,12 +71,12 @@ pub(crate) async fn remove(
     // Publish new sessions first, so that they are found too.
     shared.region.flush().await;
     let removed = async {
-        state.forget_device(&user, &device).await?;
+        state.remove_device(&user, &device).await?;
         for session in state.sessions(&user).await? {
             if session.device.as_ref() != Some(&device) {
                 continue;
             }
-            if !shared.region.is_here(&session) {
+            if !shared.region.is_local(&session) {
                 state.end_session(&session.run, session.number).await?;
             } else if let Some(session) = shared.sessions.registry.find(session.number) {
                 session.outbox.close(DEVICE_REMOVED);

@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt as _};
 use http::request::Parts;
 use shard_client::calls::{self, Body};
 use wire::command::Refusal;
-use wire::service::{CallHead, Caller, locate};
+use wire::service::{CallHead, Caller, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use crate::admission::min_rate::{MinRate, ReadProgress};
@@ -100,7 +100,7 @@ impl Forward {
             let caller = Caller { actor: actor_of(&claims), roles };
             (claims.tenant, None, Some(caller))
         } else {
-            let located = path.first().and_then(|locator| locate(locator));
+            let located = path.first().and_then(|locator| parse_locator(locator));
             let (tenant, region, _) = located
                 .filter(|(tenant, ..)| shared.env.world.tenancy(tenant).is_some())
                 .ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
@@ -137,7 +137,7 @@ fn with_min_rate(body: axum::body::Body, min_rate: MinRate) -> Body {
         match tokio::time::timeout_at(progress.deadline(min_rate), chunks.next()).await {
             Ok(None) => Ok(None),
             Ok(Some(Ok(chunk))) => {
-                progress.note(chunk.len());
+                progress.record(chunk.len());
                 Ok(Some((chunk, (chunks, progress))))
             }
             Ok(Some(Err(_))) | Err(_) => Err(Refusal::new(

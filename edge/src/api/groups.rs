@@ -9,7 +9,7 @@ use wire::client::event::GroupPayload;
 use wire::client::http::ChangeSettings;
 use wire::command::UserCommand;
 
-use super::conversations::group;
+use super::conversations::group_payload;
 use crate::admission::rates::RequestKind;
 use crate::extract::{self, Json, PathParam, PathParams, User, conversation};
 use crate::problem::Refused;
@@ -23,10 +23,10 @@ pub(crate) async fn change_settings(
     Json(request): Json<ChangeSettings>,
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
-    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let command = UserCommand::ChangeSettings(request.into_settings());
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok(JsonResponse(group(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 
 /// `POST /v1/groups/{id}/leave`
@@ -66,7 +66,7 @@ async fn set_pin(
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
-    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let answer = shared.route.command(id, user.actor, UserCommand::Pin { seq, pinned }).await;
-    Ok(JsonResponse(group(shared, answer)?.0))
+    Ok(JsonResponse(group_payload(shared, answer)?.0))
 }

@@ -34,9 +34,10 @@ pub(crate) async fn inbox(
     shared.admission.shedding.admit(Work::Reads)?;
     let cursor = cursor.map(|text| text.parse()).transpose()?;
     let limit = extract::limit(limit, INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX)?;
-    let own = shared.env.world.user_stream_id(&user.actor.tenant, &user.actor.user);
-    let own = own.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    let read = |query| shared.dispatcher.read_inbox(own, user.actor.clone(), query);
+    let user_stream = shared.env.world.user_stream_id(&user.actor.tenant, &user.actor.user);
+    let user_stream =
+        user_stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
+    let read = |query| shared.dispatcher.read_inbox(user_stream, user.actor.clone(), query);
     let answer = match cursor {
         Some(Cursor::Id(after)) => read(Query::Inbox { after: Some(after), limit }).await,
         Some(Cursor::Position(after)) => read(Query::Recent { after: Some(after), limit }).await,
@@ -87,19 +88,19 @@ impl FromStr for Cursor {
     type Err = Refused;
 
     fn from_str(text: &str) -> Result<Self, Refused> {
-        let unknown = "invalid cursor";
+        let invalid = "invalid cursor";
         let id = |text: &str| {
             text.parse().map_err(|_| match extract::looks_like_an_id(text) {
-                true => Refused::new(ErrorCode::NotFound, unknown),
-                false => Refused::bad_request(unknown),
+                true => Refused::new(ErrorCode::NotFound, invalid),
+                false => Refused::bad_request(invalid),
             })
         };
         let unpinned = text.strip_prefix(PINNED);
         let (is_pinned, text) = (unpinned.is_some(), unpinned.unwrap_or(text));
         let Some((as_of_ms, rest)) = text.split_once('.') else { return Ok(Self::Id(id(text)?)) };
         let (active_ms, conversation) =
-            rest.split_once('.').ok_or_else(|| Refused::bad_request(unknown))?;
-        let time = |text: &str| text.parse().map_err(|_| Refused::bad_request(unknown));
+            rest.split_once('.').ok_or_else(|| Refused::bad_request(invalid))?;
+        let time = |text: &str| text.parse().map_err(|_| Refused::bad_request(invalid));
         Ok(Self::Position(InboxCursor {
             as_of_ms: time(as_of_ms)?,
             active_ms: time(active_ms)?,
@@ -109,9 +110,9 @@ impl FromStr for Cursor {
     }
 }
 
-fn entry(line: InboxItem) -> InboxEntry {
-    let InboxItem { conversation, name, joined_seq, head_seq, read_seq, last_ts_ms, .. } = line;
-    let InboxPreview { last, mentions, counterpart } = line.preview;
+fn entry(item: InboxItem) -> InboxEntry {
+    let InboxItem { conversation, name, joined_seq, head_seq, read_seq, last_ts_ms, .. } = item;
+    let InboxPreview { last, mentions, counterpart } = item.preview;
     let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
         seq,
         sender: sender.to_string(),
@@ -129,6 +130,6 @@ fn entry(line: InboxItem) -> InboxEntry {
         mentions,
         last,
         counterpart: counterpart.map(|user| user.to_string()),
-        settings: line.settings.into(),
+        settings: item.settings.into(),
     }
 }

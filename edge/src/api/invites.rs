@@ -12,7 +12,7 @@ use wire::command::{Answer, UserCommand};
 use wire::limits::INVITE_MS_DEFAULT;
 use wire::{ErrorCode, InviteCode};
 
-use super::conversations::{charge_added_members, check_conversation_quota, group};
+use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User};
 use crate::problem::Refused;
@@ -28,7 +28,7 @@ pub(crate) async fn create(
 ) -> Result<(StatusCode, JsonResponse<InviteResponse>), Refused> {
     let conversation = path.conversation(&shared, &user)?;
     let CreateInvite { max_uses, ttl_s } = Json::or_default(request, &shared).await?;
-    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let code = InviteCode { conversation, secret: rand::random() };
     let ttl_ms = ttl_s.map_or(INVITE_MS_DEFAULT, |ttl_s| ttl_s.saturating_mul(1_000));
     let command = UserCommand::Invite { key: code.key(), max_uses, ttl_ms };
@@ -53,7 +53,7 @@ pub(crate) async fn join(
     check_conversation_quota(&shared, &user.actor).await?;
     let command = UserCommand::Join { key: code.key() };
     let answer = shared.route.command(code.conversation, user.actor, command).await;
-    Ok(JsonResponse(group(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 
 /// `DELETE /v1/invites/{code}`

@@ -15,7 +15,7 @@ pub(crate) async fn limits(
     State(shared): State<Arc<Shared>>,
     user: User,
 ) -> JsonResponse<LimitsResponse> {
-    let of_tenant = shared.admission.rates.limits(&user.actor.tenant);
+    let tenant_limits = shared.admission.rates.limits(&user.actor.tenant);
     let TenantLimits {
         sends_per_second,
         sends_burst,
@@ -30,7 +30,7 @@ pub(crate) async fn limits(
         bot_sends_per_second: _,
         bot_sends_burst: _,
         bot_requests_per_minute: _,
-    } = if user.actor.user.is_bot() { of_tenant.of_bots() } else { of_tenant };
+    } = if user.actor.user.is_bot() { tenant_limits.for_bots() } else { tenant_limits };
     JsonResponse(LimitsResponse {
         sends_per_second: sends_per_second.into(),
         sends_burst: sends_burst.into(),

@@ -83,7 +83,7 @@ async fn read(
     let messages = messages.into_iter().filter_map(move |change| {
         let mut message = MessagePayload::new(&change, change.event.message()?);
         if let Some(notes) = notes.remove(&message.seq) {
-            message.add_notes(notes);
+            message.add_annotations(notes);
         }
         Some(message)
     });
@@ -101,7 +101,7 @@ pub(crate) async fn send(
     let id = conversation(&shared, &user, &conversation_id)?;
     let client_msg_id =
         ClientMsgId::new(client_msg_id).map_err(|error| Refused::bad_request(error.to_string()))?;
-    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let message_id = MessageId::derive(&id, &user.actor.user, &client_msg_id);
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
@@ -132,7 +132,7 @@ pub(crate) async fn edit(
     Json(request): Json<EditMessage>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let (client_msg_id, content) = request.into_content();
-    let client_msg_id = name(Some(client_msg_id))?;
+    let client_msg_id = idempotency_key(Some(client_msg_id))?;
     let draft = content
         .into_draft(client_msg_id.clone())
         .map_err(|(code, message)| Refused::new(code, message))?;
@@ -145,7 +145,7 @@ pub(crate) async fn delete(
     UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
     PathParams([id, seq]): PathParams<2>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
-    amend(&shared, user, (&id, &seq), name(client_msg_id)?, Amendment::Delete).await
+    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, Amendment::Delete).await
 }
 
 /// `PUT /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
@@ -155,7 +155,7 @@ pub(crate) async fn react(
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: true };
-    amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
+    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, reaction).await
 }
 
 /// `DELETE /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
@@ -165,14 +165,14 @@ pub(crate) async fn unreact(
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: false };
-    amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
+    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, reaction).await
 }
 
 /// Validates the idempotency key, or generates a random one. Without a key, repeating the change
 /// either has the same result or is rejected.
-fn name(given: Option<String>) -> Result<ClientMsgId, Refused> {
-    let name = given.unwrap_or_else(|| format!("h-{:032x}", rand::random::<u128>()));
-    ClientMsgId::new(name).map_err(|error| Refused::bad_request(error.to_string()))
+fn idempotency_key(given: Option<String>) -> Result<ClientMsgId, Refused> {
+    let key = given.unwrap_or_else(|| format!("h-{:032x}", rand::random::<u128>()));
+    ClientMsgId::new(key).map_err(|error| Refused::bad_request(error.to_string()))
 }
 
 async fn amend(
@@ -184,7 +184,7 @@ async fn amend(
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
-    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let command = UserCommand::Amend { client_msg_id, seq, amendment };
     let Answer::Ack(ack) = shared.route.command(id, user.actor, command).await? else {
         return Err(internal().into());

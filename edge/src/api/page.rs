@@ -59,18 +59,18 @@ async fn encode(
     items: impl Iterator<Item = impl Serialize>,
     bytes: usize,
 ) -> Vec<u8> {
-    const PLAIN: &str = "plain data in memory always serializes";
-    let empty = serde_json::to_string(&empty).expect(PLAIN);
+    const INFALLIBLE: &str = "plain data in memory always serializes";
+    let empty = serde_json::to_string(&empty).expect(INFALLIBLE);
     let (head, tail) = empty.split_at(empty.find("[]").expect("the response contains a list") + 1);
-    let (mut json, mut sliced) = (Vec::with_capacity(bytes), 0);
+    let (mut json, mut yielded_at) = (Vec::with_capacity(bytes), 0);
     json.extend(head.bytes());
     for item in items {
         if json.len() > head.len() {
             json.push(b',');
         }
-        serde_json::to_writer(&mut json, &item).expect(PLAIN);
-        if json.len() - sliced >= SLICE_BYTES {
-            sliced = json.len();
+        serde_json::to_writer(&mut json, &item).expect(INFALLIBLE);
+        if json.len() - yielded_at >= SLICE_BYTES {
+            yielded_at = json.len();
             tokio::task::yield_now().await;
         }
     }

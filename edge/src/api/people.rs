@@ -16,7 +16,7 @@ use wire::client::person::{
     UserPayload, UsersResponse,
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
-use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_FOUND, USERS_PER_REQUEST};
+use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX, USERS_PER_REQUEST};
 use wire::person::fold_case;
 use wire::{ConversationId, ErrorCode, UserId};
 
@@ -34,10 +34,14 @@ const JOIN_BACKOFF: Duration = Duration::from_millis(100);
 const JOIN_RETRIES: usize = 50;
 
 fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationId, Refused> {
-    stream_of(shared, actor, &actor.user)
+    user_stream_id(shared, actor, &actor.user)
 }
 
-fn stream_of(shared: &Shared, actor: &Actor, user: &UserId) -> Result<ConversationId, Refused> {
+fn user_stream_id(
+    shared: &Shared,
+    actor: &Actor,
+    user: &UserId,
+) -> Result<ConversationId, Refused> {
     let stream = shared.env.world.user_stream_id(&actor.tenant, user);
     stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))
 }
@@ -47,15 +51,15 @@ pub(super) async fn person(
     actor: &Actor,
     user: UserId,
 ) -> Result<Box<PersonView>, Refused> {
-    let stream = stream_of(shared, actor, &user)?;
+    let stream = user_stream_id(shared, actor, &user)?;
     match shared.route.query(stream, Some(actor.clone()), Query::Person { user }).await? {
         Answer::Person(person) => Ok(person),
         _ => Err(internal().into()),
     }
 }
 
-fn as_me(user: &UserId, person: &PersonView) -> Result<JsonResponse<MePayload>, Refused> {
-    MePayload::of(user, person).map(JsonResponse).ok_or_else(|| internal().into())
+fn me_response(user: &UserId, person: &PersonView) -> Result<JsonResponse<MePayload>, Refused> {
+    MePayload::from_view(user, person).map(JsonResponse).ok_or_else(|| internal().into())
 }
 
 /// `GET /v1/users/me`
@@ -63,7 +67,7 @@ pub(crate) async fn me(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
 ) -> Result<JsonResponse<MePayload>, Refused> {
-    as_me(&actor.user, &*person(&shared, &actor, actor.user.clone()).await?)
+    me_response(&actor.user, &*person(&shared, &actor, actor.user.clone()).await?)
 }
 
 /// `PATCH /v1/users/me`
@@ -72,12 +76,15 @@ pub(crate) async fn change_me(
     User { actor, .. }: User,
     Json(patch): Json<PatchMe>,
 ) -> Result<JsonResponse<MePayload>, Refused> {
-    let (own, user) = (own_stream(&shared, &actor)?, actor.user.clone());
-    match shared.route.command(own, actor.clone(), UserCommand::ChangeProfile(patch.into())).await?
+    let (user_stream, user) = (own_stream(&shared, &actor)?, actor.user.clone());
+    match shared
+        .route
+        .command(user_stream, actor.clone(), UserCommand::ChangeProfile(patch.into()))
+        .await?
     {
         Answer::Person(person) => {
             update_presence_privacy(&shared, &actor, &person);
-            as_me(&user, &person)
+            me_response(&user, &person)
         }
         _ => Err(internal().into()),
     }
@@ -109,7 +116,7 @@ pub(crate) async fn users(
 ) -> Result<JsonResponse<UsersResponse>, Refused> {
     let ids = match (ids, query) {
         (Some(ids), None) => ids.split(',').map(user_id).collect::<Result<Vec<UserId>, _>>()?,
-        (None, Some(begins)) => find(&shared, &actor, &begins).await?,
+        (None, Some(prefix)) => find(&shared, &actor, &prefix).await?,
         (None, None) | (Some(_), Some(_)) => {
             return Err(Refused::bad_request("exactly one of ids and query is required"));
         }
@@ -135,23 +142,23 @@ pub(crate) async fn users(
 }
 
 /// Searches the tenant's directory for users whose name or ID has the given prefix.
-async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<UserId>, Refused> {
+async fn find(shared: &Arc<Shared>, actor: &Actor, prefix: &str) -> Result<Vec<UserId>, Refused> {
     if !shared.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
         return Err(Refused::new(
             ErrorCode::Forbidden,
             "the user directory is disabled for your tenant",
         ));
     }
-    if begins.len() > DISPLAY_NAME_BYTES {
+    if prefix.len() > DISPLAY_NAME_BYTES {
         let message = format!("query: more than {DISPLAY_NAME_BYTES} bytes");
         return Err(Refused::new(ErrorCode::TooLarge, message));
     }
-    let begins = fold_case(begins.trim_start());
-    let letter = begins.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
+    let prefix = fold_case(prefix.trim_start());
+    let letter = prefix.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
     let directory = shared.env.world.directory_id(&actor.tenant, letter);
     let directory = directory.ok_or_else(internal)?;
     shared.admission.shedding.admit(Work::Reads)?;
-    let query = Query::People { begins, limit: PEOPLE_FOUND };
+    let query = Query::People { begins: prefix, limit: PEOPLE_RESULTS_MAX };
     match shared.route.query(directory, Some(actor.clone()), query).await? {
         Answer::People(users) => Ok(users),
         _ => Err(internal().into()),
@@ -197,9 +204,10 @@ async fn set_blocked(
     user: UserId,
     active: bool,
 ) -> Result<StatusCode, Refused> {
-    let own = own_stream(shared, &actor)?;
+    let user_stream = own_stream(shared, &actor)?;
     let command = |since| UserCommand::Block { user: user.clone(), active, since };
-    let Answer::Blocked { since } = shared.route.command(own, actor.clone(), command(None)).await?
+    let Answer::Blocked { since } =
+        shared.route.command(user_stream, actor.clone(), command(None)).await?
     else {
         return Err(internal().into());
     };
@@ -228,16 +236,16 @@ pub(crate) async fn configure(
     Json(patch): Json<PatchConversationSettings>,
 ) -> Result<JsonResponse<ConversationSettingsPayload>, Refused> {
     let conversation = path.conversation(&shared, &user)?;
-    let own = own_stream(&shared, &user.actor)?;
+    let user_stream = own_stream(&shared, &user.actor)?;
     let command = || UserCommand::Configure { conversation, change: patch.into() };
     let mut retries = 0..JOIN_RETRIES;
     loop {
-        match shared.route.command(own, user.actor.clone(), command()).await {
+        match shared.route.command(user_stream, user.actor.clone(), command()).await {
             Ok(Answer::Configured(settings)) => return Ok(JsonResponse(settings.into())),
             Ok(_) => return Err(internal().into()),
             Err(refusal) if refusal.code == ErrorCode::NotAMember => {
                 // The user's stream learns of a join shortly after it happens.
-                is_member(&shared, &user.actor, conversation).await?;
+                check_member(&shared, &user.actor, conversation).await?;
                 retries.next().ok_or(refusal)?;
                 tokio::time::sleep(JOIN_BACKOFF).await;
             }
@@ -246,7 +254,7 @@ pub(crate) async fn configure(
     }
 }
 
-async fn is_member(
+async fn check_member(
     shared: &Arc<Shared>,
     actor: &Actor,
     conversation: ConversationId,

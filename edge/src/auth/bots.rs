@@ -36,32 +36,32 @@ pub(crate) struct Bots {
     world: Arc<World>,
     mesh: Mesh,
     /// Only a signed token adds an entry, so the number of bots bounds the map.
-    known: Mutex<HashMap<(TenantId, UserId), Entry>>,
+    statuses: Mutex<HashMap<(TenantId, UserId), Entry>>,
 }
 
 #[derive(Default)]
 struct BotStatus {
     checked_at: Option<Instant>,
-    confirmed: Option<Instant>,
+    confirmed_at: Option<Instant>,
     is_deleted: bool,
 }
 
 impl Bots {
     pub(crate) fn new(world: Arc<World>, mesh: Mesh) -> Self {
-        Self { world, mesh, known: Mutex::default() }
+        Self { world, mesh, statuses: Mutex::default() }
     }
 
     /// # Errors
     /// `unauthenticated` if the bot was deleted, or `home_unavailable` if its status is unknown.
     pub(super) async fn check(&self, bot: &Actor) -> Result<(), Refusal> {
         let key = (bot.tenant.clone(), bot.user.clone());
-        let entry = self.known.lock().entry(key).or_default().clone();
-        let mut known = entry.lock().await;
-        if known.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= CHECK_INTERVAL) {
+        let entry = self.statuses.lock().entry(key).or_default().clone();
+        let mut status = entry.lock().await;
+        if status.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= CHECK_INTERVAL) {
             let exists = self.exists(bot).await;
-            known.note(exists, Instant::now());
+            status.record(exists, Instant::now());
         }
-        known.verdict(Instant::now())
+        status.verdict(Instant::now())
     }
 
     /// Closes a bot's session once its token would be rejected. Returns when the session ends.
@@ -90,17 +90,17 @@ impl Bots {
 }
 
 impl BotStatus {
-    fn note(&mut self, exists: Option<bool>, now: Instant) {
+    fn record(&mut self, exists: Option<bool>, now: Instant) {
         self.checked_at = Some(now);
         if let Some(exists) = exists {
-            (self.confirmed, self.is_deleted) = (exists.then_some(now), !exists);
+            (self.confirmed_at, self.is_deleted) = (exists.then_some(now), !exists);
         }
     }
 
     fn verdict(&self, now: Instant) -> Result<(), Refusal> {
         if self.is_deleted {
             Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"))
-        } else if self.confirmed.is_some_and(|confirmed| now < confirmed + GRACE) {
+        } else if self.confirmed_at.is_some_and(|confirmed_at| now < confirmed_at + GRACE) {
             Ok(())
         } else {
             Err(Refusal::new(
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_outage_admits_only_recently_confirmed_bots() {
-        let (mut known, mut now) = (BotStatus::default(), Instant::now());
+        let (mut status, mut now) = (BotStatus::default(), Instant::now());
         for (exists, refusal) in [
             (None, Some(ErrorCode::HomeUnavailable)),
             (Some(true), None),
@@ -127,8 +127,8 @@ mod tests {
             (None, Some(ErrorCode::Unauthenticated)),
         ] {
             now += GRACE / 2;
-            known.note(exists, now);
-            assert_eq!(known.verdict(now).err().map(|it| it.code), refusal);
+            status.record(exists, now);
+            assert_eq!(status.verdict(now).err().map(|it| it.code), refusal);
         }
     }
 }

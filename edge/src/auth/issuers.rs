@@ -77,7 +77,8 @@ impl Issuers {
         self.discover();
     }
 
-    /// Verifies a token. If its key is unknown, waits up to [`KEY_WAIT_MAX`] for a fetch. Cancel safe.
+    /// Verifies a token. If its key is unknown, waits up to [`KEY_WAIT_MAX`] for a fetch. Cancel
+    /// safe.
     pub(crate) async fn verify(
         &self,
         token: &str,
@@ -89,7 +90,9 @@ impl Issuers {
         };
         let issuer = auth::verifier::claimed_issuer(token).ok_or(error)?;
         let provider = self.discovered.lock().get(&issuer).cloned().ok_or(error)?;
-        timeout(KEY_WAIT_MAX, provider.demand()).await.map_err(|_| AuthError::KeysUnavailable)?;
+        timeout(KEY_WAIT_MAX, provider.request_fetch())
+            .await
+            .map_err(|_| AuthError::KeysUnavailable)?;
         check(&self.verifier(), token, unix_ms())
     }
 
@@ -103,7 +106,7 @@ impl Issuers {
         let Some(fetch) = self.fetch else { return };
         let mut discovered = self.discovered.lock();
         let mut previous = std::mem::take(&mut *discovered);
-        for issuer in self.verifier().discovered() {
+        for issuer in self.verifier().issuers_to_discover() {
             let provider = previous.remove(&issuer).unwrap_or_else(|| self.spawn(&issuer, fetch));
             provider.is_fetching.send_replace(true);
             discovered.insert(issuer, provider);
@@ -121,9 +124,9 @@ impl Issuers {
             is_fetching: watch::Sender::new(false),
             removed: CancellationToken::new(),
         });
-        let (own, verifier) = (provider.clone(), self.verifier.clone());
+        let (task_provider, verifier) = (provider.clone(), self.verifier.clone());
         self.tasks.spawn_until_stop("issuer", async move {
-            own.removed.run_until_cancelled(own.run(&verifier)).await;
+            task_provider.removed.run_until_cancelled(task_provider.run(&verifier)).await;
         });
         provider
     }
@@ -131,8 +134,10 @@ impl Issuers {
 
 impl Provider {
     /// Waits for the fetch in progress, or starts one if the schedule allows it.
-    async fn demand(&self) {
-        if !*self.is_fetching.borrow() && self.schedule.lock().demand(self.started.elapsed()) {
+    async fn request_fetch(&self) {
+        if !*self.is_fetching.borrow()
+            && self.schedule.lock().on_unknown_key(self.started.elapsed())
+        {
             self.is_fetching.send_replace(true);
         }
         _ = self.is_fetching.subscribe().wait_for(|is_fetching| !is_fetching).await;
@@ -184,9 +189,10 @@ impl Provider {
 
     async fn fetch_keys(&self) -> Result<(Jwks, String), FetchError> {
         let issuer = &self.issuer;
-        let known = self.metadata.lock().clone().filter(|(_, read)| read.elapsed() < DAY);
+        let cached =
+            self.metadata.lock().clone().filter(|(_, fetched_at)| fetched_at.elapsed() < DAY);
         // Repeat discovery after a failure, because the key URL may have changed.
-        let metadata = match known.filter(|_| !self.schedule.lock().has_failed()) {
+        let metadata = match cached.filter(|_| !self.schedule.lock().has_failed()) {
             Some((metadata, _)) => metadata,
             None => {
                 let document = self.get(Metadata::url(issuer)?).await?;

@@ -44,7 +44,7 @@ pub(super) async fn check(
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    let suspended = auth.suspensions.find(tenant).unwrap_or_else(|| begin(auth, tenant));
+    let suspended = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
     if !suspended.first_poll.initialized() && calls::is_offered(&auth.env.mesh, SERVICE) {
         let first = || Box::pin(poll(auth, tenant, &suspended, None, FIRST_TIMEOUT));
         suspended.first_poll.get_or_init(first).await;
@@ -52,7 +52,7 @@ pub(super) async fn check(
     suspended.check(user, unix_ms())
 }
 
-fn begin(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
+fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
     auth.suspensions.add(tenant, |suspended| {
         auth.env
             .tasks
@@ -62,17 +62,17 @@ fn begin(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
 
 async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions>) {
     loop {
-        for round in 0..POLLS_PER_ROUND {
+        for attempt in 0..POLLS_PER_ROUND {
             tokio::time::sleep(POLL_INTERVAL).await;
             if calls::is_offered(&auth.env.mesh, SERVICE) {
-                let known = (round > 0).then(|| suspended.version());
-                Box::pin(poll(&auth, &tenant, &suspended, known, POLL_TIMEOUT)).await;
+                let known_version = (attempt > 0).then(|| suspended.version());
+                Box::pin(poll(&auth, &tenant, &suspended, known_version, POLL_TIMEOUT)).await;
                 // A request may already have set it.
                 _ = suspended.first_poll.set(());
             }
         }
         let has_session = auth.sessions.all().iter().any(|it| it.actor.tenant == tenant);
-        if !has_session && auth.suspensions.forget_if_unused(&tenant) {
+        if !has_session && auth.suspensions.evict_if_unused(&tenant) {
             return;
         }
     }
@@ -82,18 +82,19 @@ async fn poll(
     auth: &Auth,
     tenant: &TenantId,
     suspended: &TenantSuspensions,
-    known: Option<u64>,
+    known_version: Option<u64>,
     timeout: Duration,
 ) {
-    let Ok(Ok(fetched)) = tokio::time::timeout(timeout, fetch(auth, tenant, known)).await else {
+    let Ok(Ok(fetched)) = tokio::time::timeout(timeout, fetch(auth, tenant, known_version)).await
+    else {
         metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
         tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
         return;
     };
     if fetched.is_some_and(|list| suspended.replace(list)) {
         let sessions = auth.sessions.all();
-        let of_tenant = sessions.iter().filter(|session| session.actor.tenant == *tenant);
-        of_tenant.for_each(|session| end_if_suspended(suspended, session));
+        let tenant_sessions = sessions.iter().filter(|session| session.actor.tenant == *tenant);
+        tenant_sessions.for_each(|session| end_if_suspended(suspended, session));
     }
 }
 
@@ -106,13 +107,13 @@ pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session)
     }
 }
 
-/// Fetches the list. Returns `None` if its version is still `known`.
+/// Fetches the list. Returns `None` if its version is still `known_version`.
 async fn fetch(
     auth: &Auth,
     tenant: &TenantId,
-    known: Option<u64>,
+    known_version: Option<u64>,
 ) -> Result<Option<List>, Refusal> {
-    let query = known.map(|version| format!("known={version}")).unwrap_or_default();
+    let query = known_version.map(|version| format!("known={version}")).unwrap_or_default();
     let head = CallHead { query, ..CallHead::new(SERVICE, "poll_suspensions", tenant.clone()) };
     let body = calls::body(Bytes::new());
     let mut response = calls::call(&auth.env.world, &auth.env.mesh, head, body).await?;

@@ -61,7 +61,7 @@ impl Suspensions {
 
     /// Removes a tenant that has not been used since the previous call. Returns whether it was
     /// removed.
-    pub(super) fn forget_if_unused(&self, tenant: &TenantId) -> bool {
+    pub(super) fn evict_if_unused(&self, tenant: &TenantId) -> bool {
         let mut tenants = self.0.write();
         let is_used =
             tenants.get(tenant).is_some_and(|it| it.is_used.swap(false, Ordering::Relaxed));

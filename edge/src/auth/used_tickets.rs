@@ -31,7 +31,7 @@ struct Used {
 }
 
 impl Used {
-    fn take(&mut self, ticket: (u64, u128)) -> bool {
+    fn redeem(&mut self, ticket: (u64, u128)) -> bool {
         if ticket.0 <= self.watermark_ms || !self.tickets.insert(ticket) {
             return false;
         }
@@ -46,10 +46,10 @@ impl Used {
 
 impl UsedTickets {
     /// Marks a ticket as used. Returns false if it was, or may have been, used before.
-    pub(crate) fn take(&self, ticket: &ResumeTicket) -> bool {
-        let ResumeTicket { tenant, user, number, made_ms, .. } = ticket;
+    pub(crate) fn redeem(&self, ticket: &ResumeTicket) -> bool {
+        let ResumeTicket { tenant, user, id: number, issued_ms: made_ms, .. } = ticket;
         let key = (tenant.clone(), user.clone());
-        self.0.update(key, Used::default, |used| used.take((*made_ms, *number))).unwrap_or(false)
+        self.0.update(key, Used::default, |used| used.redeem((*made_ms, *number))).unwrap_or(false)
     }
 
     pub(crate) fn evict_expired(&self, now_ms: u64) {
@@ -68,16 +68,16 @@ mod tests {
     fn ticket(user: &str, number: u128, made_ms: u64) -> ResumeTicket {
         let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new(user).unwrap());
         let edge = "r1/edge/1".parse().unwrap();
-        ResumeTicket { tenant, user, edge, session: 1, number, made_ms }
+        ResumeTicket { tenant, user, edge, session: 1, id: number, issued_ms: made_ms }
     }
 
     #[test]
     fn a_ticket_is_accepted_once_even_after_it_is_dropped_from_the_table() {
         let used = UsedTickets::default();
         let many: Vec<_> = (1..=500).map(|n| ticket("ann", n.into(), n)).collect();
-        assert!(many.iter().all(|ticket| used.take(ticket)));
-        assert!(!many.iter().any(|ticket| used.take(ticket)));
-        assert!(used.take(&ticket("bob", 1, 1)), "users are tracked separately");
+        assert!(many.iter().all(|ticket| used.redeem(ticket)));
+        assert!(!many.iter().any(|ticket| used.redeem(ticket)));
+        assert!(used.redeem(&ticket("bob", 1, 1)), "users are tracked separately");
         used.0.evict(|user| user.tickets.len() <= 64);
         assert!(used.0.is_empty(), "no user has more than 64 tickets stored");
     }
@@ -85,9 +85,9 @@ mod tests {
     #[test]
     fn expired_tickets_are_evicted() {
         let (used, day) = (UsedTickets::default(), RESUME_TTL_S * 1_000);
-        assert!(used.take(&ticket("ann", 1, 10)) && used.take(&ticket("ann", 2, 20)));
+        assert!(used.redeem(&ticket("ann", 1, 10)) && used.redeem(&ticket("ann", 2, 20)));
         used.evict_expired(day + 20);
-        assert!(!used.take(&ticket("ann", 2, 20)));
+        assert!(!used.redeem(&ticket("ann", 2, 20)));
         used.evict_expired(day + 21);
         assert!(used.0.is_empty());
     }

@@ -59,7 +59,7 @@ impl Flights {
     }
 
     /// Removes a flight, so that the next request for the page starts a new fetch.
-    pub(super) fn leave(&self, key: &Key, number: u64) {
+    pub(super) fn remove(&self, key: &Key, number: u64) {
         let mut flights = self.0.lock();
         if flights.by_key.get(key).is_some_and(|flight| flight.number == number) {
             flights.by_key.remove(key);

@@ -14,27 +14,27 @@ pub(super) enum Gap {
 /// The part of a page that fills a gap.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    Some(Answer),
+    Found(Answer),
     /// The page is too old, but a newer copy may help.
-    NotYet,
+    Stale,
     /// The page ends before the gap, and a newer copy would too.
-    Never,
+    OutOfRange,
 }
 
 impl Gap {
     /// Returns up to `limit` entries of the gap. `is_fresh` means that the page came directly from
     /// the home.
-    pub(super) fn part_of(self, page: &Answer, limit: u16, is_fresh: bool) -> Part {
+    pub(super) fn extract(self, page: &Answer, limit: u16, is_fresh: bool) -> Part {
         let limit = usize::from(limit);
         match (self, page) {
             (Self::Changes { after }, Answer::Changes { changes, head_ver }) => {
                 let later = changes.iter().filter(|delivery| delivery.change.ver > after);
                 let part: Vec<_> = later.take(limit).cloned().collect();
-                let is_short = !changes.is_empty() && *head_ver > after;
+                let is_truncated = !changes.is_empty() && *head_ver > after;
                 match (part.is_empty(), is_fresh) {
-                    (true, false) => Part::NotYet,
-                    (true, true) if is_short => Part::Never,
-                    _ => Part::Some(Answer::Changes { changes: part, head_ver: *head_ver }),
+                    (true, false) => Part::Stale,
+                    (true, true) if is_truncated => Part::OutOfRange,
+                    _ => Part::Found(Answer::Changes { changes: part, head_ver: *head_ver }),
                 }
             }
             (
@@ -42,7 +42,7 @@ impl Gap {
                 Answer::History { messages, head_seq, head_ver, has_more, .. },
             ) => {
                 if *head_ver < at_ver {
-                    return Part::NotYet;
+                    return Part::Stale;
                 }
                 let seq = |change: &wire::change::Change| {
                     change.event.message().map_or(0, |message| message.seq)
@@ -50,12 +50,12 @@ impl Gap {
                 let later = messages.iter().filter(|change| seq(change) > after);
                 let mut messages: Vec<_> = later.take(limit + 1).cloned().collect();
                 if messages.is_empty() && *has_more {
-                    return Part::Never;
+                    return Part::OutOfRange;
                 }
                 let has_more = *has_more || messages.len() > limit;
                 messages.truncate(limit);
                 let (head_seq, head_ver) = (*head_seq, *head_ver);
-                Part::Some(Answer::History {
+                Part::Found(Answer::History {
                     messages,
                     head_seq,
                     head_ver,
@@ -63,7 +63,7 @@ impl Gap {
                     notes: Vec::new(),
                 })
             }
-            _ => Part::Never,
+            _ => Part::OutOfRange,
         }
     }
 }
@@ -93,17 +93,21 @@ mod tests {
     #[test]
     fn a_session_gets_only_the_missing_part_of_a_page_up_to_its_limit() {
         let gap = Gap::Changes { after: 57 };
-        assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::Some(page(58..=70, 70)));
-        assert_eq!(gap.part_of(&page(51..=70, 70), 2, true), Part::Some(page(58..=59, 70)));
+        assert_eq!(gap.extract(&page(51..=70, 70), 100, false), Part::Found(page(58..=70, 70)));
+        assert_eq!(gap.extract(&page(51..=70, 70), 2, true), Part::Found(page(58..=59, 70)));
     }
 
     #[test]
     fn a_page_that_ends_before_the_gap_is_refetched_unless_it_is_fresh() {
         let gap = Gap::Changes { after: 70 };
-        assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::NotYet);
-        assert_eq!(gap.part_of(&page(51..=60, 80), 100, true), Part::Never, "truncated by size");
-        let nothing = Answer::Changes { changes: Vec::new(), head_ver: 70 };
-        assert_eq!(gap.part_of(&page(51..=70, 70), 100, true), Part::Some(nothing));
+        assert_eq!(gap.extract(&page(51..=70, 70), 100, false), Part::Stale);
+        assert_eq!(
+            gap.extract(&page(51..=60, 80), 100, true),
+            Part::OutOfRange,
+            "truncated by size"
+        );
+        let empty = Answer::Changes { changes: Vec::new(), head_ver: 70 };
+        assert_eq!(gap.extract(&page(51..=70, 70), 100, true), Part::Found(empty));
     }
 
     #[test]
@@ -116,8 +120,8 @@ mod tests {
             notes: Vec::new(),
         };
         let gap = Gap::Messages { after: 9, at_ver: 12 };
-        assert_eq!(gap.part_of(&read(11, false), 100, false), Part::NotYet, "an edit is missing");
-        assert_eq!(gap.part_of(&read(12, false), 100, false), Part::Some(read(12, false)));
-        assert_eq!(gap.part_of(&read(12, true), 100, true), Part::Never);
+        assert_eq!(gap.extract(&read(11, false), 100, false), Part::Stale, "an edit is missing");
+        assert_eq!(gap.extract(&read(12, false), 100, false), Part::Found(read(12, false)));
+        assert_eq!(gap.extract(&read(12, true), 100, true), Part::OutOfRange);
     }
 }

@@ -9,7 +9,7 @@ use wire::limits::SYNC_CHANGES;
 use super::gap::Gap;
 
 /// Maximum number of messages or changes per query. The home also limits a page by bytes.
-pub(super) const PAGE: u16 = 100;
+pub(super) const PAGE_SIZE: u16 = 100;
 
 #[derive(Debug)]
 pub(super) struct Job {
@@ -23,11 +23,11 @@ pub(super) struct Job {
     /// The numbers of the `sync` frames that wait for this job.
     pub(super) syncs: Vec<u64>,
     /// Whether an outbox overflow, not a client request, started the job.
-    pub(super) slow: bool,
+    pub(super) overflowed: bool,
     /// Whether the home has confirmed that the user may read the conversation.
     pub(super) probed: bool,
     /// When the job started.
-    pub(super) since: Instant,
+    pub(super) started_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub(super) enum Step {
 }
 
 impl Job {
-    pub(super) fn have(&self) -> ChangePosition {
-        self.progress.have()
+    pub(super) fn position(&self) -> ChangePosition {
+        self.progress.position()
     }
 
     /// Returns the next query, for up to `limit` entries, and whether to send it on behalf of the
@@ -62,13 +62,15 @@ impl Job {
             )),
             // A removed user must still receive their removal, so the edge queries on its own
             // behalf and stops at that change.
-            Step::Changes => Some((Query::Changes { after_ver: self.have().ver, limit }, false)),
+            Step::Changes => {
+                Some((Query::Changes { after_ver: self.position().ver, limit }, false))
+            }
         }
     }
 
     /// Returns the range to fetch, if other sessions could share it.
     pub(super) fn gap(&self) -> Option<Gap> {
-        let ChangePosition { ver, .. } = self.have();
+        let ChangePosition { ver, .. } = self.position();
         match self.step {
             Step::Probe { .. } | Step::Await { .. } => None,
             Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
@@ -76,28 +78,29 @@ impl Job {
         }
     }
 
-    /// Starts a `sync` for a session that is paused at `have` and whose client is at `after`. If
-    /// too much is missing, returns the position that the client must reset to.
+    /// Starts a `sync` for a session that is paused at `position` and whose client is at `after`.
+    /// If too much is missing, returns the position that the client must reset to.
     pub(super) fn begin(
         &mut self,
         after: SyncAfter,
-        have: ChangePosition,
+        position: ChangePosition,
     ) -> Option<ChangePosition> {
-        self.live_until = have;
-        self.progress = Progress::from(have);
+        self.live_until = position;
+        self.progress = Progress::from(position);
         match after {
             SyncAfter::Seq(after) => {
-                self.progress.claim(after);
+                self.progress.set_client_seq(after);
                 self.continue_after(after);
                 None
             }
             SyncAfter::Ver(after) => {
                 self.step = Step::Changes;
-                if have.ver.saturating_sub(after) > SYNC_CHANGES {
-                    return Some(have);
+                if position.ver.saturating_sub(after) > SYNC_CHANGES {
+                    return Some(position);
                 }
                 // The `seq` at that version is unknown until the next message arrives.
-                self.progress = Progress::from(ChangePosition { ver: after.min(have.ver), seq: 0 });
+                self.progress =
+                    Progress::from(ChangePosition { ver: after.min(position.ver), seq: 0 });
                 None
             }
         }
@@ -107,7 +110,7 @@ impl Job {
     /// position has no `seq`; its `ver` gives the bound, because the first change is never a
     /// message.
     pub(super) fn seq_max(&self) -> u64 {
-        match self.have() {
+        match self.position() {
             ChangePosition { ver, seq: 0 } => ver.saturating_sub(1),
             ChangePosition { seq, .. } => seq,
         }
@@ -115,7 +118,7 @@ impl Job {
 
     /// Returns whether the message at `sent` precedes the changes.
     pub(super) fn is_before_changes(&self, sent: ChangePosition) -> bool {
-        match self.have() {
+        match self.position() {
             ChangePosition { ver, seq: 0 } => sent.ver <= ver,
             ChangePosition { seq, .. } => sent.seq <= seq,
         }
@@ -133,12 +136,12 @@ impl Job {
             (Step::Probe { .. }, _) => self.step = Step::Probe { after },
             (Step::Await { .. }, _) => self.step = Step::Await { after },
             (Step::Messages { .. } | Step::Changes, SyncAfter::Seq(after)) => {
-                self.progress.claim(after);
+                self.progress.set_client_seq(after);
                 self.continue_after(after);
             }
             (Step::Messages { .. } | Step::Changes, SyncAfter::Ver(_)) => {
-                let have = self.have().max(self.live_until);
-                return self.begin(after, have);
+                let position = self.position().max(self.live_until);
+                return self.begin(after, position);
             }
         }
         None
@@ -149,16 +152,16 @@ impl Job {
 mod tests {
     use super::*;
 
-    fn job(step: Step, have: ChangePosition) -> Job {
+    fn job(step: Step, position: ChangePosition) -> Job {
         Job {
             generation: 1,
             step,
-            progress: Progress::from(have),
-            live_until: have,
+            progress: Progress::from(position),
+            live_until: position,
             syncs: Vec::new(),
-            slow: false,
+            overflowed: false,
             probed: false,
-            since: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 
@@ -173,7 +176,7 @@ mod tests {
             "it is delivered as a change"
         );
         job.continue_after(job.seq_max());
-        assert_eq!((job.step, job.have().ver), (Step::Changes, 9));
+        assert_eq!((job.step, job.position().ver), (Step::Changes, 9));
     }
 
     #[test]
@@ -183,23 +186,23 @@ mod tests {
             [(3, Step::Messages { after: 3 }), (7, Step::Changes), (0, Step::Messages { after: 0 })]
         {
             assert_eq!(job.restart(SyncAfter::Seq(after)), None);
-            assert_eq!((job.step, job.have().ver), (step, 9));
+            assert_eq!((job.step, job.position().ver), (step, 9));
         }
     }
 
     #[test]
     fn a_sync_by_ver_sends_every_change_or_returns_a_reset_position() {
         let mut job = job(Step::Await { after: SyncAfter::Ver(5) }, ChangePosition::default());
-        let have = ChangePosition { ver: 5 + SYNC_CHANGES, seq: 900 };
-        assert_eq!(job.begin(SyncAfter::Ver(5), have), None);
-        assert_eq!((job.step, job.have().ver), (Step::Changes, 5));
-        assert_eq!(job.begin(SyncAfter::Ver(4), have), Some(have));
-        assert_eq!((job.step, job.have()), (Step::Changes, have));
+        let position = ChangePosition { ver: 5 + SYNC_CHANGES, seq: 900 };
+        assert_eq!(job.begin(SyncAfter::Ver(5), position), None);
+        assert_eq!((job.step, job.position().ver), (Step::Changes, 5));
+        assert_eq!(job.begin(SyncAfter::Ver(4), position), Some(position));
+        assert_eq!((job.step, job.position()), (Step::Changes, position));
         assert_eq!(
             job.restart(SyncAfter::Ver(u64::MAX)),
             None,
             "the client claims a version past the head"
         );
-        assert_eq!(job.have().ver, have.ver);
+        assert_eq!(job.position().ver, position.ver);
     }
 }

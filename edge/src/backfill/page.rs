@@ -35,7 +35,7 @@ pub(super) async fn request(
     let result = match coalesced {
         Some(result) => result,
         None => {
-            shared_pages::count("home");
+            shared_pages::count_source("home");
             backfills.route.query(conversation, as_user.then_some(actor), query).await
         }
     };

@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use conversation::delivery::{
-    ChangePosition, Delivered, Pause, Progress, Pushed, Rejoined, Settling, StartAt,
+    ChangePosition, Deliverable, Pause, Progress, Pushed, RejoinOutcome, Settling, StartAt,
 };
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -17,7 +17,7 @@ use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, ErrorCode};
 
 use super::Backfills;
-use super::job::{Job, PAGE, Step};
+use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
 use super::sync::{self, Sync};
 use crate::admission::page_memory::Reservation;
@@ -47,7 +47,7 @@ struct Runner {
     ready: Vec<ConversationId>,
     /// Jobs that are retried after [`RETRY_DELAY`].
     paused: Vec<ConversationId>,
-    next: u64,
+    counter: u64,
     /// When the session's outbox first overflowed.
     slow_since: Option<Instant>,
 }
@@ -62,11 +62,12 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         in_flight: FuturesUnordered::new(),
         ready: Vec::new(),
         paused: Vec::new(),
-        next: 0,
+        counter: 0,
         slow_since: None,
     };
     while !runner.session.outbox.is_closed() {
-        runner.slow_since = runner.slow_since.filter(|_| runner.jobs.values().any(|job| job.slow));
+        runner.slow_since =
+            runner.slow_since.filter(|_| runner.jobs.values().any(|job| job.overflowed));
         if runner.jobs.is_empty() && runner.session.backfill.is_finished() {
             return;
         }
@@ -74,7 +75,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         if session.outbox.poll_settled(&Context::from_waker(Waker::noop())).is_pending() {
             // While events are held back, a sync may still arrive with the client's position.
             tokio::select! {
-                request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.take(request),
+                request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.on_request(request),
                 () = std::future::poll_fn(|cx| session.outbox.poll_settled(cx)) => {}
             }
             continue;
@@ -89,22 +90,22 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
                 runner.on_response(conversation, generation, result).await;
                 drop(reservation);
             }
-            request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.take(request),
+            request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.on_request(request),
             () = tokio::time::sleep(RETRY_DELAY), if !runner.paused.is_empty() => runner.retry_paused(),
         }
     }
 }
 
 impl Runner {
-    fn take(&mut self, request: BackfillRequest) {
+    fn on_request(&mut self, request: BackfillRequest) {
         match request {
             BackfillRequest::Behind { conversation, have, slow } => {
-                self.next += 1;
+                self.counter += 1;
                 if slow {
                     self.slow_since.get_or_insert_with(Instant::now);
                 }
-                let mut job = self.job(Step::Changes, Vec::new());
-                (job.slow, job.progress) = (slow, Progress::from(have));
+                let mut job = self.new_job(Step::Changes, Vec::new());
+                (job.overflowed, job.progress) = (slow, Progress::from(have));
                 self.paused.retain(|paused| *paused != conversation);
                 let waiting = self.jobs.insert(conversation, job);
                 if let Some(Job {
@@ -127,52 +128,52 @@ impl Runner {
     }
 
     fn sync(&mut self, re: Option<String>, after: BTreeMap<ConversationId, SyncAfter>) {
-        self.next += 1;
-        let number = self.next;
+        self.counter += 1;
+        let number = self.counter;
         self.syncs.insert(number, Sync::new(re, after.len()));
         for (conversation, after) in after {
             if let Err(refusal) =
                 self.backfills.env.check_conversation(&self.session.actor.tenant, &conversation)
             {
-                self.report(&conversation, &[number], &refusal);
+                self.send_error(&conversation, &[number], &refusal);
             } else if self.jobs.contains_key(&conversation) {
                 self.restart(conversation, after, vec![number]);
             } else {
-                let mut job = self.job(Step::Probe { after }, vec![number]);
-                self.first_step(conversation, after, &mut job);
-                self.begin(conversation, job);
+                let mut job = self.new_job(Step::Probe { after }, vec![number]);
+                self.pause_feed(conversation, after, &mut job);
+                self.schedule(conversation, job);
             }
         }
         // The remaining queued events belong to other conversations or precede the synced range, so
         // they can be released.
-        self.session.outbox.settle(Settling::placed);
+        self.session.outbox.settle(Settling::on_placed);
         self.finish_sync(number);
     }
 
-    fn job(&mut self, step: Step, syncs: Vec<u64>) -> Job {
-        self.next += 1;
+    fn new_job(&mut self, step: Step, syncs: Vec<u64>) -> Job {
+        self.counter += 1;
         Job {
-            generation: self.next,
+            generation: self.counter,
             step,
             progress: Progress::default(),
             live_until: ChangePosition::default(),
             syncs,
-            slow: false,
+            overflowed: false,
             probed: false,
-            since: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 
     /// Pauses the live feed for the session, if the session is attached.
-    fn first_step(&self, conversation: ConversationId, after: SyncAfter, job: &mut Job) {
+    fn pause_feed(&self, conversation: ConversationId, after: SyncAfter, job: &mut Job) {
         let session = &self.session;
         let paused =
             self.backfills.route.interest(&conversation, |i| i.pause(session, &conversation));
         match paused {
             Some(Pause::At(have)) => {
                 session.outbox.withdraw(&conversation, after);
-                if let Some(place) = job.begin(after, have) {
-                    session.outbox.push_always(sync::reset(conversation, place));
+                if let Some(position) = job.begin(after, have) {
+                    session.outbox.push_always(sync::reset(conversation, position));
                 }
             }
             // A `Behind` request is on its way. Withdraw the queued events, because the sync
@@ -186,7 +187,7 @@ impl Runner {
         }
     }
 
-    fn begin(&mut self, conversation: ConversationId, job: Job) {
+    fn schedule(&mut self, conversation: ConversationId, job: Job) {
         match job.step {
             Step::Await { .. } => self.paused.push(conversation),
             _ => self.ready.push(conversation),
@@ -195,17 +196,17 @@ impl Runner {
     }
 
     fn restart(&mut self, conversation: ConversationId, after: SyncAfter, syncs: Vec<u64>) {
-        self.next += 1;
+        self.counter += 1;
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         self.session.outbox.withdraw(&conversation, after);
         let reset = job.restart(after);
-        job.generation = self.next;
+        job.generation = self.counter;
         job.syncs.extend(syncs);
         if !matches!(job.step, Step::Await { .. }) && !self.ready.contains(&conversation) {
             self.ready.push(conversation);
         }
-        if let Some(place) = reset {
-            self.session.outbox.push_always(sync::reset(conversation, place));
+        if let Some(position) = reset {
+            self.session.outbox.push_always(sync::reset(conversation, position));
         }
     }
 
@@ -220,13 +221,13 @@ impl Runner {
             let Some(job) = self.jobs.get(&conversation) else { continue };
             // The concurrent queries share the size of one page.
             let queries = (self.in_flight.len() + self.ready.len() + 1).min(IN_FLIGHT_MAX) as u16;
-            let Some((query, as_user)) = job.next_query(PAGE / queries) else { continue };
+            let Some((query, as_user)) = job.next_query(PAGE_SIZE / queries) else { continue };
             let response = page::request(
                 self.backfills.clone(),
                 self.session.actor.clone(),
                 (conversation, query, as_user),
                 job.gap(),
-                PAGE / queries,
+                PAGE_SIZE / queries,
             );
             let generation = job.generation;
             self.in_flight.push(Box::pin(async move {
@@ -247,16 +248,18 @@ impl Runner {
             return;
         };
         let deliveries = match (job.step, result) {
-            (_, Err(refusal)) => return self.refused(conversation, &refusal),
+            (_, Err(refusal)) => return self.on_refusal(conversation, &refusal),
             (Step::Probe { after }, Ok(Answer::History { .. })) => {
-                return self.admitted(conversation, after);
+                return self.on_admitted(conversation, after);
             }
             (Step::Messages { after }, Ok(Answer::History { messages, has_more, .. })) => {
-                let last = messages.iter().filter_map(|change| place(change)).next_back();
+                let last =
+                    messages.iter().filter_map(|change| message_position(change)).next_back();
                 let last = last.filter(|last| has_more && job.is_before_changes(*last));
                 let next = last.map_or(job.seq_max(), |last| last.seq).max(after);
                 let is_missing = |change: &wire::change::Recorded| {
-                    place(change).is_some_and(|at| at.seq > after && job.is_before_changes(at))
+                    message_position(change)
+                        .is_some_and(|at| at.seq > after && job.is_before_changes(at))
                 };
                 let messages = messages
                     .into_iter()
@@ -265,10 +268,10 @@ impl Runner {
                 (messages.collect(), Some(next))
             }
             (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
-            _ => return self.refused(conversation, &internal()),
+            _ => return self.on_refusal(conversation, &internal()),
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;
-        let nothing = deliveries.is_empty() && next.is_none();
+        let is_empty = deliveries.is_empty() && next.is_none();
         for delivery in deliveries {
             if !self.deliver(conversation, delivery, next.is_none()).await {
                 return;
@@ -278,13 +281,13 @@ impl Runner {
             job.continue_after(next);
         }
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
-        if nothing && job.progress.is_short() {
+        if is_empty && job.progress.is_behind_client() {
             // The client claimed a position past the head.
-            job.progress.claim(0);
+            job.progress.set_client_seq(0);
             self.ready.push(conversation);
             return;
         }
-        if nothing { self.paused.push(conversation) } else { self.ready.push(conversation) }
+        if is_empty { self.paused.push(conversation) } else { self.ready.push(conversation) }
     }
 
     /// Waits for space in the outbox, then queues one change. Returns false if the job cannot
@@ -297,12 +300,12 @@ impl Runner {
     ) -> bool {
         let bound = Bound::new(&self.backfills.env.limits);
         let deadline = self.slow_since.map(|since| since + self.backfills.env.limits.behind);
-        let room = std::future::poll_fn(|cx| self.session.outbox.poll_room(cx, bound));
-        let has_room = match deadline {
-            Some(deadline) => tokio::time::timeout_at(deadline, room).await,
-            None => Ok(room.await),
+        let capacity = std::future::poll_fn(|cx| self.session.outbox.poll_capacity(cx, bound));
+        let has_capacity = match deadline {
+            Some(deadline) => tokio::time::timeout_at(deadline, capacity).await,
+            None => Ok(capacity.await),
         };
-        match has_room {
+        match has_capacity {
             Ok(true) => {}
             Ok(false) => return false,
             Err(_) => {
@@ -312,7 +315,7 @@ impl Runner {
         }
         let event = self.backfills.dispatcher.encoder.encode(delivery);
         let Some(job) = self.jobs.get_mut(&conversation) else { return false };
-        if advances && event.ver() <= job.have().ver {
+        if advances && event.ver() <= job.position().ver {
             return true;
         }
         // The wait above found space for an event of any size, so bypass the bound.
@@ -323,22 +326,22 @@ impl Runner {
         }
         let is_removed = event.removes(&self.session.actor.user);
         if advances {
-            let seq = event.seqs().map_or(job.have().seq, |seqs| seqs.after);
-            job.progress.brought(ChangePosition { ver: event.ver(), seq }, event.epoch());
+            let seq = event.seqs().map_or(job.position().seq, |seqs| seqs.after);
+            job.progress.record_sent(ChangePosition { ver: event.ver(), seq }, event.epoch());
         }
         self.backfills.dispatcher.apply(effects);
         if !is_removed {
             return true;
         }
         let (session, ver) = (&self.session, event.ver());
-        let again =
+        let readded_at =
             self.backfills.route.interest(&conversation, |i| i.remove(session, &conversation, ver));
-        let (Some(again), Some(job)) = (again, self.jobs.get_mut(&conversation)) else {
+        let (Some(readded_at), Some(job)) = (readded_at, self.jobs.get_mut(&conversation)) else {
             self.give_up(&conversation, &not_a_member());
             return false;
         };
         // The user was added again. Skip the changes made while they were not a member.
-        job.progress.brought(again, event.epoch());
+        job.progress.record_sent(readded_at, event.epoch());
         job.step = Step::Changes;
         true
     }
@@ -353,7 +356,7 @@ impl Runner {
             .interest(&conversation, |i| i.rejoin(session, &conversation, progress, &mut effects));
         self.backfills.dispatcher.apply(effects);
         match rejoined {
-            Rejoined::Live { head } => {
+            RejoinOutcome::Live { head } => {
                 let Some(job) = self.jobs.remove(&conversation) else { return true };
                 // If only edits were backfilled, `head.seq` does not reflect the last message.
                 let head_seq = head.seq.max(job.live_until.seq);
@@ -365,8 +368,8 @@ impl Runner {
                 }
                 true
             }
-            Rejoined::Missing => false,
-            Rejoined::Gone => {
+            RejoinOutcome::Missing => false,
+            RejoinOutcome::Gone => {
                 self.give_up(&conversation, &not_a_member());
                 true
             }
@@ -374,7 +377,7 @@ impl Runner {
     }
 
     /// Attaches the session after the home has confirmed that the user may read the conversation.
-    fn admitted(&mut self, conversation: ConversationId, after: SyncAfter) {
+    fn on_admitted(&mut self, conversation: ConversationId, after: SyncAfter) {
         self.backfills.dispatcher.attach(
             &self.session,
             conversation,
@@ -383,15 +386,15 @@ impl Runner {
         );
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
         // Pause immediately, so that no live event precedes the sync response.
-        self.first_step(conversation, after, &mut job);
+        self.pause_feed(conversation, after, &mut job);
         if matches!(job.step, Step::Probe { .. }) {
             job.step = Step::Await { after };
         }
         job.probed = true;
-        self.begin(conversation, job);
+        self.schedule(conversation, job);
     }
 
-    fn refused(&mut self, conversation: ConversationId, refusal: &Refusal) {
+    fn on_refusal(&mut self, conversation: ConversationId, refusal: &Refusal) {
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         let syncs = std::mem::take(&mut job.syncs);
         match job.step {
@@ -412,21 +415,21 @@ impl Runner {
             }
             Step::Changes => self.paused.push(conversation),
         }
-        self.report(&conversation, &syncs, refusal);
+        self.send_error(&conversation, &syncs, refusal);
         syncs.iter().for_each(|number| self.finish_sync(*number));
     }
 
     fn give_up(&mut self, conversation: &ConversationId, refusal: &Refusal) {
         let Some(job) = self.jobs.remove(conversation) else { return };
-        self.report(conversation, &job.syncs, refusal);
+        self.send_error(conversation, &job.syncs, refusal);
         job.syncs.iter().for_each(|number| self.finish_sync(*number));
     }
 
     /// Sends the client an error for a conversation that could not be synced.
-    fn report(&mut self, conversation: &ConversationId, syncs: &[u64], refusal: &Refusal) {
+    fn send_error(&mut self, conversation: &ConversationId, syncs: &[u64], refusal: &Refusal) {
         for number in syncs {
             let Some(sync) = self.syncs.get_mut(number) else { continue };
-            sync.left -= 1;
+            sync.remaining -= 1;
             let echo = Echo {
                 re: sync.re.clone(),
                 conversation_id: Some(conversation.to_string()),
@@ -438,11 +441,11 @@ impl Runner {
     }
 
     fn finish_sync(&mut self, number: u64) {
-        if self.syncs.get(&number).is_some_and(|sync| sync.left == 0)
+        if self.syncs.get(&number).is_some_and(|sync| sync.remaining == 0)
             && let Some(sync) = self.syncs.remove(&number)
         {
             let weight = sync.weight;
-            self.session.outbox.push_always(sync.done());
+            self.session.outbox.push_always(sync.into_frame());
             self.session.end_requests(weight);
         }
     }
@@ -451,7 +454,7 @@ impl Runner {
         for conversation in std::mem::take(&mut self.paused) {
             let Some(job) = self.jobs.get(&conversation) else { continue };
             match job.step {
-                Step::Await { after } => self.still_waiting(conversation, after),
+                Step::Await { after } => self.recheck_attach(conversation, after),
                 _ => self.ready.push(conversation),
             }
         }
@@ -460,14 +463,14 @@ impl Runner {
 
 impl Runner {
     /// Checks whether the session has been attached, and reports an error after the deadline.
-    fn still_waiting(&mut self, conversation: ConversationId, after: SyncAfter) {
+    fn recheck_attach(&mut self, conversation: ConversationId, after: SyncAfter) {
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
-        self.first_step(conversation, after, &mut job);
-        let late = job.since.elapsed() >= self.backfills.env.limits.home_deadline;
+        self.pause_feed(conversation, after, &mut job);
+        let timed_out = job.started_at.elapsed() >= self.backfills.env.limits.home_deadline;
         let refusal = match job.step {
             // The owner did not list the user as a member.
             Step::Probe { .. } if job.probed => not_a_member(),
-            Step::Await { .. } if late => Refusal {
+            Step::Await { .. } if timed_out => Refusal {
                 retry_after_ms: Some(1_000),
                 ..Refusal::new(
                     ErrorCode::HomeUnavailable,
@@ -475,12 +478,12 @@ impl Runner {
                 )
             },
             _ => {
-                self.next += 1;
-                job.generation = self.next;
-                return self.begin(conversation, job);
+                self.counter += 1;
+                job.generation = self.counter;
+                return self.schedule(conversation, job);
             }
         };
-        self.report(&conversation, &job.syncs, &refusal);
+        self.send_error(&conversation, &job.syncs, &refusal);
         job.syncs.iter().for_each(|number| self.finish_sync(*number));
     }
 }
@@ -490,6 +493,6 @@ fn not_a_member() -> Refusal {
 }
 
 /// Returns the position of a message, or `None` for other changes.
-fn place(change: &wire::change::Change) -> Option<ChangePosition> {
+fn message_position(change: &wire::change::Change) -> Option<ChangePosition> {
     change.event.message().map(|message| ChangePosition { ver: change.ver, seq: message.seq })
 }

@@ -16,13 +16,13 @@ use wire::{ConversationId, TenantId};
 use super::Backfills;
 use super::flights::{Flight, Key, Page};
 use super::gap::{Gap, Part};
-use super::job::PAGE;
+use super::job::PAGE_SIZE;
 use crate::admission::page_memory::Reservation;
 
 /// Half a page, so that at least half of each page is new to the session.
-const PAGE_ALIGNMENT: u64 = PAGE as u64 / 2;
+const PAGE_ALIGNMENT: u64 = PAGE_SIZE as u64 / 2;
 /// Maximum number of attempts. A shared page may be too old, in which case it is fetched again.
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 /// Fetches up to `limit` entries of the gap from a shared page. Returns `None` if no shared page
 /// fits, and the caller must query the home itself. The session that starts a fetch is charged for
@@ -41,7 +41,7 @@ pub(super) async fn fetch(
     };
     let key =
         Key { conversation, epoch, has_changes, from: after / PAGE_ALIGNMENT * PAGE_ALIGNMENT };
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_MAX {
         let (Flight { number, mut page }, sender) = backfills.pages.join(&key);
         let payer = reservation.filter(|_| sender.is_some());
         match sender {
@@ -56,7 +56,7 @@ pub(super) async fn fetch(
                 );
                 backfills.env.tasks.spawn_until_stop("page", flight);
             }
-            None => count("shared"),
+            None => count_source("shared"),
         }
         let page = page.wait_for(Option::is_some).await.ok()?.clone()?;
         if let (Some(payer), Ok(answer)) = (payer, &page.answer) {
@@ -64,10 +64,10 @@ pub(super) async fn fetch(
         }
         match &page.answer {
             Err(refusal) => return Some(Err(refusal.clone())),
-            Ok(answer) => match gap.part_of(answer, limit, page.is_fresh) {
-                Part::Some(part) => return Some(Ok(part)),
-                Part::Never => return None,
-                Part::NotYet => backfills.pages.leave(&key, number),
+            Ok(answer) => match gap.extract(answer, limit, page.is_fresh) {
+                Part::Found(part) => return Some(Ok(part)),
+                Part::OutOfRange => return None,
+                Part::Stale => backfills.pages.remove(&key, number),
             },
         }
     }
@@ -88,30 +88,30 @@ async fn run_flight(
         && let Ok(answer) = &page.answer
     {
         // The flight stays joinable until the page is in the region cache.
-        keep(&backfills, &tenant, &key, answer).await;
+        cache_put(&backfills, &tenant, &key, answer).await;
     }
-    backfills.pages.leave(&key, number);
+    backfills.pages.remove(&key, number);
 }
 
 /// Counts the source of a page.
-pub(super) fn count(from: &'static str) {
+pub(super) fn count_source(from: &'static str) {
     metrics::counter!("hearth_edge_pages_total", "from" => from).increment(1);
 }
 
 /// Reads a page from the region cache, or else from the home.
 async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap: Gap) -> Page {
-    if let Some(answer) = find(backfills, tenant, key).await
-        && matches!(gap.part_of(&answer, 1, false), Part::Some(_))
+    if let Some(answer) = cache_get(backfills, tenant, key).await
+        && matches!(gap.extract(&answer, 1, false), Part::Found(_))
     {
-        count("region");
+        count_source("region");
         return Page { answer: Ok(answer), is_fresh: false };
     }
-    count("home");
+    count_source("home");
     let query = match gap {
         Gap::Messages { .. } => {
-            Query::History { before: None, after: Some(key.from), limit: PAGE, notes: false }
+            Query::History { before: None, after: Some(key.from), limit: PAGE_SIZE, notes: false }
         }
-        Gap::Changes { .. } => Query::Changes { after_ver: key.from, limit: PAGE },
+        Gap::Changes { .. } => Query::Changes { after_ver: key.from, limit: PAGE_SIZE },
     };
     // Query on the edge's own behalf. The session is attached, so the owner has already confirmed
     // its membership.
@@ -121,7 +121,7 @@ async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap
 
 /// Returns the page's key in the region cache. It includes the edge's features, because the home's
 /// response depends on them.
-fn name(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
+fn cache_key(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     let Key { conversation, epoch, has_changes, from } = key;
     let kind = if *has_changes { "changes" } else { "messages" };
     let features = backfills.env.mesh.features();
@@ -136,19 +136,19 @@ fn may_store_here(backfills: &Backfills, key: &Key) -> bool {
     zone.is_some_and(|zone| zone.regions.contains(&backfills.env.node.region))
 }
 
-async fn find(backfills: &Backfills, tenant: &TenantId, key: &Key) -> Option<Answer> {
+async fn cache_get(backfills: &Backfills, tenant: &TenantId, key: &Key) -> Option<Answer> {
     if !may_store_here(backfills, key) {
         return None;
     }
     let state = backfills.region.state(tenant)?;
-    let page = state.page(&name(backfills, tenant, key)).await.ok()??;
+    let page = state.page(&cache_key(backfills, tenant, key)).await.ok()??;
     match FromOwner::from_bytes(&page) {
         Ok(FromOwner::Reply { result: Ok(answer), .. }) => Some(answer),
         _ => None,
     }
 }
 
-async fn keep(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answer) {
+async fn cache_put(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answer) {
     let is_empty = match answer {
         Answer::History { messages, .. } => messages.is_empty(),
         Answer::Changes { changes, .. } => changes.is_empty(),
@@ -159,7 +159,7 @@ async fn keep(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answ
     if let Some(state) = state {
         let bytes = FromOwner::Reply { rid: 0, result: Ok(answer.clone()) }.to_bytes();
         // If this fails, other edges query the home.
-        _ = state.keep_page(&name(backfills, tenant, key), bytes).await;
+        _ = state.put_page(&cache_key(backfills, tenant, key), bytes).await;
     }
 }
 

@@ -12,24 +12,24 @@ pub(super) struct Sync {
     pub(super) re: Option<String>,
     done: SyncDonePayload,
     /// The number of conversations that are not finished.
-    pub(super) left: usize,
+    pub(super) remaining: usize,
     pub(super) weight: u32,
 }
 
 impl Sync {
     pub(super) fn new(re: Option<String>, conversations: usize) -> Self {
         let weight = super::weight(conversations);
-        Self { re, done: SyncDonePayload::default(), left: conversations, weight }
+        Self { re, done: SyncDonePayload::default(), remaining: conversations, weight }
     }
 
     /// Records that the client is caught up in a conversation.
     pub(super) fn caught_up(&mut self, conversation: ConversationId, head_seq: u64, ver: u64) {
         self.done.heads.insert(conversation, head_seq);
         self.done.vers.insert(conversation, ver);
-        self.left -= 1;
+        self.remaining -= 1;
     }
 
-    pub(super) fn done(self) -> Queued {
+    pub(super) fn into_frame(self) -> Queued {
         let echo = Echo { re: self.re, ..Echo::default() };
         let frame = frame::response("sync.done", echo, self.done);
         Queued { conversation: None, seq: 0, frame }

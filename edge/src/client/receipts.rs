@@ -33,12 +33,12 @@ pub(crate) enum Visibility {
 }
 
 /// Returns how much of a signal a session may see. A session's own signals are not echoed to it.
-pub(crate) fn visibility(session: &Session, signalled: &SignalDelivery) -> Visibility {
-    let is_own = session.actor.user == signalled.user;
-    let is_visible = match signalled.signal {
+pub(crate) fn visibility(session: &Session, delivery: &SignalDelivery) -> Visibility {
+    let is_own = session.actor.user == delivery.user;
+    let is_visible = match delivery.signal {
         Signal::Typing { .. } => !is_own,
         Signal::Receipt { read, seq, .. } if is_own => {
-            !session.sent_receipts().covers(signalled.conversation, read, seq)
+            !session.sent_receipts().covers(delivery.conversation, read, seq)
         }
         Signal::Receipt { read: true, private: false, seq } if !shares_read_receipts(session) => {
             return Visibility::Delivered(seq);
@@ -58,7 +58,7 @@ pub(crate) struct SentReceipts {
 }
 
 impl SentReceipts {
-    pub(crate) fn note(&mut self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
+    pub(crate) fn record(&mut self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
         if self.conversation != Some(conversation) {
             *self = Self { conversation: Some(conversation), ..Self::default() };
         }

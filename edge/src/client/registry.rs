@@ -18,8 +18,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    fn stripe(&self, at: usize) -> parking_lot::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
-        self.stripes[at % STRIPES].lock()
+    fn stripe(&self, index: usize) -> parking_lot::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
+        self.stripes[index % STRIPES].lock()
     }
 
     pub(crate) fn insert(&self, session: &Arc<Session>) {
@@ -33,14 +33,14 @@ impl Registry {
         }
     }
 
-    /// Returns the sessions of stripe `turn % STRIPES`.
-    pub(crate) fn stripe_sessions(&self, turn: usize) -> Vec<Arc<Session>> {
-        self.stripe(turn).values().cloned().collect()
+    /// Returns the sessions of stripe `index % STRIPES`.
+    pub(crate) fn stripe_sessions(&self, index: usize) -> Vec<Arc<Session>> {
+        self.stripe(index).values().cloned().collect()
     }
 
     /// Calls `visit` on each session of one stripe, holding that stripe's lock.
-    pub(crate) fn for_each_in(&self, at: usize, visit: impl FnMut(&Arc<Session>)) {
-        self.stripe(at).values().for_each(visit);
+    pub(crate) fn for_each_in(&self, index: usize, visit: impl FnMut(&Arc<Session>)) {
+        self.stripe(index).values().for_each(visit);
     }
 
     pub(crate) fn find(&self, number: u64) -> Option<Arc<Session>> {
@@ -53,6 +53,8 @@ impl Registry {
 
     /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
-        (0..STRIPES).flat_map(|at| self.stripe(at).values().cloned().collect::<Vec<_>>()).collect()
+        (0..STRIPES)
+            .flat_map(|index| self.stripe(index).values().cloned().collect::<Vec<_>>())
+            .collect()
     }
 }

@@ -14,11 +14,11 @@ impl Typing {
         active: bool,
         now_ms: u64,
     ) -> bool {
-        let last = self.0.filter(|(last, _)| *last == conversation).map(|(_, at)| at);
+        let last = self.0.filter(|(last, _)| *last == conversation).map(|(_, sent_ms)| sent_ms);
         self.0 = if active { Some((conversation, now_ms)) } else { None };
         match (last, active) {
-            (Some(at), true) if now_ms.saturating_sub(at) < TYPING_INTERVAL_MS => {
-                self.0 = Some((conversation, at));
+            (Some(sent_ms), true) if now_ms.saturating_sub(sent_ms) < TYPING_INTERVAL_MS => {
+                self.0 = Some((conversation, sent_ms));
                 false
             }
             (last, active) => active || last.is_some(),
@@ -41,7 +41,8 @@ mod tests {
     #[test]
     fn typing_is_forwarded_every_two_seconds_and_its_end_once() {
         let mut typing = Typing::default();
-        let mut should_forward = |n, active, at| typing.should_forward(conversation(n), active, at);
+        let mut should_forward =
+            |n, active, now_ms| typing.should_forward(conversation(n), active, now_ms);
         assert!(!should_forward(1, false, 0), "typing has not started");
         assert!(should_forward(1, true, 0));
         assert!(!should_forward(1, true, 1_999));

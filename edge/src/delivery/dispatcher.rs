@@ -30,10 +30,10 @@ pub(crate) trait Observer: Send + Sync {
     fn backfill_needed(&self, backfill: Backfill);
 
     /// A session has a direct conversation with `user`.
-    fn direct_peer(&self, session: &Arc<Session>, user: UserId);
+    fn on_direct_peer(&self, session: &Arc<Session>, user: UserId);
 
     /// The privacy settings of a session's user were loaded or have changed.
-    fn settings_read(&self, session: &Session);
+    fn on_settings_loaded(&self, session: &Session);
 }
 
 /// The handle of the delivery layer.
@@ -101,20 +101,20 @@ impl Dispatcher {
         let dispatcher = Arc::downgrade(self);
         let reply = Box::new(move |result| {
             if let Some(dispatcher) = dispatcher.upgrade() {
-                dispatcher.hole_answered(hole, result);
+                dispatcher.on_hole_response(hole, result);
             }
         });
         self.route.submit(hole.conversation, OwnerRequest::Query(None, query), reply);
     }
 
-    fn hole_answered(self: &Arc<Self>, hole: Hole, result: Result<Answer, Refusal>) {
+    fn on_hole_response(self: &Arc<Self>, hole: Hole, result: Result<Answer, Refusal>) {
         let changes = match result {
             Ok(Answer::Changes { changes, .. }) => changes,
             Ok(_) | Err(_) => Vec::new(),
         };
         let mut effects = self.effects();
         self.route.interest(&hole.conversation, |interest| {
-            interest.hole_answered(hole, changes, &self.encoder, &mut effects);
+            interest.on_hole_response(hole, changes, &self.encoder, &mut effects);
         });
         self.apply(effects);
     }
@@ -128,36 +128,39 @@ impl Feed for Dispatcher {
         Effects::new(self.bound)
     }
 
-    fn watch_answered(
+    fn on_watch_response(
         interest: &mut Interest,
         rid: u64,
         result: Result<Answer, Refusal>,
         effects: &mut Effects,
     ) {
-        interest.watching(rid, result, effects);
+        interest.on_watch_response(rid, result, effects);
     }
 
     fn deliver(&self, interest: &mut Interest, delivery: Delivery, effects: &mut Effects) {
-        interest.delivered(delivery, &self.encoder, effects);
+        interest.deliver(delivery, &self.encoder, effects);
     }
 
-    fn signal(interest: &mut Interest, signalled: SignalDelivery, effects: &mut Effects) {
-        interest.signal(signalled, effects);
+    fn signal(interest: &mut Interest, delivery: SignalDelivery, effects: &mut Effects) {
+        interest.signal(delivery, effects);
     }
 
     fn apply(self: &Arc<Self>, effects: Effects) {
         let Effects { backfills, joins, holes, direct_peers, settings, own_signals, bound } =
             effects;
-        for (tenant, signalled) in own_signals {
-            if let Some(own) = self.route.env.world.user_stream_id(&tenant, &signalled.user) {
-                self.route.interest(&own, |interest| interest.signal_to(&own, &signalled, bound));
+        for (tenant, delivery) in own_signals {
+            if let Some(user_stream) = self.route.env.world.user_stream_id(&tenant, &delivery.user)
+            {
+                self.route.interest(&user_stream, |interest| {
+                    interest.signal_to(&user_stream, &delivery, bound)
+                });
             }
         }
         for session in settings {
             self.read_settings(&session, None);
         }
         for (session, user) in direct_peers {
-            self.notify(|observer| observer.direct_peer(&session, user));
+            self.notify(|observer| observer.on_direct_peer(&session, user));
         }
         for (session, conversation, at_ver) in joins {
             let from = StartAt::After(at_ver.saturating_sub(1));

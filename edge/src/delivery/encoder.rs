@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use conversation::channel;
-use conversation::delivery::{Delivered, Pushed, Seqs};
+use conversation::delivery::{Deliverable, Pushed, Seqs};
 use serde::Serialize;
 use topology::World;
 use wire::change::{Audience, Blocked, Change, Configured, Event, ProfileChanged, Role};
@@ -89,7 +89,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
 /// The effect of a change on a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Viewpoint {
-    /// The same way as any other member.
+    /// The user sees the change like any other member.
     Member,
     /// The change added the user with this role.
     Added(Role),
@@ -153,7 +153,7 @@ impl EncodedEvent {
         {
             effects.settings.push(session.clone());
         }
-        let Some(frame) = self.seen_by(&session.actor.user) else { return Pushed::Queued };
+        let Some(frame) = self.frame_for(&session.actor.user) else { return Pushed::Queued };
         let seq = event.message().map_or(0, |message| message.seq);
         let queued = Queued { conversation: Some(*conversation), seq, frame };
         // Events of the user's own stream may be dropped for a slow client, which reloads that
@@ -169,7 +169,7 @@ impl EncodedEvent {
     }
 
     /// Returns the frame for a user, or `None` if the change is invisible to them.
-    pub(crate) fn seen_by(&self, user: &UserId) -> Option<Encoded> {
+    pub(crate) fn frame_for(&self, user: &UserId) -> Option<Encoded> {
         let Change { conversation, event, .. } = &*self.delivery.change;
         let viewpoint = match event.audience(conversation.kind) {
             Audience::Nobody | Audience::Sessions => return None,
@@ -177,19 +177,20 @@ impl EncodedEvent {
             Audience::EachMember => self.viewpoint(user),
         };
         if conversation.kind == ConversationKind::Channel && viewpoint == Viewpoint::Member {
-            return self.seen_in_channel(user);
+            return self.channel_frame_for(user);
         }
         self.frame(viewpoint)
     }
 
     /// In a channel, a user sees all changes about themselves but few about others; see
     /// [`channel`].
-    fn seen_in_channel(&self, user: &UserId) -> Option<Encoded> {
+    fn channel_frame_for(&self, user: &UserId) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
         if let Event::MembersChanged(changed) = &change.event {
             if let Some((role, view)) = role_in(&changed.roles, user).zip(view.as_ref()) {
                 let (by, roles) = (Some(changed.by.to_string()), [(user.to_string(), role)].into());
-                let payload = UpdatedPayload { by, roles, ..updated(&self.names, change, view) };
+                let payload =
+                    UpdatedPayload { by, roles, ..updated_payload(&self.names, change, view) };
                 return Some(self.event("conversation.updated", payload));
             }
             if !channel::announces_members(changed) {
@@ -206,18 +207,18 @@ impl EncodedEvent {
     }
 
     fn frame(&self, viewpoint: Viewpoint) -> Option<Encoded> {
-        let form = match viewpoint {
+        let variant = match viewpoint {
             Viewpoint::Member => 0,
             Viewpoint::Removed => 1,
             Viewpoint::Added(role) => 2 + role as usize,
         };
-        self.frames[form].get_or_init(|| self.encode(viewpoint)).clone()
+        self.frames[variant].get_or_init(|| self.encode(viewpoint)).clone()
     }
 
     /// Returns `None` if the event needs a view and the owner did not send one.
     fn encode(&self, viewpoint: Viewpoint) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
-        if let Some(encoded) = self.without_view() {
+        if let Some(encoded) = self.encode_without_view() {
             return Some(encoded);
         }
         let Some(view) = view else {
@@ -230,15 +231,15 @@ impl EncodedEvent {
         };
         Some(match viewpoint {
             Viewpoint::Added(role) => {
-                let payload = joined(&self.names, change, view, role);
+                let payload = joined_payload(&self.names, change, view, role);
                 self.event("conversation.joined", payload)
             }
             Viewpoint::Removed => {
-                let payload = left(change);
+                let payload = left_payload(change);
                 self.event("conversation.left", payload)
             }
             Viewpoint::Member => {
-                let payload = updated(&self.names, change, view);
+                let payload = updated_payload(&self.names, change, view);
                 self.event("conversation.updated", payload)
             }
         })
@@ -246,7 +247,7 @@ impl EncodedEvent {
 
     /// Encodes the events that are the same for every user and need no view: messages and their
     /// amendments, settings, and entries of a user's own stream.
-    fn without_view(&self) -> Option<Encoded> {
+    fn encode_without_view(&self) -> Option<Encoded> {
         let change = &self.delivery.change;
         Some(match &change.event {
             Event::Message(message) => {
@@ -267,18 +268,18 @@ impl EncodedEvent {
             | Event::InvitesChanged(_)
             | Event::MovedOut(_) => self.event("conversation.updated", UpdatedPayload::new(change)),
             Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
-                self.personal("user.updated", None, MePayload::new(by, profile, settings))
+                self.user_event("user.updated", None, MePayload::new(by, profile, settings))
             }
             Event::Blocked(_) if change.conversation.kind != ConversationKind::User => {
                 self.event("conversation.updated", UpdatedPayload::new(change))
             }
             Event::Blocked(Blocked { user, active, .. }) => {
                 let payload = BlockedPayload { user_id: user.to_string(), blocked: *active };
-                self.personal("user.blocked", None, payload)
+                self.user_event("user.blocked", None, payload)
             }
             Event::Configured(Configured { conversation, settings, .. }) => {
                 let payload = ConversationSettingsPayload::from(*settings);
-                self.personal("conversation.settings", Some(conversation), payload)
+                self.user_event("conversation.settings", Some(conversation), payload)
             }
             Event::Created(_)
             | Event::MembersChanged(_)
@@ -293,30 +294,30 @@ impl EncodedEvent {
     }
 
     /// Encodes an entry of a user's own stream, whose conversation ID is hidden from clients.
-    fn personal<P: Serialize>(
+    fn user_event<P: Serialize>(
         &self,
         kind: &'static str,
-        about: Option<&ConversationId>,
+        conversation: Option<&ConversationId>,
         payload: P,
     ) -> Encoded {
-        let conversation_id = about.map(ToString::to_string);
-        let envelope = Envelope::of_change(&self.delivery.change, kind, payload);
+        let conversation_id = conversation.map(ToString::to_string);
+        let envelope = Envelope::for_change(&self.delivery.change, kind, payload);
         Encoded::event(&Envelope { conversation_id, ..envelope }, &self.memory)
     }
 
     fn event<P: Serialize>(&self, kind: &'static str, payload: P) -> Encoded {
-        let envelope = Envelope::of_change(&self.delivery.change, kind, payload);
+        let envelope = Envelope::for_change(&self.delivery.change, kind, payload);
         Encoded::event(&envelope, &self.memory)
     }
 }
 
 /// Looks up a user's role in a sorted list.
 fn role_in(list: &[(UserId, Role)], user: &UserId) -> Option<Role> {
-    let at = list.binary_search_by(|(listed, _)| listed.cmp(user)).ok()?;
-    Some(list[at].1)
+    let index = list.binary_search_by(|(listed, _)| listed.cmp(user)).ok()?;
+    Some(list[index].1)
 }
 
-fn joined(names: &Names, change: &Change, view: &View, role: Role) -> JoinedPayload {
+fn joined_payload(names: &Names, change: &Change, view: &View, role: Role) -> JoinedPayload {
     let group = group(names, view);
     let joined_seq = match &change.event {
         Event::MembersChanged(changed) => changed.head_seq + 1,
@@ -340,7 +341,7 @@ fn joined(names: &Names, change: &Change, view: &View, role: Role) -> JoinedPayl
     }
 }
 
-fn left(change: &Change) -> LeftPayload {
+fn left_payload(change: &Change) -> LeftPayload {
     let by = match &change.event {
         Event::MembersChanged(changed) => changed.by.to_string(),
         _ => String::new(),
@@ -349,7 +350,7 @@ fn left(change: &Change) -> LeftPayload {
 }
 
 /// Builds a delta. It goes to every member, so its size must not grow with the member count.
-fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
+fn updated_payload(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
     let mut payload = UpdatedPayload::new(change);
     if let Event::MovedIn(_) = change.event {
         let shard = names.homes.shard_of(&change.conversation);
@@ -368,7 +369,7 @@ fn members_after(change: &Change, view: &View) -> u32 {
     }
 }
 
-impl Delivered for EncodedEvent {
+impl Deliverable for EncodedEvent {
     fn ver(&self) -> u64 {
         self.delivery.change.ver
     }

@@ -35,10 +35,10 @@ impl Dispatcher {
         at_least_ver: u64,
     ) -> Result<Answer, Refusal> {
         if let Some(answer) = self.read_replica(conversation, &actor, &query, at_least_ver).await {
-            count("replica");
+            count_read("replica");
             return Ok(answer);
         }
-        count("home");
+        count_read("home");
         self.read_at_home(conversation, actor, query).await
     }
 
@@ -51,15 +51,15 @@ impl Dispatcher {
         actor: Actor,
         query: Query,
     ) -> Result<Answer, Refusal> {
-        let known = match conversation.shard.durability {
+        let min_ver = match conversation.shard.durability {
             Durability::MultiRegion => {
-                self.route.interest(&conversation, |it| it.shown(&conversation))
+                self.route.interest(&conversation, |it| it.highest_shown_ver(&conversation))
             }
             Durability::Region => 0,
         };
         for _ in 0..STALE_TRIES {
             let answer = self.route.query(conversation, Some(actor.clone()), query.clone()).await?;
-            if shown_ver(&answer).is_none_or(|ver| ver >= known) {
+            if shown_ver(&answer).is_none_or(|ver| ver >= min_ver) {
                 return Ok(answer);
             }
             tokio::time::sleep(STALE_PAUSE).await;
@@ -71,25 +71,25 @@ impl Dispatcher {
     /// shards, which must be at least as new as what the user's sessions have received.
     pub(crate) async fn read_inbox(
         &self,
-        own: ConversationId,
+        user_stream: ConversationId,
         actor: Actor,
         query: Query,
     ) -> Result<Answer, Refusal> {
         if let Some(Answer::Recent { lines, next }) =
-            self.read_replica(own, &actor, &query, 0).await
+            self.read_replica(user_stream, &actor, &query, 0).await
         {
-            let is_new = |line: &InboxItem| {
-                let id = &line.conversation;
+            let is_current = |item: &InboxItem| {
+                let id = &item.conversation;
                 let seen = self.route.interest(id, |interest| interest.seen_by(id, &actor));
-                seen.is_some_and(|seen| line.head_seq >= seen.seq)
+                seen.is_some_and(|seen| item.head_seq >= seen.seq)
             };
-            if lines.iter().all(is_new) {
-                count("replica");
+            if lines.iter().all(is_current) {
+                count_read("replica");
                 return Ok(Answer::Recent { lines, next });
             }
         }
-        count("home");
-        self.route.query(own, Some(actor), query).await
+        count_read("home");
+        self.route.query(user_stream, Some(actor), query).await
     }
 
     /// Returns `None` if the home must be queried instead.
@@ -110,6 +110,6 @@ impl Dispatcher {
     }
 }
 
-fn count(from: &'static str) {
+fn count_read(from: &'static str) {
     metrics::counter!("hearth_edge_reads_total", "from" => from).increment(1);
 }

@@ -27,7 +27,7 @@ pub(crate) enum AttachProgress {
 /// responded.
 #[derive(Clone)]
 pub(crate) struct AttachGuard {
-    _held: mpsc::Sender<Infallible>,
+    _sender: mpsc::Sender<Infallible>,
     on_progress: ProgressCallback,
 }
 
@@ -35,8 +35,8 @@ pub(crate) struct AttachGuard {
 pub(crate) type ProgressCallback = Arc<dyn Fn(AttachProgress) + Send + Sync>;
 
 impl AttachGuard {
-    pub(crate) fn new(held: mpsc::Sender<Infallible>, on_progress: ProgressCallback) -> Self {
-        Self { _held: held, on_progress }
+    pub(crate) fn new(sender: mpsc::Sender<Infallible>, on_progress: ProgressCallback) -> Self {
+        Self { _sender: sender, on_progress }
     }
 
     pub(crate) fn report(&self, progress: AttachProgress) {
@@ -76,7 +76,7 @@ impl Subscriber for Recipient {
         self.session.outbox.is_closed()
     }
 
-    fn answered(&mut self) {
+    fn on_response(&mut self) {
         self.guard = None;
     }
 }

@@ -35,18 +35,18 @@ pub(super) struct ToRelay {
     watch: Vec<ConversationId>,
     unwatch: Vec<ConversationId>,
     pending: HashMap<u64, ConversationId>,
-    rids: u64,
+    last_rid: u64,
 }
 
 impl Interest {
     /// Queues a relay watch for a conversation that the owner sends. A user's own stream is usually
     /// watched by only one edge, so a relay would save nothing.
-    pub(super) fn want_relay(&mut self, conversation: ConversationId) {
+    pub(super) fn queue_relay_watch(&mut self, conversation: ConversationId) {
         let Some(relay) = &mut self.relay else { return };
         let entry = self.conversations.get(&conversation);
-        let is_sent =
+        let is_from_owner =
             |entry: &super::Entry| entry.source == Source::Owner && !entry.watched.is_unwatched();
-        if conversation.kind != ConversationKind::User && entry.is_some_and(is_sent) {
+        if conversation.kind != ConversationKind::User && entry.is_some_and(is_from_owner) {
             relay.watch.push(conversation);
         }
     }
@@ -77,7 +77,7 @@ impl RelayWatches for Interest {
     fn begin_relay(&mut self) {
         self.relay = Some(ToRelay::default());
         let watched: Vec<_> = self.conversations.keys().copied().collect();
-        watched.into_iter().for_each(|conversation| self.want_relay(conversation));
+        watched.into_iter().for_each(|conversation| self.queue_relay_watch(conversation));
     }
 
     fn end_relay(&mut self) {
@@ -85,7 +85,7 @@ impl RelayWatches for Interest {
         let relayed = self.conversations.iter().filter(|(_, entry)| entry.source == Source::Relay);
         let relayed: Vec<_> = relayed.map(|(conversation, _)| *conversation).collect();
         self.conversations.values_mut().for_each(|entry| entry.source = Source::Owner);
-        relayed.iter().for_each(|conversation| self.lagged(conversation));
+        relayed.iter().for_each(|conversation| self.rewatch(conversation));
     }
 
     fn has_frames_to_relay(&self) -> bool {
@@ -106,14 +106,14 @@ impl RelayWatches for Interest {
             let entry = self.conversations.get_mut(&conversation);
             let Some(entry) = entry.filter(|entry| entry.source == Source::Owner) else { continue };
             entry.source = Source::Requested;
-            relay.rids += 1;
-            relay.pending.insert(relay.rids, conversation);
-            frames.push(ToOwner::watch_from_now(relay.rids, conversation));
+            relay.last_rid += 1;
+            relay.pending.insert(relay.last_rid, conversation);
+            frames.push(ToOwner::watch_from_now(relay.last_rid, conversation));
         }
         frames
     }
 
-    fn relay_answered(&mut self, rid: u64, result: Result<Answer, Refusal>) {
+    fn on_relay_response(&mut self, rid: u64, result: Result<Answer, Refusal>) {
         let Some(relay) = &mut self.relay else { return };
         let Some(conversation) = relay.pending.remove(&rid) else { return };
         let entry = self.conversations.get_mut(&conversation);

@@ -12,7 +12,7 @@ use super::recipient::Recipient;
 impl Interest {
     /// Returns the highest version that any client here has received in an event or response, or 0
     /// if the conversation is not watched.
-    pub(crate) fn shown(&self, conversation: &ConversationId) -> u64 {
+    pub(crate) fn highest_shown_ver(&self, conversation: &ConversationId) -> u64 {
         let entry = self.conversations.get(conversation);
         entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.shown_ver))
     }

@@ -30,7 +30,7 @@ impl Dispatcher {
                         read_receipts: private.settings.read_receipts,
                         privacy: Arc::new(people::privacy(&private)),
                     });
-                    dispatcher.notify(|observer| observer.settings_read(&session));
+                    dispatcher.notify(|observer| observer.on_settings_loaded(&session));
                     break;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -41,9 +41,9 @@ impl Dispatcher {
 
     async fn query_settings(self: &Arc<Self>, session: &Session) -> Option<PrivateData> {
         let actor = &session.actor;
-        let own = self.route.env.world.user_stream_id(&actor.tenant, &actor.user)?;
+        let user_stream = self.route.env.world.user_stream_id(&actor.tenant, &actor.user)?;
         let query = Query::Person { user: actor.user.clone() };
-        match self.route.query(own, Some(actor.clone()), query).await {
+        match self.route.query(user_stream, Some(actor.clone()), query).await {
             Ok(Answer::Person(person)) => {
                 let PersonView { private, .. } = *person;
                 private

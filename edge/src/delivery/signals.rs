@@ -16,16 +16,16 @@ use crate::outbox::{Bound, Queued};
 
 impl Interest {
     /// Handles a signal from the owner.
-    pub(crate) fn signal(&self, signalled: SignalDelivery, effects: &mut Effects) {
-        let conversation = signalled.conversation;
+    pub(crate) fn signal(&self, delivery: SignalDelivery, effects: &mut Effects) {
+        let conversation = delivery.conversation;
         if conversation.kind != ConversationKind::Channel {
-            return self.signal_to(&conversation, &signalled, effects.bound);
+            return self.signal_to(&conversation, &delivery, effects.bound);
         }
         // In a channel, a signal is a user's own read position. Their own stream finds their
         // sessions without scanning all readers.
         let entry = self.conversations.get(&conversation);
         if let Some(reader) = entry.and_then(|entry| entry.watched.live().next()) {
-            effects.own_signals.push((reader.session.actor.tenant.clone(), signalled));
+            effects.own_signals.push((reader.session.actor.tenant.clone(), delivery));
         }
     }
 
@@ -33,47 +33,47 @@ impl Interest {
     pub(crate) fn signal_to(
         &self,
         watched: &ConversationId,
-        signalled: &SignalDelivery,
+        delivery: &SignalDelivery,
         bound: Bound,
     ) {
         let Some(entry) = self.conversations.get(watched) else { return };
-        let Some((lane, frame)) = encode(signalled) else { return };
+        let Some((lane, frame)) = encode(delivery) else { return };
         let mut delivered = None;
         for Recipient { session, .. } in entry.watched.live() {
-            let frame = match receipts::visibility(session, signalled) {
+            let frame = match receipts::visibility(session, delivery) {
                 Visibility::Hidden => continue,
                 Visibility::Full => frame.clone(),
                 Visibility::Delivered(seq) => delivered
-                    .get_or_insert_with(|| encode_receipt(signalled, ReceiptKind::Delivered, seq))
+                    .get_or_insert_with(|| encode_receipt(delivery, ReceiptKind::Delivered, seq))
                     .clone(),
             };
-            let queued = Queued { conversation: Some(signalled.conversation), seq: 0, frame };
+            let queued = Queued { conversation: Some(delivery.conversation), seq: 0, frame };
             session.outbox.push_to(lane, queued, bound);
         }
     }
 }
 
 /// Encodes a signal for clients. Returns `None` for an unknown kind.
-fn encode(signalled: &SignalDelivery) -> Option<(Lane, Encoded)> {
-    let conversation = Some(signalled.conversation.to_string());
-    match &signalled.signal {
+fn encode(delivery: &SignalDelivery) -> Option<(Lane, Encoded)> {
+    let conversation = Some(delivery.conversation.to_string());
+    match &delivery.signal {
         Signal::Typing { active } => {
             let payload = TypingPayload {
-                user_id: signalled.user.to_string(),
-                state: TypingState::of(*active),
+                user_id: delivery.user.to_string(),
+                state: TypingState::from_active(*active),
                 expires_ms: if *active { TYPING_MS } else { 0 },
             };
             Some((Lane::Typing, frame::notice("typing", conversation, payload)))
         }
         Signal::Receipt { read, seq, .. } => {
             let kind = if *read { ReceiptKind::Read } else { ReceiptKind::Delivered };
-            Some((Lane::Receipts, encode_receipt(signalled, kind, *seq)))
+            Some((Lane::Receipts, encode_receipt(delivery, kind, *seq)))
         }
         Signal::Unknown(_) => None,
     }
 }
 
-fn encode_receipt(signalled: &SignalDelivery, kind: ReceiptKind, seq: u64) -> Encoded {
-    let payload = ReceiptPayload { user_id: signalled.user.to_string(), kind, seq };
-    frame::notice("receipt", Some(signalled.conversation.to_string()), payload)
+fn encode_receipt(delivery: &SignalDelivery, kind: ReceiptKind, seq: u64) -> Encoded {
+    let payload = ReceiptPayload { user_id: delivery.user.to_string(), kind, seq };
+    frame::notice("receipt", Some(delivery.conversation.to_string()), payload)
 }

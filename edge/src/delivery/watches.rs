@@ -41,7 +41,7 @@ impl Watches for Interest {
             let rid = self.next_rid * 2 + 1;
             self.next_rid += 1;
             let WatchRequest { after_ver, after_epoch, users, more } =
-                entry.watched.ask(rid, USERS_PER_WATCH);
+                entry.watched.build_request(rid, USERS_PER_WATCH);
             self.pending.insert(rid, conversation);
             let relayed = entry.source == Source::Relay;
             frames.push(ToOwner::Watch {
@@ -82,15 +82,15 @@ impl Watches for Interest {
     fn postpone(&mut self, rid: u64) {
         let pending = self.pending.remove(&rid);
         if let Some(entry) = pending.and_then(|pending| self.conversations.get_mut(&pending)) {
-            entry.watched.put_off(rid);
+            entry.watched.retry_later(rid);
             entry.retry = true;
         }
     }
 
-    fn lagged(&mut self, conversation: &ConversationId) {
+    fn rewatch(&mut self, conversation: &ConversationId) {
         self.leave_relay(conversation);
         if let Some(entry) = self.conversations.get_mut(conversation) {
-            entry.watched.note_lagged();
+            entry.watched.record_lagged();
             self.mark_dirty(*conversation);
         }
     }
@@ -108,7 +108,7 @@ impl Watches for Interest {
         self.unwatch.retain(|unwatched| *unwatched != conversation);
         self.conversations.insert(conversation, entry);
         self.note_if_idle(&conversation);
-        if !follows_no_move() {
+        if !ignores_moves() {
             self.mark_dirty(conversation);
         }
     }
@@ -159,7 +159,7 @@ fn loses_interest() -> bool {
 }
 
 /// Like [`loses_interest`].
-fn follows_no_move() -> bool {
+fn ignores_moves() -> bool {
     fail::fail_point!("move-not-followed", |_| true);
     false
 }

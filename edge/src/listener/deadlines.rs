@@ -42,7 +42,7 @@ enum ReadPhase {
     /// Between requests, since the given time.
     Idle(Instant),
     /// HTTP/2 has its own watchdog, because its reads do not correspond to requests.
-    Unwatched,
+    Untimed,
 }
 
 impl Deadlines {
@@ -64,8 +64,8 @@ impl<S> DeadlineIo<S> {
     }
 
     /// Creates a stream with only a write deadline.
-    pub(super) fn unwatched(io: S, connection: Arc<Connection>, deadlines: Deadlines) -> Self {
-        Self { phase: ReadPhase::Unwatched, ..Self::new(io, connection, deadlines) }
+    pub(super) fn write_only(io: S, connection: Arc<Connection>, deadlines: Deadlines) -> Self {
+        Self { phase: ReadPhase::Untimed, ..Self::new(io, connection, deadlines) }
     }
 
     pub(crate) fn into_inner(self) -> S {
@@ -74,7 +74,7 @@ impl<S> DeadlineIo<S> {
 
     /// Updates the phase from the requests that hyper has started or completed.
     fn update_phase(&mut self) {
-        if matches!(self.phase, ReadPhase::Unwatched) {
+        if matches!(self.phase, ReadPhase::Untimed) {
             return;
         }
         let requests = self.connection.requests();
@@ -90,11 +90,11 @@ impl<S> DeadlineIo<S> {
         self.read_timer = None;
         self.update_phase();
         match &mut self.phase {
-            ReadPhase::Head(progress) => progress.note(bytes),
-            ReadPhase::Busy | ReadPhase::Unwatched => {}
+            ReadPhase::Head(progress) => progress.record(bytes),
+            ReadPhase::Busy | ReadPhase::Untimed => {}
             ReadPhase::Idle(_) => {
                 let mut progress = ReadProgress::begin();
-                progress.note(bytes);
+                progress.record(bytes);
                 self.phase = ReadPhase::Head(progress);
             }
         }
@@ -102,13 +102,13 @@ impl<S> DeadlineIo<S> {
 
     /// Called when a read is pending. Ready when the read deadline has passed.
     fn poll_read_deadline(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.connection.note_waiting();
+        self.connection.reset_pipelined();
         self.connection.wake_when_idle(cx);
         self.update_phase();
         let (deadline, kind) = match &self.phase {
             ReadPhase::Head(progress) => (progress.deadline(self.deadlines.head), "head"),
             ReadPhase::Idle(since) => (*since + self.deadlines.idle, "idle"),
-            ReadPhase::Busy | ReadPhase::Unwatched => {
+            ReadPhase::Busy | ReadPhase::Untimed => {
                 self.read_timer = None;
                 return Poll::Pending;
             }
@@ -131,16 +131,16 @@ impl<S> DeadlineIo<S> {
         })
     }
 
-    fn written<T>(
+    fn track_write<T>(
         &mut self,
         cx: &mut Context<'_>,
-        done: Poll<io::Result<T>>,
+        result: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if done.is_pending() {
+        if result.is_pending() {
             return self.poll_stalled(cx);
         }
         self.write_timer = None;
-        done
+        result
     }
 }
 
@@ -174,8 +174,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for DeadlineIo<S> {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let done = Pin::new(&mut self.io).poll_write(cx, buf);
-        self.written(cx, done)
+        let result = Pin::new(&mut self.io).poll_write(cx, buf);
+        self.track_write(cx, result)
     }
 
     fn poll_write_vectored(
@@ -183,8 +183,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for DeadlineIo<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let done = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
-        self.written(cx, done)
+        let result = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
+        self.track_write(cx, result)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -192,14 +192,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for DeadlineIo<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let done = Pin::new(&mut self.io).poll_flush(cx);
-        self.written(cx, done)
+        let result = Pin::new(&mut self.io).poll_flush(cx);
+        self.track_write(cx, result)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.io).poll_shutdown(cx) {
             Poll::Pending => self.poll_stalled(cx),
-            done => done,
+            result => result,
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn serve(
     requests: RequestService,
     limits: &Limits,
 ) {
-    let unsent = Arc::new(Unsent::default());
+    let unsent = Arc::new(UnsentResponses::default());
     let (head, idle, write) = (limits.http_head, limits.http_idle, limits.http_write);
     let requests =
         RequestService { unsent: Some(unsent.clone()), pipelined_max: u32::MAX, ..requests };
@@ -54,7 +54,7 @@ pub(super) async fn serve(
     let mut served = pin!(served);
     let watchdog = Watchdog { connection, unsent, head, idle, write };
     tokio::select! {
-        served = &mut served => return note_end(served),
+        served = &mut served => return log_end(served),
         kind = watchdog.expired() => {
             count_timeout(kind);
             if kind == "write" {
@@ -65,11 +65,11 @@ pub(super) async fn serve(
     // After GOAWAY, each request in flight is either served or known to be unprocessed.
     served.as_mut().graceful_shutdown();
     if let Ok(served) = tokio::time::timeout(write, served).await {
-        note_end(served);
+        log_end(served);
     }
 }
 
-fn note_end(served: hyper::Result<()>) {
+fn log_end(served: hyper::Result<()>) {
     if let Err(error) = served {
         tracing::trace!(%error, "connection ended");
     }
@@ -88,7 +88,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
 /// Enforces the deadlines of a connection.
 struct Watchdog {
     connection: Arc<Connection>,
-    unsent: Arc<Unsent>,
+    unsent: Arc<UnsentResponses>,
     head: Duration,
     idle: Duration,
     write: Duration,
@@ -97,15 +97,16 @@ struct Watchdog {
 impl Watchdog {
     /// Resolves with the metric label of the first deadline that passes.
     async fn expired(self) -> &'static str {
-        let (mut seen, mut idle_since) = (0, Instant::now());
+        let (mut last_requests, mut idle_since) = (0, Instant::now());
         loop {
             let (now, requests) = (Instant::now(), self.connection.requests());
-            if self.connection.is_busy() || requests != seen {
-                (seen, idle_since) = (requests, now);
+            if self.connection.is_busy() || requests != last_requests {
+                (last_requests, idle_since) = (requests, now);
             }
-            let (kind, timeout) = if seen == 0 { ("head", self.head) } else { ("idle", self.idle) };
-            let stalled = self.unsent.since().map(|since| since + self.write);
-            if stalled.is_some_and(|deadline| deadline <= now) {
+            let (kind, timeout) =
+                if last_requests == 0 { ("head", self.head) } else { ("idle", self.idle) };
+            let write_deadline = self.unsent.oldest_progress().map(|since| since + self.write);
+            if write_deadline.is_some_and(|deadline| deadline <= now) {
                 return "write";
             }
             let idle_deadline = idle_since + timeout;
@@ -114,7 +115,7 @@ impl Watchdog {
             }
             // Wake at least once per write timeout to notice new responses.
             let next = idle_deadline.min(now + self.write);
-            let next = stalled.map_or(next, |stalled| stalled.min(next));
+            let next = write_deadline.map_or(next, |write_deadline| write_deadline.min(next));
             tokio::select! {
                 () = tokio::time::sleep_until(next) => {}
                 () = self.connection.exhausted() => return "unproven",
@@ -125,7 +126,7 @@ impl Watchdog {
 
 /// The responses of a connection that the client has not fully received.
 #[derive(Default)]
-pub(super) struct Unsent(Mutex<Responses>);
+pub(super) struct UnsentResponses(Mutex<Responses>);
 
 #[derive(Default)]
 struct Responses {
@@ -134,22 +135,22 @@ struct Responses {
     pending: HashMap<u64, (u32, Instant)>,
 }
 
-impl Unsent {
+impl UnsentResponses {
     /// Returns the time of the last progress of the most stalled response.
-    fn since(&self) -> Option<Instant> {
+    fn oldest_progress(&self) -> Option<Instant> {
         self.0.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
     }
 }
 
 /// Keeps a request open while any chunk of its response is in flight.
 pub(super) struct ResponseInFlight {
-    unsent: Arc<Unsent>,
+    unsent: Arc<UnsentResponses>,
     number: u64,
     _open: OpenRequest,
 }
 
 impl ResponseInFlight {
-    pub(super) fn new(unsent: Arc<Unsent>, open: OpenRequest) -> Arc<Self> {
+    pub(super) fn new(unsent: Arc<UnsentResponses>, open: OpenRequest) -> Arc<Self> {
         let mut responses = unsent.0.lock();
         responses.next_id += 1;
         let number = responses.next_id;
@@ -163,13 +164,13 @@ impl ResponseInFlight {
         let mut responses = self.unsent.0.lock();
         responses.pending.entry(self.number).or_insert_with(|| (0, Instant::now())).0 += 1;
         drop(responses);
-        Bytes::from_owner(Chunk { bytes, sending: self.clone() })
+        Bytes::from_owner(Chunk { bytes, response: self.clone() })
     }
 }
 
 struct Chunk {
     bytes: Bytes,
-    sending: Arc<ResponseInFlight>,
+    response: Arc<ResponseInFlight>,
 }
 
 impl AsRef<[u8]> for Chunk {
@@ -180,13 +181,13 @@ impl AsRef<[u8]> for Chunk {
 
 impl Drop for Chunk {
     fn drop(&mut self) {
-        let mut responses = self.sending.unsent.0.lock();
-        let Some((chunks, progressed_at)) = responses.pending.get_mut(&self.sending.number) else {
+        let mut responses = self.response.unsent.0.lock();
+        let Some((chunks, progressed_at)) = responses.pending.get_mut(&self.response.number) else {
             return;
         };
         (*chunks, *progressed_at) = (*chunks - 1, Instant::now());
         if *chunks == 0 {
-            responses.pending.remove(&self.sending.number);
+            responses.pending.remove(&self.response.number);
         }
     }
 }

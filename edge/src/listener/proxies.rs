@@ -37,14 +37,14 @@ pub enum ProxyHeader {
 }
 
 impl Proxies {
-    fn has(&self, address: IpAddr) -> bool {
+    fn is_trusted(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.networks.iter().any(|network| network.contains(&address))
     }
 
     /// Returns how a peer forwards client addresses, or `None` if it is not a trusted proxy.
     pub(super) fn header_of(&self, peer: IpAddr) -> Option<ProxyHeader> {
-        self.has(peer).then_some(self.header)
+        self.is_trusted(peer).then_some(self.header)
     }
 
     /// Returns the last address in the chain that is not a trusted proxy; earlier entries can be
@@ -54,8 +54,8 @@ impl Proxies {
         let mut client = proxy;
         for value in headers.get_all(FORWARDED_FOR).iter().rev() {
             for forwarded in value.to_str().ok()?.rsplit(',') {
-                client = address(forwarded.trim())?;
-                if !self.has(client) {
+                client = parse_address(forwarded.trim())?;
+                if !self.is_trusted(client) {
                     return Some(client);
                 }
             }
@@ -65,7 +65,7 @@ impl Proxies {
 }
 
 /// Parses an address with an optional port.
-fn address(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     let with_port = || text.parse().ok().map(|address: SocketAddr| address.ip());
     bare.parse().ok().or_else(with_port)
@@ -91,8 +91,8 @@ pub(crate) async fn read_header(
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     Ok(match (header.command, header.addresses) {
         (Command::Local, _) => None,
-        (Command::Proxy, Addresses::IPv4(ends)) => Some(ends.source_address.into()),
-        (Command::Proxy, Addresses::IPv6(ends)) => Some(ends.source_address.into()),
+        (Command::Proxy, Addresses::IPv4(addresses)) => Some(addresses.source_address.into()),
+        (Command::Proxy, Addresses::IPv6(addresses)) => Some(addresses.source_address.into()),
         (Command::Proxy, Addresses::Unspecified | Addresses::Unix(_)) => None,
     })
 }
@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn only_configured_networks_are_trusted_as_proxies() {
-        for (peer, is_one) in [
+        for (peer, is_trusted) in [
             ("10.1.2.3", true),
             ("::ffff:10.1.2.3", true),
             ("fd12::1", true),
             ("11.0.0.1", false),
             ("::1", false),
         ] {
-            assert_eq!(proxies().header_of(peer.parse().unwrap()).is_some(), is_one, "{peer}");
+            assert_eq!(proxies().header_of(peer.parse().unwrap()).is_some(), is_trusted, "{peer}");
         }
         assert!(Proxies::default().header_of("10.1.2.3".parse().unwrap()).is_none());
     }
@@ -162,10 +162,10 @@ mod tests {
     #[test]
     fn a_header_is_read_to_its_end_and_no_further() {
         let v4 = [192, 0, 2, 7, 10, 0, 0, 1, 0, 80, 1, 187];
-        let more = [&v4[..], &[4, 0, 1, 42]].concat();
+        let with_tlv = [&v4[..], &[4, 0, 1, 42]].concat();
         for (bytes, client) in [
             (header(0x21, 0x11, &v4), Some("192.0.2.7")),
-            (header(0x21, 0x11, &more), Some("192.0.2.7")),
+            (header(0x21, 0x11, &with_tlv), Some("192.0.2.7")),
             (header(0x20, 0x11, &v4), None),
             (header(0x21, 0x00, &[]), None),
         ] {

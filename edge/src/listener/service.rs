@@ -16,7 +16,7 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tower::Service as _;
 
-use super::http2::{ResponseInFlight, Unsent};
+use super::http2::{ResponseInFlight, UnsentResponses};
 use super::proxies::Proxies;
 use crate::admission::connections::{Connection, OpenRequest};
 use crate::admission::too_many_unauthenticated;
@@ -36,7 +36,7 @@ pub(super) struct RequestService {
     /// The number of pipelined requests after which the connection is closed.
     pub(super) pipelined_max: u32,
     /// The responses in flight. Set only for HTTP/2.
-    pub(super) unsent: Option<Arc<Unsent>>,
+    pub(super) unsent: Option<Arc<UnsentResponses>>,
 }
 
 /// A response body that keeps its request open until it is dropped or, for HTTP/2, until its last
@@ -49,25 +49,25 @@ pub(super) struct ResponseBody {
 enum Tracking {
     Whole(#[expect(dead_code, reason = "held, not read")] OpenRequest),
     Chunked {
-        sending: Arc<ResponseInFlight>,
+        in_flight: Arc<ResponseInFlight>,
         /// The unsent part of the body's current frame.
         rest: Bytes,
     },
 }
 
 impl ResponseBody {
-    fn new(body: Body, open: OpenRequest, unsent: Option<Arc<Unsent>>) -> Self {
+    fn new(body: Body, open: OpenRequest, unsent: Option<Arc<UnsentResponses>>) -> Self {
         let tracking = match unsent {
             None => Tracking::Whole(open),
             Some(unsent) => Tracking::Chunked {
-                sending: ResponseInFlight::new(unsent, open),
+                in_flight: ResponseInFlight::new(unsent, open),
                 rest: Bytes::new(),
             },
         };
         Self { body, tracking }
     }
 
-    fn rest(&self) -> usize {
+    fn unsent_len(&self) -> usize {
         match &self.tracking {
             Tracking::Whole(_) => 0,
             Tracking::Chunked { rest, .. } => rest.len(),
@@ -81,7 +81,7 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        let open = self.connection.request();
+        let open = self.connection.begin_request();
         let unsent = self.unsent.clone();
         let is_last = self.connection.pipelined() >= self.pipelined_max;
         request.extensions_mut().insert(self.connection.clone());
@@ -95,7 +95,7 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
         let (mut router, connection) = (self.router.clone(), self.connection.clone());
         let (is_rejected, is_shared) = (self.is_rejected, self.forwarded_by.is_some());
         Box::pin(async move {
-            connection.wait_turn().await;
+            connection.wait_for_priority().await;
             let mut response = match is_rejected {
                 true => too_many_unauthenticated().into_response(),
                 false => router.call(request).await?,
@@ -122,10 +122,10 @@ impl HttpBody for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let Self { body, tracking } = &mut *self;
         loop {
-            if let Tracking::Chunked { sending, rest } = tracking
+            if let Tracking::Chunked { in_flight, rest } = tracking
                 && !rest.is_empty()
             {
-                return Poll::Ready(Some(Ok(Frame::data(sending.chunk(rest)))));
+                return Poll::Ready(Some(Ok(Frame::data(in_flight.chunk(rest)))));
             }
             let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
             let data = match frame {
@@ -141,11 +141,11 @@ impl HttpBody for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.rest() == 0 && self.body.is_end_stream()
+        self.unsent_len() == 0 && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let (mut hint, rest) = (self.body.size_hint(), self.rest() as u64);
+        let (mut hint, rest) = (self.body.size_hint(), self.unsent_len() as u64);
         if let Some(upper) = hint.upper() {
             hint.set_upper(upper + rest);
         }

@@ -65,9 +65,9 @@ impl Tickets {
     pub(crate) fn new(secrets: &[&str]) -> Option<Self> {
         let random = SystemRandom::new();
         let secrets = if secrets.is_empty() {
-            let mut own = [0; 32];
-            random.fill(&mut own).ok()?;
-            vec![Secret::new(&own)?]
+            let mut generated = [0; 32];
+            random.fill(&mut generated).ok()?;
+            vec![Secret::new(&generated)?]
         } else {
             secrets.iter().map(|secret| Secret::new(secret.as_bytes())).collect::<Option<_>>()?
         };
@@ -137,37 +137,42 @@ mod tests {
     const OLD: &str = "0123456789abcdef0123456789abcdef";
     const NEW: &str = "fedcba9876543210fedcba9876543210";
 
-    fn of(secrets: &[&str]) -> Tickets {
+    fn tickets(secrets: &[&str]) -> Tickets {
         Tickets::new(secrets).unwrap()
     }
 
     #[test]
     fn edges_with_a_shared_secret_accept_each_others_tickets_during_rotation() {
-        let ticket = of(&[OLD]).seal(b"session", NOW_S).unwrap();
-        for edge in [of(&[OLD]), of(&[OLD, NEW]), of(&[NEW, OLD])] {
+        let ticket = tickets(&[OLD]).seal(b"session", NOW_S).unwrap();
+        for edge in [tickets(&[OLD]), tickets(&[OLD, NEW]), tickets(&[NEW, OLD])] {
             assert_eq!(edge.open(&ticket, NOW_S).as_deref(), Some(&b"session"[..]));
         }
-        assert_eq!(of(&[NEW]).open(&ticket, NOW_S), None);
-        assert_eq!(of(&[]).open(&ticket, NOW_S), None);
-        assert_eq!(of(&[OLD]).open(&of(&[NEW, OLD]).seal(b"x", NOW_S).unwrap(), NOW_S), None);
-        let alone = of(&[]);
-        assert!(alone.open(&alone.seal(b"x", NOW_S).unwrap(), NOW_S).is_some());
-        assert_ne!(ticket, of(&[OLD]).seal(b"session", NOW_S).unwrap());
+        assert_eq!(tickets(&[NEW]).open(&ticket, NOW_S), None);
+        assert_eq!(tickets(&[]).open(&ticket, NOW_S), None);
+        assert_eq!(
+            tickets(&[OLD]).open(&tickets(&[NEW, OLD]).seal(b"x", NOW_S).unwrap(), NOW_S),
+            None
+        );
+        let standalone = tickets(&[]);
+        assert!(standalone.open(&standalone.seal(b"x", NOW_S).unwrap(), NOW_S).is_some());
+        assert_ne!(ticket, tickets(&[OLD]).seal(b"session", NOW_S).unwrap());
     }
 
     #[test]
     fn an_expired_modified_or_truncated_ticket_is_rejected() {
-        let edge = of(&[OLD]);
+        let edge = tickets(&[OLD]);
         let ticket = edge.seal(b"session", NOW_S).unwrap();
-        let over = NOW_S + u64::from(LIFETIME_S);
-        assert!(edge.open(&ticket, over - 1).is_some() && edge.open(&ticket, over).is_none());
+        let expires_s = NOW_S + u64::from(LIFETIME_S);
+        assert!(
+            edge.open(&ticket, expires_s - 1).is_some() && edge.open(&ticket, expires_s).is_none()
+        );
         assert!(edge.open(&ticket, NOW_S - CLOCK_SKEW_S).is_some());
         assert!(edge.open(&ticket, NOW_S - CLOCK_SKEW_S - 1).is_none());
-        for at in 0..ticket.len() {
+        for offset in 0..ticket.len() {
             let mut changed = ticket.clone();
-            changed[at] ^= 1;
-            assert_eq!(edge.open(&changed, NOW_S), None, "byte {at}");
-            assert_eq!(edge.open(&ticket[..at], NOW_S), None, "cut at {at}");
+            changed[offset] ^= 1;
+            assert_eq!(edge.open(&changed, NOW_S), None, "byte {offset}");
+            assert_eq!(edge.open(&ticket[..offset], NOW_S), None, "cut at {offset}");
         }
     }
 }

@@ -27,7 +27,7 @@ impl Encoded {
     /// Encodes an event that may be queued in many outboxes, and charges it to `memory`.
     pub(crate) fn event<P: Serialize>(envelope: &Envelope<P>, memory: &Arc<Memory>) -> Self {
         let (frame, start) = frame(envelope);
-        Self(memory.keep(frame).slice(start..))
+        Self(memory.track(frame).slice(start..))
     }
 
     /// Returns the size that counts against an outbox's bound.
@@ -59,7 +59,7 @@ fn frame<P: Serialize>(envelope: &Envelope<P>) -> (Vec<u8>, usize) {
 /// Returns the offset of the header.
 fn write_header(out: &mut [u8]) -> usize {
     let len = out.len() - HEADROOM_BYTES;
-    let (start, short) = match (u8::try_from(len), u16::try_from(len)) {
+    let (start, len_byte) = match (u8::try_from(len), u16::try_from(len)) {
         (Ok(byte @ 0..=125), _) => (8, byte),
         (_, Ok(word)) => {
             out[8..10].copy_from_slice(&word.to_be_bytes());
@@ -71,7 +71,7 @@ fn write_header(out: &mut [u8]) -> usize {
         }
     };
     out[start] = TEXT;
-    out[start + 1] = short;
+    out[start + 1] = len_byte;
     start
 }
 
@@ -87,7 +87,7 @@ fn header_len(frame: &[u8]) -> usize {
 #[cfg(test)]
 impl Encoded {
     /// Creates a dummy frame of `len` bytes.
-    pub(super) fn of(byte: u8, len: usize) -> Self {
+    pub(super) fn dummy(byte: u8, len: usize) -> Self {
         Self(Bytes::from(vec![byte; len]))
     }
 }

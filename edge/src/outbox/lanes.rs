@@ -64,7 +64,7 @@ impl Lanes {
         };
         while !self.has_room(len, bound) {
             if !self.shed(keep) {
-                return self.lose(lane);
+                return self.reject(lane);
             }
         }
         self.events += 1;
@@ -74,19 +74,19 @@ impl Lanes {
     }
 
     /// Records that an event was not queued.
-    pub(super) fn lose(&mut self, lane: Lane) -> Pushed {
+    pub(super) fn reject(&mut self, lane: Lane) -> Pushed {
         self.lost_presence |= lane == Lane::Presence;
         if lane == Lane::Messages { Pushed::Full } else { Pushed::Shed }
     }
 
     fn queue(&mut self, lane: Lane) -> &mut VecDeque<Queued> {
-        let at = match lane {
+        let index = match lane {
             Lane::Messages => return &mut self.messages,
             Lane::Receipts => 0,
             Lane::Presence => PRESENCE,
             Lane::Typing => 2,
         };
-        &mut self.lossy.get_or_insert_default()[at]
+        &mut self.lossy.get_or_insert_default()[index]
     }
 
     fn has_room(&self, len: usize, bound: Bound) -> bool {
@@ -98,10 +98,10 @@ impl Lanes {
     fn shed(&mut self, keep: usize) -> bool {
         let Some(lossy) = &mut self.lossy else { return false };
         let lanes = lossy.iter_mut().enumerate().skip(keep).rev();
-        let shed = lanes.filter_map(|(at, lane)| Some((at, lane.pop_front()?))).next();
-        let (at, event) = shed.unzip();
-        self.lost_presence |= at == Some(PRESENCE);
-        self.count_out(event).is_some()
+        let shed = lanes.filter_map(|(index, lane)| Some((index, lane.pop_front()?))).next();
+        let (index, event) = shed.unzip();
+        self.lost_presence |= index == Some(PRESENCE);
+        self.record_removal(event).is_some()
     }
 
     pub(super) fn pop(&mut self) -> Option<Queued> {
@@ -109,10 +109,10 @@ impl Lanes {
             Some(event) => Some(event),
             None => self.lossy.as_mut()?.iter_mut().find_map(VecDeque::pop_front),
         };
-        self.count_out(event)
+        self.record_removal(event)
     }
 
-    fn count_out(&mut self, event: Option<Queued>) -> Option<Queued> {
+    fn record_removal(&mut self, event: Option<Queued>) -> Option<Queued> {
         if let Some(event) = &event {
             self.events -= 1;
             self.bytes -= event.frame.len();
@@ -142,12 +142,12 @@ impl Lanes {
                 // Every queued event arrived after the client connected.
                 SyncAfter::Ver(_) => true,
             };
-            let goes = event.conversation.as_ref() == Some(conversation) && is_later;
-            if goes {
+            let is_withdrawn = event.conversation.as_ref() == Some(conversation) && is_later;
+            if is_withdrawn {
                 *events -= 1;
                 *bytes -= event.frame.len();
             }
-            !goes
+            !is_withdrawn
         });
     }
 
@@ -172,10 +172,10 @@ mod tests {
     const BOUND: Bound = Bound { events: 4, bytes: 100 };
 
     fn event(n: u8, len: usize) -> Queued {
-        Queued { conversation: None, seq: 0, frame: Encoded::of(n, len) }
+        Queued { conversation: None, seq: 0, frame: Encoded::dummy(n, len) }
     }
 
-    fn order(lanes: &mut Lanes) -> Vec<u8> {
+    fn drain(lanes: &mut Lanes) -> Vec<u8> {
         std::iter::from_fn(|| lanes.pop()).map(|event| event.frame.websocket()[0]).collect()
     }
 
@@ -188,7 +188,7 @@ mod tests {
             assert_eq!(lanes.push(lane, event(n, 1), BOUND), Pushed::Queued);
         }
         assert_eq!(lanes.peek_len(), Some(1));
-        assert_eq!(order(&mut lanes), [1, 2, 3, 4]);
+        assert_eq!(drain(&mut lanes), [1, 2, 3, 4]);
         assert_eq!((lanes.events, lanes.bytes), (0, 0));
     }
 
@@ -200,16 +200,17 @@ mod tests {
         {
             assert_eq!(lanes.push(lane, event(n, 1), BOUND), Pushed::Queued);
         }
-        let mut left = Vec::new();
+        let mut remaining = Vec::new();
         for n in 10..14 {
             assert_eq!(lanes.push(Lane::Messages, event(n, 1), BOUND), Pushed::Queued);
             let lossy = lanes.lossy.iter().flat_map(|lossy| lossy.iter().flatten());
-            left.push(lossy.map(|event| event.frame.clone().websocket()[0]).collect::<Vec<_>>());
+            remaining
+                .push(lossy.map(|event| event.frame.clone().websocket()[0]).collect::<Vec<_>>());
         }
-        assert_eq!(left, [vec![2, 3, 5], vec![2, 3], vec![2], vec![]]);
+        assert_eq!(remaining, [vec![2, 3, 5], vec![2, 3], vec![2], vec![]]);
         assert_eq!(lanes.push(Lane::Messages, event(14, 1), BOUND), Pushed::Full);
         assert_eq!(lanes.push(Lane::Receipts, event(15, 1), BOUND), Pushed::Shed);
-        assert_eq!(order(&mut lanes), [10, 11, 12, 13]);
+        assert_eq!(drain(&mut lanes), [10, 11, 12, 13]);
     }
 
     #[test]
@@ -223,7 +224,7 @@ mod tests {
         assert_eq!(lanes.push(Lane::Typing, event(5, 1), BOUND), Pushed::Shed);
         assert_eq!(lanes.push(Lane::Presence, event(6, 1), BOUND), Pushed::Shed);
         assert_eq!(lanes.push(Lane::Receipts, event(7, 1), BOUND), Pushed::Queued);
-        assert_eq!(order(&mut lanes), [1, 7, 3, 4]);
+        assert_eq!(drain(&mut lanes), [1, 7, 3, 4]);
     }
 
     #[test]
@@ -241,6 +242,6 @@ mod tests {
             Pushed::Queued,
             "sheds by bytes"
         );
-        assert_eq!(order(&mut lanes), [4]);
+        assert_eq!(drain(&mut lanes), [4]);
     }
 }

@@ -58,20 +58,20 @@ impl Memory {
     }
 
     /// Wraps an encoded event, which is counted until the last outbox drops it.
-    pub(crate) fn keep(self: &Arc<Self>, event: Vec<u8>) -> Bytes {
-        struct Kept(Vec<u8>, Arc<Memory>);
-        impl AsRef<[u8]> for Kept {
+    pub(crate) fn track(self: &Arc<Self>, event: Vec<u8>) -> Bytes {
+        struct TrackedBytes(Vec<u8>, Arc<Memory>);
+        impl AsRef<[u8]> for TrackedBytes {
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }
         }
-        impl Drop for Kept {
+        impl Drop for TrackedBytes {
             fn drop(&mut self) {
                 self.1.used.fetch_sub(self.0.len(), Ordering::Relaxed);
             }
         }
         self.used.fetch_add(event.len(), Ordering::Relaxed);
-        Bytes::from_owner(Kept(event, self.clone()))
+        Bytes::from_owner(TrackedBytes(event, self.clone()))
     }
 
     /// Returns the number of bytes in use.
@@ -99,16 +99,18 @@ impl Account {
     }
 
     /// Records a change in an outbox's contents.
-    pub(super) fn change(&self, before: Load, now: Load) {
-        if before == now {
+    pub(super) fn update(&self, before: Load, after: Load) {
+        if before == after {
             return;
         }
         let overhead = |load: Load| load.events * size_of::<Queued>();
-        let all = |load: Load| load.bytes + overhead(load);
+        let total = |load: Load| load.bytes + overhead(load);
         // Wrapping addition also subtracts. The counters cannot underflow, because every amount was
         // added before.
-        self.memory.used.fetch_add(overhead(now).wrapping_sub(overhead(before)), Ordering::Relaxed);
-        self.user().fetch_add(all(now).wrapping_sub(all(before)), Ordering::Relaxed);
+        self.memory
+            .used
+            .fetch_add(overhead(after).wrapping_sub(overhead(before)), Ordering::Relaxed);
+        self.user().fetch_add(total(after).wrapping_sub(total(before)), Ordering::Relaxed);
     }
 
     fn user(&self) -> &AtomicUsize {
@@ -119,7 +121,7 @@ impl Account {
 #[cfg(test)]
 impl Account {
     /// Creates the account of the only user of a new budget.
-    pub(crate) fn alone(max: usize) -> Self {
+    pub(crate) fn standalone(max: usize) -> Self {
         let (tenant, user) = (wire::TenantId::new("t").unwrap(), wire::UserId::new("ann").unwrap());
         Memory::new(max, Arc::default()).account(&Actor { tenant, user, device: None })
     }
@@ -142,19 +144,19 @@ mod tests {
             memory.account(&Actor { tenant, user, device: None })
         };
         let (ann, bob) = (account("ann"), account("bob"));
-        let nothing = Load { events: 0, bytes: 0 };
-        let some = Load { events: 0, bytes: 9_000 };
-        ann.change(nothing, some);
+        let empty = Load { events: 0, bytes: 0 };
+        let loaded = Load { events: 0, bytes: 9_000 };
+        ann.update(empty, loaded);
         assert!(ann.has_room() && bob.has_room());
-        let event = memory.keep(vec![0; 80_000]);
+        let event = memory.track(vec![0; 80_000]);
         assert!(!ann.has_room() && bob.has_room(), "the heaviest user is limited first");
-        let rest = memory.keep(vec![0; 80_000]);
+        let rest = memory.track(vec![0; 80_000]);
         assert!(!bob.has_room(), "the budget is exhausted");
         drop((event.clone(), rest));
         assert!(!ann.has_room(), "one reference to the event remains");
         drop(event);
         assert!(ann.has_room());
-        ann.change(some, nothing);
+        ann.update(loaded, empty);
         assert_eq!((memory.used(), ann.user().load(Ordering::Relaxed)), (0, 0));
     }
 }

@@ -48,35 +48,35 @@ struct State {
     /// The subscriptions at the other regions that have a live edge.
     subscriptions: BTreeMap<RegionId, Subscription>,
     /// Notified when there is something to send to a region.
-    work: BTreeMap<RegionId, Arc<Notify>>,
+    wakeups: BTreeMap<RegionId, Arc<Notify>>,
 }
 
 impl HubService {
     pub(super) fn start(node: NodeId, world: Arc<World>, mesh: Mesh, tasks: &Tasks) -> Arc<Self> {
         let others = world.regions.iter().map(|region| region.id);
         let others: Vec<_> = others.filter(|region| *region != node.region).collect();
-        let work = others.iter().map(|region| (*region, Arc::default())).collect();
-        let state = Mutex::new(State { work, ..State::default() });
+        let wakeups = others.iter().map(|region| (*region, Arc::default())).collect();
+        let state = Mutex::new(State { wakeups, ..State::default() });
         let service = Arc::new(Self { node, world, mesh: mesh.clone(), state });
         for region in others {
-            let work = service.state.lock().work[&region].clone();
+            let wakeups = service.state.lock().wakeups[&region].clone();
             let client = Arc::new(RemoteRegion { region, service: service.clone() });
-            tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, client, work));
+            tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, client, wakeups));
         }
         tasks.spawn_until_stop("presence", service.clone().settle());
         service
     }
 
     /// Modifies the state and wakes the affected streams.
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
-        let changed = change(&mut state);
+        let result = change(&mut state);
         for stream in state.hub.take_touched() {
             if let Some(writer) = state.streams.get(&stream) {
                 writer.notify_one();
             }
         }
-        changed
+        result
     }
 
     /// Tracks whether this edge is the hub, and lets it report users as offline after [`SETTLE`].
@@ -86,17 +86,17 @@ impl HubService {
         loop {
             let hub = placement::hub_of(&self.mesh, &members.borrow_and_update(), region);
             if hub.as_ref() == Some(&self.node) {
-                let replaced = link::replaced(&self.mesh, members.clone(), region, &self.node);
+                let replaced = link::wait_replaced(&self.mesh, members.clone(), region, &self.node);
                 let serving = async {
                     tokio::time::sleep(SETTLE).await;
-                    self.change(|state| state.hub.settle(true));
+                    self.update(|state| state.hub.set_settled(true));
                     std::future::pending::<()>().await;
                 };
                 tokio::select! {
                     () = replaced => {}
                     () = serving => {}
                 }
-                self.change(|state| state.hub.settle(false));
+                self.update(|state| state.hub.set_settled(false));
             } else if let Ok(Err(_)) =
                 tokio::time::timeout(link::RECHECK_INTERVAL, members.changed()).await
             {
@@ -115,12 +115,12 @@ impl HubService {
         let stream = {
             let mut state = self.state.lock();
             // Each node has one stream, so a new one replaces the previous one.
-            if let Some(before) = state.latest.insert(peer.clone(), replaced.clone()) {
-                before.cancel();
+            if let Some(previous) = state.latest.insert(peer.clone(), replaced.clone()) {
+                previous.cancel();
             }
             state.last_stream_id += 1;
             let stream = StreamId(state.last_stream_id);
-            state.hub.begin(stream, peer.clone(), peer.region == self.node.region);
+            state.hub.add_stream(stream, peer.clone(), peer.region == self.node.region);
             state.streams.insert(stream, writer.clone());
             stream
         };
@@ -132,9 +132,9 @@ impl HubService {
             () = self.read(stream, &peer, receiver) => {}
             () = replaced.cancelled() => {}
         }
-        self.change(|state| {
+        self.update(|state| {
             state.streams.remove(&stream);
-            for user in state.hub.end(stream) {
+            for user in state.hub.end_stream(stream) {
                 state.unsubscribe(&user);
             }
         });
@@ -142,7 +142,7 @@ impl HubService {
         let died = members.wait_for(|members| !members.is_alive(&peer));
         let _ = tokio::time::timeout(RECONNECT_GRACE, died).await;
         if !keeps_stale_presence() {
-            self.change(|state| state.hub.forget(stream));
+            self.update(|state| state.hub.remove_stream(stream));
         }
     }
 
@@ -171,7 +171,7 @@ impl HubService {
     async fn read(&self, stream: StreamId, peer: &NodeId, mut receiver: Receiver) {
         while let Ok(Some(bytes)) = receiver.recv().await {
             match ToPresenceHub::from_bytes(&bytes) {
-                Ok(frame) => self.take(stream, peer, frame),
+                Ok(frame) => self.on_frame(stream, peer, frame),
                 Err(error) => {
                     tracing::warn!(%error, %peer, "malformed presence frame, closing the stream");
                     return;
@@ -180,19 +180,19 @@ impl HubService {
         }
     }
 
-    fn take(&self, stream: StreamId, peer: &NodeId, frame: ToPresenceHub) {
-        let may_know = |tenant: &TenantId| placement::may_know(&self.world, peer.region, tenant);
+    fn on_frame(&self, stream: StreamId, peer: &NodeId, frame: ToPresenceHub) {
+        let may_serve = |tenant: &TenantId| placement::may_serve(&self.world, peer.region, tenant);
         let is_local = peer.region == self.node.region;
-        self.change(|state| match frame {
+        self.update(|state| match frame {
             ToPresenceHub::Update { users, is_all, privacy } => {
                 // Apply the privacy settings before the presence is published.
-                for (at, privacy) in privacy {
-                    let local_entry = users.get(at as usize).filter(|_| is_local);
-                    if let Some((user, _)) = local_entry.filter(|(user, _)| may_know(&user.0)) {
-                        state.hub.allow(user, privacy);
+                for (index, privacy) in privacy {
+                    let local_entry = users.get(index as usize).filter(|_| is_local);
+                    if let Some((user, _)) = local_entry.filter(|(user, _)| may_serve(&user.0)) {
+                        state.hub.set_privacy(user, privacy);
                     }
                 }
-                for (user, presence) in users.into_iter().filter(|(user, _)| may_know(&user.0)) {
+                for (user, presence) in users.into_iter().filter(|(user, _)| may_serve(&user.0)) {
                     state.hub.report_local(stream, user, presence);
                 }
                 if is_all && !keeps_stale_presence() {
@@ -200,9 +200,9 @@ impl HubService {
                 }
             }
             ToPresenceHub::Watch { users } => {
-                let room = WATCHES_MAX.saturating_sub(state.hub.watched(stream));
+                let room = WATCHES_MAX.saturating_sub(state.hub.watch_count(stream));
                 for (number, user) in
-                    users.into_iter().filter(|(_, user)| may_know(&user.0)).take(room)
+                    users.into_iter().filter(|(_, user)| may_serve(&user.0)).take(room)
                 {
                     state.watch(&self.world, stream, number, user);
                 }
@@ -236,7 +236,7 @@ impl State {
             .subscriptions
             .keys()
             .copied()
-            .filter(|at| placement::may_know(world, *at, &user.0))
+            .filter(|at| placement::may_serve(world, *at, &user.0))
             .collect();
         if self.hub.watch(stream, number, user.clone(), regions.iter().copied()) {
             for region in regions {
@@ -248,7 +248,7 @@ impl State {
     fn subscribe(&mut self, region: RegionId, user: &conversation::presence::TenantUser) {
         if let Some(subscription) = self.subscriptions.get_mut(&region) {
             subscription.watch(user.clone());
-            self.work[&region].notify_one();
+            self.wakeups[&region].notify_one();
         }
     }
 
@@ -256,7 +256,7 @@ impl State {
     fn unsubscribe(&mut self, user: &conversation::presence::TenantUser) {
         for (region, subscription) in &mut self.subscriptions {
             subscription.unwatch(user);
-            self.work[region].notify_one();
+            self.wakeups[region].notify_one();
         }
     }
 }
@@ -270,15 +270,15 @@ struct RemoteRegion {
 impl link::HubClient for RemoteRegion {
     fn on_hub_lookup(&self, has_hub: bool) {
         let Self { region, service } = self;
-        service.change(|state| {
+        service.update(|state| {
             if !has_hub {
                 state.subscriptions.remove(region);
                 state.hub.region_down(*region);
             } else if !state.subscriptions.contains_key(region) {
                 state.subscriptions.insert(*region, Subscription::default());
-                let may_know =
-                    |tenant: &TenantId| placement::may_know(&service.world, *region, tenant);
-                for user in state.hub.region_up(*region, may_know) {
+                let may_serve =
+                    |tenant: &TenantId| placement::may_serve(&service.world, *region, tenant);
+                for user in state.hub.region_up(*region, may_serve) {
                     state.subscribe(*region, &user);
                 }
             }
@@ -298,16 +298,16 @@ impl link::HubClient for RemoteRegion {
             .lock()
             .subscriptions
             .get_mut(&self.region)
-            .and_then(Subscription::frame);
+            .and_then(Subscription::next_frame);
         frame.map(|frame| vec![frame]).ok_or(None)
     }
 
     fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
-        self.service.change(|state| {
+        self.service.update(|state| {
             let Some(subscription) = state.subscriptions.get(&self.region) else { return };
             for (number, privacy) in privacy {
                 if let Some(user) = subscription.user(number) {
-                    state.hub.allow(user, privacy);
+                    state.hub.set_privacy(user, privacy);
                 }
             }
             for (number, presence) in users {

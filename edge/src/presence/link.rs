@@ -28,7 +28,7 @@ pub(super) trait HubClient: Send + Sync + 'static {
     fn begin_stream(&self);
 
     /// Returns the frames to send now. If there are none, returns the longest time to wait for
-    /// `work`.
+    /// `wakeup`.
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>>;
 
     /// Handles presence and privacy updates, keyed by watch number.
@@ -40,7 +40,7 @@ pub(super) async fn run(
     mesh: Mesh,
     region: RegionId,
     client: Arc<impl HubClient>,
-    work: Arc<Notify>,
+    wakeup: Arc<Notify>,
 ) {
     let mut members = mesh.membership();
     let mut backoff = BACKOFF;
@@ -61,20 +61,20 @@ pub(super) async fn run(
             client.begin_stream();
             let (sender, receiver) = channel.split();
             tokio::select! {
-                () = write(&*client, &work, sender) => {}
+                () = write(&*client, &wakeup, sender) => {}
                 () = read(&*client, receiver, &mut backoff) => {}
             }
             tracing::debug!(%hub, "stream to the presence hub failed, reconnecting");
         };
         tokio::select! {
             () = serving => backoff.pause().await,
-            () = replaced(&mesh, members.clone(), region, &hub) => {}
+            () = wait_replaced(&mesh, members.clone(), region, &hub) => {}
         }
     }
 }
 
 /// Waits until `hub` is no longer the hub of the region.
-pub(super) async fn replaced(
+pub(super) async fn wait_replaced(
     mesh: &Mesh,
     mut members: watch::Receiver<Arc<Membership>>,
     region: RegionId,
@@ -87,7 +87,7 @@ pub(super) async fn replaced(
     }
 }
 
-async fn write(client: &impl HubClient, work: &Notify, mut sender: Sender) {
+async fn write(client: &impl HubClient, wakeup: &Notify, mut sender: Sender) {
     loop {
         match client.frames() {
             Ok(frames) => {
@@ -97,9 +97,9 @@ async fn write(client: &impl HubClient, work: &Notify, mut sender: Sender) {
                 tokio::time::sleep(SEND_INTERVAL).await;
             }
             Err(Some(due)) => {
-                let _ = tokio::time::timeout(due, work.notified()).await;
+                let _ = tokio::time::timeout(due, wakeup.notified()).await;
             }
-            Err(None) => work.notified().await,
+            Err(None) => wakeup.notified().await,
         }
     }
 }

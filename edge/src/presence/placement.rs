@@ -7,26 +7,27 @@ use wire::{NodeId, NodeRole, RegionId, TenantId};
 
 /// Returns whether a region's edges may serve a tenant, and so may know its users' presence.
 /// Checked before any presence is sent to or accepted from another node.
-pub(super) fn may_know(world: &World, region: RegionId, tenant: &TenantId) -> bool {
-    world.tenancy(tenant).is_some_and(|of| world.edge_serves(region, of.zone) == ServeDecision::Yes)
+pub(super) fn may_serve(world: &World, region: RegionId, tenant: &TenantId) -> bool {
+    world
+        .tenancy(tenant)
+        .is_some_and(|tenancy| world.edge_serves(region, tenancy.zone) == ServeDecision::Yes)
 }
 
 /// Returns the presence hub of a region, or `None` if the region has no live edge.
 pub(super) fn hub_of(mesh: &Mesh, members: &Membership, region: RegionId) -> Option<NodeId> {
-    longest_up(members, region, |node| !mesh.lacks(node, Feature::Presence))
+    longest_running(members, region, |node| !mesh.lacks_feature(node, Feature::Presence))
 }
 
 /// Picks the longest-running edge, preferring those that are not draining. A restart moves the hub
 /// only if the hub itself restarts.
-fn longest_up(
+fn longest_running(
     members: &Membership,
     region: RegionId,
-    can: impl Fn(&NodeId) -> bool,
+    is_eligible: impl Fn(&NodeId) -> bool,
 ) -> Option<NodeId> {
-    let edges = members
-        .nodes
-        .iter()
-        .filter(|(node, _)| (node.role, node.region) == (NodeRole::Edge, region) && can(node));
+    let edges = members.nodes.iter().filter(|(node, _)| {
+        (node.role, node.region) == (NodeRole::Edge, region) && is_eligible(node)
+    });
     let first = edges.min_by_key(|(node, state)| (state.draining, state.incarnation, *node));
     first.map(|(node, _)| node.clone())
 }
@@ -51,7 +52,8 @@ mod tests {
         add("r1/edge/4", 3, false);
         add("r2/edge/1", 1, false);
         let hub = |members: &Membership, region| {
-            let hub = longest_up(members, RegionId(region), |node| node.to_string() != "r1/edge/4");
+            let hub =
+                longest_running(members, RegionId(region), |node| node.to_string() != "r1/edge/4");
             hub.map(|node| node.to_string())
         };
         assert_eq!(hub(&members, 1).as_deref(), Some("r1/edge/3"));

@@ -42,8 +42,8 @@ impl Presences {
     /// Returns how long the state of a tenant's ended session is kept.
     pub(super) fn retention_ms(&self, tenant: &TenantId) -> u64 {
         let zone = self.world.zone_of(tenant);
-        let is_inside = zone.is_some_and(|zone| zone.regions.contains(&self.region));
-        if is_inside { RESUME_TTL_S * 1_000 } else { OUT_OF_ZONE_RETENTION_MS }
+        let is_in_zone = zone.is_some_and(|zone| zone.regions.contains(&self.region));
+        if is_in_zone { RESUME_TTL_S * 1_000 } else { OUT_OF_ZONE_RETENTION_MS }
     }
 
     /// Returns the device state for a ticket that this edge issued, whether or not its session is
@@ -51,7 +51,7 @@ impl Presences {
     pub(crate) fn hand_over(&self, ticket: &ResumeTicket) -> DevicePresence {
         let user = (ticket.tenant.clone(), ticket.user.clone());
         let mut state = self.state.lock();
-        let ended = state.ended.take(&user, ticket.number);
+        let ended = state.ended.take(&user, ticket.id);
         ended.or_else(|| state.device(&user, ticket.session)).unwrap_or_default()
     }
 
@@ -59,7 +59,7 @@ impl Presences {
     pub(crate) fn begin_resume(&self, session: &Session) {
         let mut state = self.state.lock();
         state.resuming.insert(session.number, Resuming::default());
-        state.devices.hold(&user_key(&session.actor), session.number, self.now_ms());
+        state.devices.hide(&user_key(&session.actor), session.number, self.now_ms());
     }
 
     /// Applies the previous session's device state.
@@ -70,7 +70,7 @@ impl Presences {
         let Some(resuming) = state.resuming.remove(&session.number) else {
             // The session has already ended. Keep the state for the session that resumes it.
             let expires_ms = now_ms + self.retention_ms(&session.actor.tenant);
-            return state.ended.keep(user, session.ticket, device, expires_ms);
+            return state.ended.insert(user, session.ticket, device, expires_ms);
         };
         if !resuming.has_set_state {
             // If the previous state is unknown, give the device as long as a new one to set its
@@ -84,6 +84,6 @@ impl Presences {
         // If the combined watches exceed the limit, only the new session's are kept.
         let new_users = state.watchers.watch(session, device.watches, now_ms).unwrap_or_default();
         new_users.into_iter().for_each(|user| state.subscription.watch(user));
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 }

@@ -91,11 +91,12 @@ impl Watchers {
         user: UserId,
         now_ms: u64,
     ) -> Option<TenantUser> {
-        let known = self.sessions.get(&session.number).map(|watcher| &watcher.users);
+        let watches = self.sessions.get(&session.number).map(|watcher| &watcher.users);
         let direct =
-            |known: &BTreeMap<_, Watch>| known.values().filter(|watch| watch.direct).count();
-        if known.is_some_and(|known| {
-            known.get(&user).is_some_and(|watch| watch.direct) || direct(known) >= PRESENCE_WATCHES
+            |watches: &BTreeMap<_, Watch>| watches.values().filter(|watch| watch.direct).count();
+        if watches.is_some_and(|watches| {
+            watches.get(&user).is_some_and(|watch| watch.direct)
+                || direct(watches) >= PRESENCE_WATCHES
         }) {
             return None;
         }
@@ -119,21 +120,21 @@ impl Watchers {
         let watcher =
             watcher.or_insert_with(|| Watcher { session: session.clone(), users: BTreeMap::new() });
         let is_new = !watcher.users.contains_key(&user);
-        let known = watcher.users.entry(user.clone()).or_default();
-        known.explicit |= watch.explicit;
-        known.direct |= watch.direct;
-        known.reply_due |= watch.reply_due;
-        let name = (session.actor.tenant.clone(), user);
-        let is_first = !self.users.contains_key(&name);
-        let watched = self.users.entry(name.clone()).or_default();
+        let entry = watcher.users.entry(user.clone()).or_default();
+        entry.explicit |= watch.explicit;
+        entry.direct |= watch.direct;
+        entry.reply_due |= watch.reply_due;
+        let key = (session.actor.tenant.clone(), user);
+        let is_first = !self.users.contains_key(&key);
+        let watched = self.users.entry(key.clone()).or_default();
         if is_new {
             watched.sessions.push(session.number);
         }
         if watched.presence.is_none() {
-            self.pending.push_back((now_ms, name.clone()));
+            self.pending.push_back((now_ms, key.clone()));
         }
-        watcher.notify(&name.1, watched, &mut None, self.bound);
-        is_first.then_some(name)
+        watcher.notify(&key.1, watched, &mut None, self.bound);
+        is_first.then_some(key)
     }
 
     /// Cancels an explicit watch. Returns the user if no local session watches them any more.
@@ -148,49 +149,49 @@ impl Watchers {
         if watcher.users.is_empty() {
             self.sessions.remove(&session.number);
         }
-        self.leave(session, user.clone())
+        self.remove_watcher(session, user.clone())
     }
 
     /// Removes a session. Returns the users that no local session watches any more.
     pub(super) fn end(&mut self, session: &Session) -> Vec<TenantUser> {
         let users = self.sessions.remove(&session.number).map(|watcher| watcher.users);
         let users = users.unwrap_or_default().into_keys();
-        users.filter_map(|user| self.leave(session, user)).collect()
+        users.filter_map(|user| self.remove_watcher(session, user)).collect()
     }
 
-    fn leave(&mut self, session: &Session, user: UserId) -> Option<TenantUser> {
-        let name = (session.actor.tenant.clone(), user);
-        let watched = self.users.get_mut(&name)?;
+    fn remove_watcher(&mut self, session: &Session, user: UserId) -> Option<TenantUser> {
+        let key = (session.actor.tenant.clone(), user);
+        let watched = self.users.get_mut(&key)?;
         watched.sessions.retain(|number| *number != session.number);
         let is_last = watched.sessions.is_empty();
         if is_last {
-            self.users.remove(&name);
+            self.users.remove(&key);
         }
-        is_last.then_some(name)
+        is_last.then_some(key)
     }
 
     /// Handles a presence update from the hub.
-    pub(super) fn on_changed(&mut self, name: &TenantUser, presence: Presence) {
-        self.change(name, |watched| watched.presence = Some(presence));
+    pub(super) fn on_changed(&mut self, key: &TenantUser, presence: Presence) {
+        self.update(key, |watched| watched.presence = Some(presence));
     }
 
     /// Handles a privacy update from the hub, unless a previous hub has sent a newer one.
-    pub(super) fn allow(&mut self, name: &TenantUser, privacy: Privacy) {
-        self.change(name, |watched| {
+    pub(super) fn set_privacy(&mut self, key: &TenantUser, privacy: Privacy) {
+        self.update(key, |watched| {
             if watched.privacy.since < privacy.since {
                 watched.privacy = privacy;
             }
         });
     }
 
-    fn change(&mut self, name: &TenantUser, change: impl FnOnce(&mut Watched)) {
+    fn update(&mut self, key: &TenantUser, change: impl FnOnce(&mut Watched)) {
         let Self { users, sessions, bound, .. } = self;
-        let Some(watched) = users.get_mut(name) else { return };
+        let Some(watched) = users.get_mut(key) else { return };
         change(watched);
         let mut frame = None;
         for number in &watched.sessions {
             if let Some(watcher) = sessions.get_mut(number) {
-                watcher.notify(&name.1, watched, &mut frame, *bound);
+                watcher.notify(&key.1, watched, &mut frame, *bound);
             }
         }
     }
@@ -203,15 +204,15 @@ impl Watchers {
     /// Reports users as offline if the hub has not responded in time.
     pub(super) fn tick(&mut self, now_ms: u64) {
         while self.pending.front().is_some_and(|(since, _)| since + HUB_TIMEOUT_MS <= now_ms) {
-            let Some((_, name)) = self.pending.pop_front() else { break };
-            if self.users.get(&name).is_some_and(|watched| watched.presence.is_none()) {
-                self.on_changed(&name, Presence::UNKNOWN);
+            let Some((_, key)) = self.pending.pop_front() else { break };
+            if self.users.get(&key).is_some_and(|watched| watched.presence.is_none()) {
+                self.on_changed(&key, Presence::UNKNOWN);
             }
         }
     }
 
     /// Resends all watched users to a session that has dropped updates.
-    pub(super) fn repeat(&mut self, session: &Session) {
+    pub(super) fn resend(&mut self, session: &Session) {
         self.refresh_all(session, |watch| watch.reply_due = true);
     }
 
@@ -220,9 +221,9 @@ impl Watchers {
         watcher.users.values_mut().for_each(change);
         let users: Vec<UserId> = watcher.users.keys().cloned().collect();
         for user in users {
-            let name = (session.actor.tenant.clone(), user);
-            if let Some(watched) = self.users.get(&name) {
-                watcher.notify(&name.1, watched, &mut None, self.bound);
+            let key = (session.actor.tenant.clone(), user);
+            if let Some(watched) = self.users.get(&key) {
+                watcher.notify(&key.1, watched, &mut None, self.bound);
             }
         }
     }
@@ -235,15 +236,15 @@ impl Watcher {
         let Some(watch) = self.users.get_mut(user) else { return };
         let privacy_settings = self.session.privacy_settings().unwrap_or_default();
         let viewer = (&self.session.actor.user, &*privacy_settings.privacy);
-        let now = people::shown(*presence, (user, privacy), viewer);
-        let before = std::mem::replace(&mut watch.last_sent, now);
+        let visible = people::visible_presence(*presence, (user, privacy), viewer);
+        let before = std::mem::replace(&mut watch.last_sent, visible);
         let is_reply_due = std::mem::take(&mut watch.reply_due);
-        if !is_reply_due && (before == now || before.is_offline() && now.is_offline()) {
+        if !is_reply_due && (before == visible || before.is_offline() && visible.is_offline()) {
             return;
         }
         let encoded = match frame {
-            Some((presence, encoded)) if *presence == now => encoded.clone(),
-            _ => frame.insert((now, encode(user, now))).1.clone(),
+            Some((presence, encoded)) if *presence == visible => encoded.clone(),
+            _ => frame.insert((visible, encode(user, visible))).1.clone(),
         };
         // Replies must not be dropped: the client gets one for each user that it requested.
         if is_reply_due {

@@ -19,22 +19,22 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until the edge stops. Each round republishes one stripe of the sessions, so a wiped cache
 /// is complete again after about half a minute.
 pub(crate) async fn run(region: Arc<Region>) {
-    let mut every = tokio::time::interval(SYNC_INTERVAL);
-    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(SYNC_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for round in 0.. {
-        every.tick().await;
+        ticker.tick().await;
 
-        let beats = region.zones.values().map(|zone| heartbeat(&region, zone));
-        let is_alone = join_all(beats).await.into_iter().all(|live_edges| live_edges < 2);
+        let heartbeats = region.zones.values().map(|zone| heartbeat(&region, zone));
+        let is_alone = join_all(heartbeats).await.into_iter().all(|live_edges| live_edges < 2);
         region.admission.rates.regional.set_alone(is_alone);
         region.publish_changes().await;
         let refreshed = region.sessions.stripe_sessions(round);
         let refreshed = refreshed.iter().filter(|session| session.outbox.closing().is_none());
         let refreshed = region.by_zone(refreshed.map(|session| region.entry_of(session)).collect());
-        let mut taken = region.taken_by_zone(region.admission.rates.regional.taken());
+        let mut usage = region.usage_by_zone(region.admission.rates.regional.drain_usage());
         let synced = region.zones.iter().map(|(id, zone)| {
-            let (refreshed, taken) = (refreshed.get(id), taken.remove(id).unwrap_or_default());
-            sync_zone(&region, zone, refreshed.map_or(&[][..], Vec::as_slice), taken)
+            let (refreshed, usage) = (refreshed.get(id), usage.remove(id).unwrap_or_default());
+            sync_zone(&region, zone, refreshed.map_or(&[][..], Vec::as_slice), usage)
         });
         join_all(synced).await;
     }
@@ -43,34 +43,34 @@ pub(crate) async fn run(region: Arc<Region>) {
 /// Sends a heartbeat, and closes the sessions whose device was removed at another edge. Returns the
 /// number of live edges.
 async fn heartbeat(region: &Region, zone: &Zone) -> usize {
-    let Ok(beat) = zone.state.beat(&region.run).await else {
+    let Ok(beat) = zone.state.heartbeat(&region.run).await else {
         *zone.live_edges.lock() = Arc::default();
         return 0;
     };
-    for number in beat.end {
+    for number in beat.to_end {
         if let Some(session) = region.sessions.find(number) {
             session.outbox.close(DEVICE_REMOVED);
         }
     }
-    let live_edges = beat.living.len();
-    *zone.live_edges.lock() = Arc::new(beat.living);
+    let live_edges = beat.live_runs.len();
+    *zone.live_edges.lock() = Arc::new(beat.live_runs);
     live_edges
 }
 
 /// Refreshes sessions and reports usage. After a failure, sessions are refreshed in a later round
 /// or expire, and the usage counts only locally.
-async fn sync_zone(region: &Region, zone: &Zone, refreshed: &[SessionEntry], taken: Vec<Usage>) {
+async fn sync_zone(region: &Region, zone: &Zone, refreshed: &[SessionEntry], usage: Vec<Usage>) {
     if !refreshed.is_empty() {
-        _ = zone.state.keep(refreshed).await;
+        _ = zone.state.register(refreshed).await;
     }
     let charges: Vec<_> =
-        taken.iter().filter_map(|taken| region.admission.rates.charge(taken)).collect();
+        usage.iter().filter_map(|usage| region.admission.rates.to_charge(usage)).collect();
     if charges.is_empty() {
         return;
     }
     if let Ok(waits) = zone.state.charge(&charges).await {
         for (charge, wait) in charges.into_iter().zip(waits) {
-            region.admission.rates.regional.refuse((charge.tenant, charge.user, charge.kind), wait);
+            region.admission.rates.regional.block((charge.tenant, charge.user, charge.kind), wait);
         }
     }
 }
@@ -111,11 +111,11 @@ impl Region {
         zones
     }
 
-    fn taken_by_zone(&self, all: Vec<Usage>) -> BTreeMap<ZoneId, Vec<Usage>> {
+    fn usage_by_zone(&self, all: Vec<Usage>) -> BTreeMap<ZoneId, Vec<Usage>> {
         let mut zones: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for taken in all {
-            if let Some(tenancy) = self.env.world.tenancy(&taken.key.0) {
-                zones.entry(tenancy.zone).or_default().push(taken);
+        for usage in all {
+            if let Some(tenancy) = self.env.world.tenancy(&usage.key.0) {
+                zones.entry(tenancy.zone).or_default().push(usage);
             }
         }
         zones
@@ -127,10 +127,10 @@ async fn publish_to_zone(
     (opened, ended): (Option<&Vec<SessionEntry>>, Option<&Vec<SessionEntry>>),
 ) -> Result<(), Unavailable> {
     if let Some(opened) = opened {
-        state.keep(opened).await?;
+        state.register(opened).await?;
     }
     if let Some(ended) = ended {
-        state.forget(ended).await?;
+        state.unregister(ended).await?;
     }
     Ok(())
 }

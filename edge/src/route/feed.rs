@@ -19,7 +19,7 @@ pub(crate) trait Feed: Send + Sync + Sized + 'static {
     /// Returns an empty set of effects.
     fn effects(&self) -> Self::Effects;
 
-    fn watch_answered(
+    fn on_watch_response(
         watches: &mut Self::Watches,
         rid: u64,
         result: Result<Answer, Refusal>,
@@ -28,7 +28,7 @@ pub(crate) trait Feed: Send + Sync + Sized + 'static {
 
     fn deliver(&self, watches: &mut Self::Watches, delivery: Delivery, effects: &mut Self::Effects);
 
-    fn signal(watches: &mut Self::Watches, signalled: SignalDelivery, effects: &mut Self::Effects);
+    fn signal(watches: &mut Self::Watches, delivery: SignalDelivery, effects: &mut Self::Effects);
 
     /// Runs the deferred work. The caller must not hold any lock.
     fn apply(self: &Arc<Self>, effects: Self::Effects);
@@ -36,7 +36,8 @@ pub(crate) trait Feed: Send + Sync + Sized + 'static {
 
 /// The conversations that this edge watches in one shard. Each link owns one instance.
 pub(crate) trait Watches: RelayWatches + Default + Send {
-    /// The state of one conversation, which follows the conversation when it moves to another shard.
+    /// The state of one conversation, which follows the conversation when it moves to another
+    /// shard.
     type Entry;
 
     /// Returns the number of watched conversations.
@@ -59,7 +60,7 @@ pub(crate) trait Watches: RelayWatches + Default + Send {
     fn postpone(&mut self, rid: u64);
 
     /// Watches a conversation again from its last delivered `ver`, because its watch was dropped.
-    fn lagged(&mut self, conversation: &ConversationId);
+    fn rewatch(&mut self, conversation: &ConversationId);
 
     /// Removes a conversation that has moved to another shard, with its subscribers.
     fn take(&mut self, conversation: &ConversationId) -> Option<Self::Entry>;
@@ -90,5 +91,5 @@ pub(crate) trait RelayWatches {
     fn frames_to_relay(&mut self, limit: usize) -> Vec<ToOwner>;
 
     /// Handles the relay's response to a watch.
-    fn relay_answered(&mut self, rid: u64, result: Result<Answer, Refusal>);
+    fn on_relay_response(&mut self, rid: u64, result: Result<Answer, Refusal>);
 }

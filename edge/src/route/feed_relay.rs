@@ -64,7 +64,7 @@ async fn serve<F: Feed>(
 ) {
     link.interest(F::Watches::begin_relay);
     while !link.interest(|interest| interest.has_frames_to_relay()) {
-        link.relay_work.notified().await;
+        link.relay_wakeup.notified().await;
     }
     let purpose = Purpose::Feed { shard: link.shard, owner: owner.clone() };
     let Ok(channel) = route.env.mesh.open(relay, purpose).await else { return };
@@ -79,7 +79,7 @@ async fn write<F: Feed>(link: &Link<F>, mut sender: Sender) {
     loop {
         let frames = link.interest(|interest| interest.frames_to_relay(FRAMES_PER_FLUSH));
         if frames.is_empty() {
-            link.relay_work.notified().await;
+            link.relay_wakeup.notified().await;
             continue;
         }
         if sender.send_all(frames.iter().map(ToOwner::to_bytes)).await.is_err() {
@@ -97,11 +97,11 @@ fn handle<F: Feed>(
 ) {
     match frame {
         FromOwner::Reply { rid, result } => {
-            link.interest(|interest| interest.relay_answered(rid, result));
+            link.interest(|interest| interest.on_relay_response(rid, result));
         }
         // Watch at the owner, which reports the new home.
         FromOwner::Moved { conversation, .. } => {
-            link.interest(|interest| interest.lagged(&conversation));
+            link.interest(|interest| interest.rewatch(&conversation));
         }
         FromOwner::Feed { .. }
         | FromOwner::Signal(_)

@@ -11,7 +11,7 @@ use wire::{ConversationId, ShardId};
 
 /// Above this size, entries of conversations that are not watched are evicted, and learned again on
 /// demand.
-pub(super) const KEPT_MAX: usize = 65_536;
+pub(super) const ENTRIES_MAX: usize = 65_536;
 
 #[derive(Debug, Default)]
 pub(crate) struct Homes {
@@ -25,7 +25,7 @@ impl Homes {
     }
 
     /// Records a home if it is valid and newer than the known one. Returns whether it was recorded.
-    pub(super) fn learn(&self, world: &World, conversation: ConversationId, home: Home) -> bool {
+    pub(super) fn update(&self, world: &World, conversation: ConversationId, home: Home) -> bool {
         let (origin, to) = (conversation.shard, home.shard);
         let is_valid =
             (origin.zone, origin.durability) == (to.zone, to.durability) && world.has_shard(&to);
@@ -38,11 +38,11 @@ impl Homes {
         is_newer
     }
 
-    /// Evicts the entries that are not wanted.
-    pub(super) fn evict_expired(&self, is_wanted: impl Fn(&ConversationId, &ShardId) -> bool) {
+    /// Evicts the entries that are not watched.
+    pub(super) fn evict_unwatched(&self, is_watched: impl Fn(&ConversationId, &ShardId) -> bool) {
         self.moved
             .write()
-            .retain(|conversation, placement| is_wanted(conversation, &placement.shard));
+            .retain(|conversation, placement| is_watched(conversation, &placement.shard));
     }
 
     pub(super) fn len(&self) -> usize {

@@ -14,7 +14,7 @@ pub(super) struct Latency {
 }
 
 impl Latency {
-    pub(super) fn to(home: String) -> Self {
+    pub(super) fn new(home: String) -> Self {
         Self {
             ack: metrics::histogram!("hearth_edge_ack_seconds", "home" => home.clone()),
             deliver: metrics::histogram!("hearth_edge_deliver_seconds", "home" => home),
@@ -25,20 +25,20 @@ impl Latency {
     pub(super) fn until_ack<F: FnOnce(Result<Answer, Refusal>)>(
         &self,
         started: Instant,
-        to: F,
+        reply: F,
     ) -> impl FnOnce(Result<Answer, Refusal>) + use<F> {
         let ack = self.ack.clone();
         move |result| {
             if result.is_ok() {
                 ack.record(started.elapsed());
             }
-            to(result);
+            reply(result);
         }
     }
 
     /// Records the delay since the owner's timestamp, which includes the clock skew between the
     /// nodes.
-    pub(super) fn arrived(&self, deliveries: &[Delivery], now_ms: u64) {
+    pub(super) fn record_deliveries(&self, deliveries: &[Delivery], now_ms: u64) {
         for Delivery { change, .. } in deliveries {
             if matches!(change.event, Event::Message(_)) {
                 self.deliver.record(Duration::from_millis(now_ms.saturating_sub(change.ts_ms)));

@@ -48,25 +48,25 @@ pub(crate) struct Link<F: Feed> {
     signals: Mutex<Outgoing>,
     owner: Mutex<Option<NodeId>>,
     /// Whether the core has responded on this stream, which shows that it really is the owner.
-    has_answered: AtomicBool,
+    has_responded: AtomicBool,
     /// Notified when there is something to send to the owner.
-    work: Notify,
+    wakeup: Notify,
     /// Notified when there is something to send to the feed relay.
-    pub(super) relay_work: Notify,
+    pub(super) relay_wakeup: Notify,
 }
 
 impl<F: Feed> Link<F> {
     pub(crate) fn new(shard: ShardId, home: String, requests_max: usize) -> Self {
         Self {
             shard,
-            latency: Latency::to(home),
+            latency: Latency::new(home),
             requests: Mutex::new(Requests::new(requests_max)),
             interest: Mutex::default(),
             signals: Mutex::default(),
             owner: Mutex::default(),
-            has_answered: AtomicBool::new(false),
-            work: Notify::new(),
-            relay_work: Notify::new(),
+            has_responded: AtomicBool::new(false),
+            wakeup: Notify::new(),
+            relay_wakeup: Notify::new(),
         }
     }
 
@@ -75,23 +75,23 @@ impl<F: Feed> Link<F> {
     }
 
     /// Completes a request with the owner's response.
-    pub(super) fn answered(&self, rid: u64, result: Result<Answer, Refusal>) {
+    pub(super) fn on_response(&self, rid: u64, result: Result<Answer, Refusal>) {
         if let Ok(answer) = &result
             && let Some(ver) = replicas::shown_ver(answer)
             && let Some(conversation) = self.requests().conversation(rid)
         {
             self.interest(|interest| interest.note_shown(&conversation, ver));
         }
-        let (to, others_wait) = self.requests().answered(rid);
-        if others_wait {
+        let (reply, has_queued) = self.requests().complete(rid);
+        if has_queued {
             self.wake();
         }
-        if let Some(to) = to {
-            to(result);
+        if let Some(reply) = reply {
+            reply(result);
         }
     }
 
-    /// Runs `work` on the watches, then wakes the writers that have frames to send.
+    /// Runs `wakeup` on the watches, then wakes the writers that have frames to send.
     pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
         let mut interest = self.interest.lock();
         let result = work(&mut interest);
@@ -101,7 +101,7 @@ impl<F: Feed> Link<F> {
             self.wake();
         }
         if to_relay {
-            self.relay_work.notify_one();
+            self.relay_wakeup.notify_one();
         }
         result
     }
@@ -112,7 +112,7 @@ impl<F: Feed> Link<F> {
 
     /// Wakes the writer.
     pub(crate) fn wake(&self) {
-        self.work.notify_one();
+        self.wakeup.notify_one();
     }
 
     pub(crate) fn status(&self) -> LinkStatus {
@@ -122,7 +122,7 @@ impl<F: Feed> Link<F> {
 
     /// Returns the region that serves the shard, if an owner is confirmed.
     pub(super) fn acting_region(&self) -> Option<RegionId> {
-        self.owner().filter(|_| self.has_answered.load(Relaxed)).map(|owner| owner.region)
+        self.owner().filter(|_| self.has_responded.load(Relaxed)).map(|owner| owner.region)
     }
 
     fn owner(&self) -> Option<NodeId> {
@@ -130,7 +130,7 @@ impl<F: Feed> Link<F> {
     }
 
     fn set_owner(&self, owner: Option<NodeId>) {
-        self.has_answered.store(false, Relaxed);
+        self.has_responded.store(false, Relaxed);
         *self.owner.lock() = owner;
     }
 
@@ -146,10 +146,10 @@ impl<F: Feed> Link<F> {
 
     /// Fails the requests whose deadline has passed.
     fn expire(&self) {
-        let expired = self.requests().expired(Instant::now());
-        for to in expired {
+        let expired = self.requests().take_expired(Instant::now());
+        for reply in expired {
             metrics::counter!("hearth_edge_home_unavailable_total").increment(1);
-            to(Err(unavailable()));
+            reply(Err(unavailable()));
         }
     }
 }
@@ -168,14 +168,14 @@ pub(super) async fn run<F: Feed>(
     mut placement: watch::Receiver<Arc<OwnerView>>,
 ) {
     let mut hint: Option<NodeId> = None;
-    let mut hints = 0;
+    let mut redirects = 0;
     let mut backoff = BACKOFF;
     loop {
         while !link.is_needed() {
-            link.work.notified().await;
+            link.wakeup.notified().await;
         }
-        let guess = placement.borrow_and_update().owner(&link.shard).cloned();
-        if let Some(owner) = hint.take().or(guess) {
+        let predicted = placement.borrow_and_update().owner(&link.shard).cloned();
+        if let Some(owner) = hint.take().or(predicted) {
             let opened = connect::open(&mesh, &placement, &owner, link.shard).await;
             if let Some(channel) = opened {
                 link.set_owner(Some(owner.clone()));
@@ -184,14 +184,14 @@ pub(super) async fn run<F: Feed>(
                 link.set_owner(None);
                 if served {
                     backoff.reset();
-                    hints = 0;
+                    redirects = 0;
                 }
                 if let StreamOutcome::EndedByOwner(StreamEnd::NotOwner { owner: Some(other) }) =
                     ended
                     && other != owner
-                    && hints < REDIRECTS_MAX
+                    && redirects < REDIRECTS_MAX
                 {
-                    hints += 1;
+                    redirects += 1;
                     hint = Some(other);
                     continue;
                 }
@@ -202,7 +202,7 @@ pub(super) async fn run<F: Feed>(
             () = backoff.pause() => {}
             _ = placement.changed() => {}
         }
-        hints = 0;
+        redirects = 0;
     }
 }
 
@@ -219,16 +219,16 @@ async fn serve<F: Feed>(
     link.signals().begin_stream();
     let ended = tokio::select! {
         () = write(route, link, sender) => StreamOutcome::Broken,
-        ended = read(route, link, receiver, &link.has_answered, handle) => ended,
+        ended = read(route, link, receiver, &link.has_responded, handle) => ended,
         () = feed_relay::run(route, link, owner, placement.clone()) => StreamOutcome::Broken,
         // The failure detector may be wrong. A live owner will accept the next stream.
-        () = connect::died(placement, owner) => StreamOutcome::Broken,
+        () = connect::wait_for_death(placement, owner) => StreamOutcome::Broken,
         () = expire(link) => StreamOutcome::Broken,
     };
     if let StreamOutcome::Broken = ended {
         tracing::debug!(shard = %link.shard, %owner, "stream to the shard owner failed, reconnecting");
     }
-    (ended, link.has_answered.load(Relaxed))
+    (ended, link.has_responded.load(Relaxed))
 }
 
 /// Writes queued frames in batches until the stream fails.
@@ -236,20 +236,20 @@ async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
     loop {
         let ((requests, refused), more) = {
             let mut requests = link.requests();
-            let unsent = requests.unsent(FRAMES_PER_FLUSH, |needs| sender.lacks(needs));
+            let unsent = requests.unsent(FRAMES_PER_FLUSH, |needs| sender.missing_feature(needs));
             (unsent, requests.has_unsent())
         };
-        for (to, feature) in refused {
-            to(Err(version::missing_feature(feature)));
+        for (reply, feature) in refused {
+            reply(Err(version::missing_feature(feature)));
         }
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));
-        let is_supported = sender.lacks(Some(Feature::Signals)).is_none();
+        let is_supported = sender.missing_feature(Some(Feature::Signals)).is_none();
         let with_receipts = !route.shedding.sheds(Work::Receipts);
         let signals = link.signals().take(Instant::now(), with_receipts);
         let signals: Vec<ToOwner> = signals.filter(|_| is_supported).collect();
         if requests.is_empty() && watches.is_empty() && signals.is_empty() && !more {
-            link.work.notified().await;
+            link.wakeup.notified().await;
             // Yield so that concurrent requests are sent in one packet.
             tokio::task::yield_now().await;
             continue;
@@ -281,7 +281,7 @@ pub(super) async fn read<F: Feed>(
         let Ok(Some(bytes)) = receiver.recv().await else { return StreamOutcome::Broken };
         let mut effects = feed.effects();
         let mut next = Some(bytes);
-        let mut left = FRAMES_PER_BATCH;
+        let mut remaining = FRAMES_PER_BATCH;
         let mut ended = None;
         while let Some(bytes) = next {
             match FromOwner::from_bytes(&bytes) {
@@ -295,8 +295,8 @@ pub(super) async fn read<F: Feed>(
                     ended = Some(StreamOutcome::Broken);
                 }
             }
-            left -= 1;
-            next = if left > 0 && ended.is_none() { receiver.try_recv() } else { None };
+            remaining -= 1;
+            next = if remaining > 0 && ended.is_none() { receiver.try_recv() } else { None };
         }
         // Apply the effects even if the stream has ended, because a paused session needs its
         // backfill.
@@ -315,12 +315,12 @@ pub(super) fn handle<F: Feed>(
     effects: &mut F::Effects,
 ) {
     match frame {
-        FromOwner::Reply { rid, result } if rid % 2 == 0 => link.answered(rid, result),
+        FromOwner::Reply { rid, result } if rid % 2 == 0 => link.on_response(rid, result),
         FromOwner::Reply { rid, result } => {
-            link.interest(|interest| F::watch_answered(interest, rid, result, effects))
+            link.interest(|interest| F::on_watch_response(interest, rid, result, effects))
         }
         FromOwner::Feed { deliveries } => {
-            link.latency.arrived(&deliveries, route.env.mesh.wall_clock().unix_ms());
+            link.latency.record_deliveries(&deliveries, route.env.mesh.wall_clock().unix_ms());
             link.interest(|interest| {
                 for delivery in deliveries {
                     feed.deliver(interest, delivery, effects);
@@ -328,13 +328,13 @@ pub(super) fn handle<F: Feed>(
             });
         }
         FromOwner::Moved { rid, conversation, placement } => {
-            route.moved(link, rid, conversation, placement)
+            route.on_moved(link, rid, conversation, placement)
         }
         FromOwner::Signal(signalled) => {
             link.interest(|interest| F::signal(interest, signalled, effects))
         }
         FromOwner::Lagged { conversation } => {
-            link.interest(|interest| interest.lagged(&conversation))
+            link.interest(|interest| interest.rewatch(&conversation))
         }
         FromOwner::Unsupported { kind } => {
             tracing::warn!(kind, shard = %link.shard, "the shard owner does not support a frame kind");
@@ -377,14 +377,14 @@ mod tests {
             n: 0,
         };
         let link = Link::<Dispatcher>::new(shard, "eu-west".into(), 8);
-        *link.interest.lock() = Interest::to_unwatch(shard);
+        *link.interest.lock() = Interest::with_unwatch(shard);
         assert!(!link.is_needed());
         assert_eq!(link.status().watched, 0);
         assert!(
-            link.work.notified().now_or_never().is_none(),
+            link.wakeup.notified().now_or_never().is_none(),
             "checking whether the link is needed must not wake it"
         );
         assert!(link.interest(|interest| interest.has_frames()));
-        assert!(link.work.notified().now_or_never().is_some(), "an open stream is woken");
+        assert!(link.wakeup.notified().now_or_never().is_some(), "an open stream is woken");
     }
 }

@@ -22,7 +22,7 @@ impl<F: Feed> Route<F> {
             return None;
         }
         let members = self.env.mesh.membership().borrow().clone();
-        let is_supported = |node: &&NodeId| !self.env.mesh.lacks(node, Feature::Replicas);
+        let is_supported = |node: &&NodeId| !self.env.mesh.lacks_feature(node, Feature::Replicas);
         let live = LiveNodes::new(members.nodes.keys().filter(is_supported).cloned());
         let regions = &self.env.world.zone(shard.zone)?.regions;
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);

@@ -48,45 +48,45 @@ impl Requests {
         &mut self,
         conversation: ConversationId,
         request: OwnerRequest,
-        to: Reply,
+        reply: Reply,
         deadline: Instant,
     ) -> Option<Reply> {
         if self.waiting.is_empty() && !self.window.is_full() {
             let frame = |rid| request.frame(rid, conversation);
-            return self.window.push(conversation, frame, to, Some(deadline)).err();
+            return self.window.push(conversation, frame, reply, Some(deadline)).err();
         }
         let requester = request.actor().map(requester);
         let request =
-            Request::new(conversation, &request.frame(0, conversation), to, Some(deadline));
-        self.wait(requester, request)
+            Request::new(conversation, &request.frame(0, conversation), reply, Some(deadline));
+        self.enqueue(requester, request)
     }
 
-    fn wait(&mut self, requester: Requester, request: Request<Reply>) -> Option<Reply> {
+    fn enqueue(&mut self, requester: Requester, request: Request<Reply>) -> Option<Reply> {
         let bytes = request.frame().len();
         self.waiting.push(requester.unzip(), request, bytes);
-        self.waiting.shed(|_| true).map(Request::into_taker)
+        self.waiting.shed(|_| true).map(Request::into_recipient)
     }
 
     /// Removes the unanswered requests of a conversation, in order.
     pub(super) fn take(&mut self, conversation: &ConversationId) -> Vec<Request<Reply>> {
         let mut taken = self.window.take(conversation);
-        taken.extend(self.waiting.take_out(|request| request.conversation() == conversation));
+        taken.extend(self.waiting.extract_if(|request| request.conversation() == conversation));
         taken
     }
 
     /// Adds a request from the conversation's previous shard. On overflow, returns the callback of
     /// the rejected request.
     #[must_use]
-    pub(super) fn push_again(&mut self, request: Request<Reply>) -> Option<Reply> {
+    pub(super) fn requeue(&mut self, request: Request<Reply>) -> Option<Reply> {
         if self.waiting.is_empty() && !self.window.is_full() {
-            return self.window.push_again(request).err();
+            return self.window.requeue(request).err();
         }
         let requester = match ToOwner::from_bytes(request.frame()) {
             Ok(ToOwner::Command { actor, .. }) => Some(requester(&actor)),
             Ok(ToOwner::Query { actor, .. }) => actor.as_ref().map(requester),
             Ok(_) | Err(_) => None,
         };
-        self.wait(requester, request)
+        self.enqueue(requester, request)
     }
 
     /// Marks all requests in flight for resending on a new stream.
@@ -99,17 +99,17 @@ impl Requests {
     pub(super) fn unsent(
         &mut self,
         max: usize,
-        lacks: impl Fn(Option<Feature>) -> Option<Feature>,
+        missing_feature: impl Fn(Option<Feature>) -> Option<Feature>,
     ) -> (Vec<Bytes>, Vec<(Reply, Feature)>) {
         while !self.window.is_full()
             && let Some(request) = self.waiting.pop()
         {
             // This cannot fail: the window has space, and the queue contains only requests.
-            let pushed = self.window.push_again(request);
+            let pushed = self.window.requeue(request);
             debug_assert!(pushed.is_ok());
         }
-        let refused = self.window.refused(max, lacks);
-        (self.window.unsent(max), refused)
+        let refused = self.window.take_unsupported(max, missing_feature);
+        (self.window.take_unsent(max), refused)
     }
 
     /// Returns whether any request can be sent now.
@@ -124,15 +124,15 @@ impl Requests {
 
     /// Removes an answered request. Returns its callback, if it is still pending, and whether other
     /// requests are queued.
-    pub(super) fn answered(&mut self, rid: u64) -> (Option<Reply>, bool) {
-        (self.window.answered(rid), !self.waiting.is_empty())
+    pub(super) fn complete(&mut self, rid: u64) -> (Option<Reply>, bool) {
+        (self.window.complete(rid), !self.waiting.is_empty())
     }
 
     /// Removes the requests whose deadline has passed.
-    pub(super) fn expired(&mut self, now: Instant) -> Vec<Reply> {
-        let mut expired = self.window.expired(now);
-        let waiting = self.waiting.take_out(|request| request.is_expired(now));
-        expired.extend(waiting.into_iter().map(Request::into_taker));
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<Reply> {
+        let mut expired = self.window.take_expired(now);
+        let waiting = self.waiting.extract_if(|request| request.is_expired(now));
+        expired.extend(waiting.into_iter().map(Request::into_recipient));
         expired
     }
 

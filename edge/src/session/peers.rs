@@ -29,15 +29,15 @@ const RETRY_PERIOD: Duration = Duration::from_secs(60);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
 
 /// The device state of a ticket's session, or the reason for rejecting the ticket.
-type Redeemed = Result<DevicePresence, Refusal>;
+type RedeemResult = Result<DevicePresence, Refusal>;
 
 /// Serves other edges for as long as the mesh runs.
 pub(crate) async fn serve(sessions: Arc<Sessions>) {
     while let Some((peer, purpose, channel)) = sessions.env.mesh.accept().await {
         match purpose {
             Purpose::Control => {
-                let answering = answer(sessions.clone(), peer, channel);
-                sessions.env.tasks.spawn_until_stop("peer", answering);
+                let task = serve_control(sessions.clone(), peer, channel);
+                sessions.env.tasks.spawn_until_stop("peer", task);
             }
             Purpose::Presence => {
                 let presences = sessions.presences.clone();
@@ -52,14 +52,15 @@ pub(crate) async fn serve(sessions: Arc<Sessions>) {
     }
 }
 
-async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
+async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
     let (mut sender, mut receiver) = channel.split();
     while let Ok(Some(bytes)) = receiver.recv().await {
-        let answer = match NodeRequest::from_bytes(&bytes) {
+        let reply = match NodeRequest::from_bytes(&bytes) {
             Ok(NodeRequest::EndSession { rid, session, user, tenant, ticket, made_ms }) => {
                 let edge = sessions.env.node.clone();
-                let ticket = ResumeTicket { tenant, user, edge, session, number: ticket, made_ms };
-                match end(&sessions, &peer, &ticket) {
+                let ticket =
+                    ResumeTicket { tenant, user, edge, session, id: ticket, issued_ms: made_ms };
+                match handle_end_session(&sessions, &peer, &ticket) {
                     Ok(device) => NodeReply::SessionEnded { rid, device },
                     Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
                 }
@@ -75,24 +76,24 @@ async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
                 return;
             }
         };
-        if sender.send(answer.to_bytes()).await.is_err() {
+        if sender.send(reply.to_bytes()).await.is_err() {
             return;
         }
     }
 }
 
-fn end(sessions: &Sessions, peer: &NodeId, ticket: &ResumeTicket) -> Redeemed {
+fn handle_end_session(sessions: &Sessions, peer: &NodeId, ticket: &ResumeTicket) -> RedeemResult {
     if peer.role != NodeRole::Edge {
         return Err(Refusal::new(ErrorCode::Forbidden, "only an edge may end a session"));
     }
-    let age_ms = unix_ms().saturating_add(CLOCK_SKEW_MS).checked_sub(ticket.made_ms);
+    let age_ms = unix_ms().saturating_add(CLOCK_SKEW_MS).checked_sub(ticket.issued_ms);
     if age_ms.is_none_or(|age_ms| age_ms > RESUME_TTL_S * 1_000 + 2 * CLOCK_SKEW_MS) {
         return Err(Refusal::new(
             ErrorCode::ResumeInvalid,
             "the ticket has expired or is dated in the future",
         ));
     }
-    end_here(sessions, ticket)
+    redeem_locally(sessions, ticket)
 }
 
 pub(crate) fn ticket_reused() -> Refusal {
@@ -100,11 +101,11 @@ pub(crate) fn ticket_reused() -> Refusal {
 }
 
 /// Redeems a ticket that this edge issued, and closes its session if that is still open.
-fn end_here(sessions: &Sessions, ticket: &ResumeTicket) -> Redeemed {
+fn redeem_locally(sessions: &Sessions, ticket: &ResumeTicket) -> RedeemResult {
     let device =
-        sessions.auth.used_tickets.take(ticket).then(|| sessions.presences.hand_over(ticket));
+        sessions.auth.used_tickets.redeem(ticket).then(|| sessions.presences.hand_over(ticket));
     let session = sessions.registry.find(ticket.session);
-    if let Some(session) = session.filter(|session| session.ticket == ticket.number) {
+    if let Some(session) = session.filter(|session| session.ticket == ticket.id) {
         session.outbox.close(RESUMED_ELSEWHERE);
     }
     device.ok_or_else(ticket_reused)
@@ -115,9 +116,9 @@ fn end_here(sessions: &Sessions, ticket: &ResumeTicket) -> Redeemed {
 pub(crate) async fn end_session(
     sessions: &Arc<Sessions>,
     ticket: &ResumeTicket,
-) -> Option<Redeemed> {
+) -> Option<RedeemResult> {
     if ticket.edge == sessions.env.node {
-        return Some(end_here(sessions, ticket));
+        return Some(redeem_locally(sessions, ticket));
     }
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, request_end(sessions, ticket)).await;
     if let Ok(Some(redeemed)) = response {
@@ -146,11 +147,12 @@ fn is_alive(sessions: &Sessions, ticket: &ResumeTicket) -> bool {
 }
 
 /// Makes one attempt. Returns `None` if there is no response.
-async fn request_end(sessions: &Sessions, ticket: &ResumeTicket) -> Option<Redeemed> {
+async fn request_end(sessions: &Sessions, ticket: &ResumeTicket) -> Option<RedeemResult> {
     if !is_alive(sessions, ticket) {
         return None;
     }
-    let ResumeTicket { tenant, user, edge, session, number, made_ms } = ticket.clone();
+    let ResumeTicket { tenant, user, edge, session, id: number, issued_ms: made_ms } =
+        ticket.clone();
     let channel = sessions.env.mesh.open(&edge, Purpose::Control).await.ok()?;
     let (mut sender, mut receiver) = channel.split();
     let request =

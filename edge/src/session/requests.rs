@@ -47,7 +47,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
     };
     // Amendments cost as much log space as messages, so they are charged as sends.
     if !matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. })
-        && let Err(refusal) = sessions.admission.rates.take(&session.actor, RequestKind::Frame)
+        && let Err(refusal) = sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)
     {
         let echo = Echo { re: id, ..Echo::default() };
         session.outbox.respond(frame::error(echo, refusal));
@@ -64,14 +64,14 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
                 client_msg_id: Some(client_msg_id.to_string()),
             };
             let command = UserCommand::Amend { client_msg_id, seq, amendment };
-            change(sessions, session, (echo, None), conversation, command);
+            submit_command(sessions, session, (echo, None), conversation, command);
         }
         RequestBody::Typing { conversation, active } => {
-            typing(sessions, session, id, conversation, active);
+            handle_typing(sessions, session, id, conversation, active);
         }
         RequestBody::Receipt { conversation, kind, seq } => {
             if check_signal(sessions, session, id, conversation) {
-                receipt(sessions, session, conversation, (kind, seq));
+                handle_receipt(sessions, session, conversation, (kind, seq));
             }
         }
         RequestBody::SetPresence(choice) => sessions.presences.set(session, choice.into()),
@@ -86,14 +86,14 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             return Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {
-            let why = "resume must be the first frame of a session";
+            let reason = "resume must be the first frame of a session";
             let echo = Echo { re: id, ..Echo::default() };
-            let refusal = Refusal::new(ErrorCode::ResumeInvalid, why);
+            let refusal = Refusal::new(ErrorCode::ResumeInvalid, reason);
             session.outbox.respond(frame::error(echo, refusal));
         }
         RequestBody::Resume { ticket, after } => {
             session.begin_requests(backfill::weight(after.len()));
-            session.outbox.settle(Settling::sync);
+            session.outbox.settle(Settling::on_sync);
             sessions.presences.begin_resume(session);
             let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
             sessions.env.tasks.spawn_until_stop("resume", resuming);
@@ -101,7 +101,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         }
         RequestBody::RenewToken { token } => {
             session.begin_requests(1);
-            let renewing = answer_renewal(sessions.clone(), session.clone(), id, token);
+            let renewing = handle_renewal(sessions.clone(), session.clone(), id, token);
             sessions.env.tasks.spawn_until_stop("renewal", session.queue_renewal(renewing));
         }
         RequestBody::Ping => {
@@ -124,10 +124,10 @@ fn check_signal(
     re: Option<String>,
     conversation: ConversationId,
 ) -> bool {
-    let to = session.clone();
+    let requester = session.clone();
     let reject = move |refusal| {
         let echo = Echo { re, conversation_id: Some(conversation.to_string()), ..Echo::default() };
-        to.outbox.respond(frame::error(echo, refusal));
+        requester.outbox.respond(frame::error(echo, refusal));
     };
     if let Err(refusal) = sessions.env.check_conversation(&session.actor.tenant, &conversation) {
         reject(refusal);
@@ -136,8 +136,8 @@ fn check_signal(
     // The home silently drops signals from non-members, so query it to give the client an error.
     if !session.is_attached(&conversation) {
         let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
-        let reply = Box::new(|answer: Result<Answer, Refusal>| {
-            if let Some(refusal) = answer.err().filter(|refusal| !refusal.code.is_retryable()) {
+        let reply = Box::new(|result: Result<Answer, Refusal>| {
+            if let Some(refusal) = result.err().filter(|refusal| !refusal.code.is_retryable()) {
                 reject(refusal);
             }
         });
@@ -157,24 +157,24 @@ fn watch_presence(
     users: Vec<UserId>,
 ) -> Result<(), Refusal> {
     for _ in 0..users.len() / PRESENCES_PER_FRAME {
-        sessions.admission.rates.take(&session.actor, RequestKind::Frame)?;
+        sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)?;
     }
     sessions.presences.watch(session, users)
 }
 
-fn receipt(
+fn handle_receipt(
     sessions: &Sessions,
     session: &Session,
     conversation: ConversationId,
     (kind, seq): (ReceiptKind, u64),
 ) {
-    session.sent_receipts().note(conversation, kind, seq);
+    session.sent_receipts().record(conversation, kind, seq);
     for signal in receipts::receipts(session, kind, seq) {
-        sessions.route.receipt((session.number, &session.named_actor()), conversation, signal);
+        sessions.route.receipt((session.number, &session.stable_actor()), conversation, signal);
     }
 }
 
-fn typing(
+fn handle_typing(
     sessions: &Sessions,
     session: &Arc<Session>,
     re: Option<String>,
@@ -190,7 +190,7 @@ fn typing(
 }
 
 /// Runs in its own task, because the token's key may have to be fetched.
-async fn answer_renewal(
+async fn handle_renewal(
     sessions: Arc<Sessions>,
     session: Arc<Session>,
     re: Option<String>,
@@ -210,7 +210,7 @@ async fn renew_token(
     session: &Session,
     token: &str,
 ) -> Result<TokenRenewedPayload, Refusal> {
-    let refused = |why: String| Refusal::new(ErrorCode::Unauthenticated, why);
+    let refused = |reason: String| Refusal::new(ErrorCode::Unauthenticated, reason);
     let claims = sessions.auth.issuers.verify(token, auth::Verifier::verify_identity).await;
     let claims = claims.map_err(|error| refused(error.to_string()))?;
     let actor = &session.actor;
@@ -239,19 +239,25 @@ fn send(
         client_msg_id: Some(draft.client_msg_id.to_string()),
     };
     let message_id = MessageId::derive(&conversation, &session.actor.user, &draft.client_msg_id);
-    change(sessions, session, (echo, Some(message_id)), conversation, UserCommand::Send(draft));
+    submit_command(
+        sessions,
+        session,
+        (echo, Some(message_id)),
+        conversation,
+        UserCommand::Send(draft),
+    );
 }
 
 /// Sends the home a command whose response is a `message.ack`.
-fn change(
+fn submit_command(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
     (echo, message_id): (Echo, Option<MessageId>),
     conversation: ConversationId,
     command: UserCommand,
 ) {
-    let counted = count_send(sessions, session);
-    let admitted = counted
+    let charged = charge_send(sessions, session);
+    let admitted = charged
         .and_then(|()| sessions.env.check_conversation(&session.actor.tenant, &conversation));
     if let Err(refusal) = admitted {
         session.outbox.respond(frame::error(echo, refusal));
@@ -303,16 +309,16 @@ async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversatio
 ///
 /// # Errors
 /// `rate_limited`, also until the retry delay of an earlier rejected message has passed.
-fn count_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
+fn charge_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
     let now_ms = sessions.env.now_ms();
     if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
-        return Err(rates::refused(Duration::from_millis(wait_ms), "send", "messages"));
+        return Err(rates::rate_limited(Duration::from_millis(wait_ms), "send", "messages"));
     }
-    let taken = sessions.admission.rates.take(&session.actor, RequestKind::Send);
-    if let Err(Refusal { retry_after_ms: Some(wait_ms), .. }) = &taken {
+    let result = sessions.admission.rates.acquire(&session.actor, RequestKind::Send);
+    if let Err(Refusal { retry_after_ms: Some(wait_ms), .. }) = &result {
         session.refuse_sends(now_ms, *wait_ms);
     }
-    taken
+    result
 }
 
 /// A message or amendment that awaits its acknowledgement.

@@ -27,14 +27,14 @@ use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
 /// Issues the resume ticket of a session.
-pub(super) fn ticket(sessions: &Sessions, session: &Session) -> String {
+pub(super) fn issue_ticket(sessions: &Sessions, session: &Session) -> String {
     sessions.auth.verifier().issue_resume(&ResumeTicket {
         tenant: session.actor.tenant.clone(),
         user: session.actor.user.clone(),
         edge: sessions.env.node.clone(),
         session: session.number,
-        number: session.ticket,
-        made_ms: unix_ms(),
+        id: session.ticket,
+        issued_ms: unix_ms(),
     })
 }
 
@@ -64,9 +64,9 @@ pub(super) async fn resume(
             session.outbox.respond(frame::error(echo, refusal));
             session.end_requests(backfill::weight(after.len()));
             // Give the client time to fall back to a `sync`.
-            session.outbox.settle(Settling::begin_again);
+            session.outbox.settle(Settling::cancel_sync);
             tokio::time::sleep(sessions.env.limits.settle).await;
-            session.outbox.settle(Settling::pass);
+            session.outbox.settle(Settling::stop_waiting);
         }
     }
 }
@@ -83,7 +83,7 @@ async fn redeem(
     session: &Session,
     ticket: &str,
 ) -> Result<DevicePresence, Refusal> {
-    let invalid = |why: String| Err(Refusal::new(ErrorCode::ResumeInvalid, why));
+    let invalid = |reason: String| Err(Refusal::new(ErrorCode::ResumeInvalid, reason));
     let ticket = match sessions.auth.verifier().verify_resume(ticket, unix_ms()) {
         Ok(ticket) => ticket,
         Err(error) => return invalid(format!("the ticket is not valid: {error}")),
@@ -91,12 +91,12 @@ async fn redeem(
     if (&ticket.tenant, &ticket.user) != (&session.actor.tenant, &session.actor.user) {
         return invalid("the ticket belongs to another user".to_owned());
     }
-    let answer = peers::end_session(sessions, &ticket).await;
-    answer.unwrap_or_else(|| {
+    let response = peers::end_session(sessions, &ticket).await;
+    response.unwrap_or_else(|| {
         sessions
             .auth
             .used_tickets
-            .take(&ticket)
+            .redeem(&ticket)
             .then(DevicePresence::default)
             .ok_or_else(peers::ticket_reused)
     })

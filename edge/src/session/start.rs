@@ -33,10 +33,10 @@ pub(super) async fn start(
     on_progress: ProgressCallback,
 ) {
     session.outbox.settle(|settling| *settling = Settling::begin());
-    let (held, mut attached) = mpsc::channel(1);
-    let guard = AttachGuard::new(held, on_progress);
-    let (sessions_of_task, session_of_task) = (sessions.clone(), session.clone());
-    sessions.env.tasks.spawn_until_stop("attach", attach(sessions_of_task, session_of_task, guard));
+    let (sender, mut attached) = mpsc::channel(1);
+    let guard = AttachGuard::new(sender, on_progress);
+    let (task_sessions, task_session) = (sessions.clone(), session.clone());
+    sessions.env.tasks.spawn_until_stop("attach", attach(task_sessions, task_session, guard));
     // The channel carries no value. It closes when the last guard is dropped.
     let attached = sessions.env.stop.run_until_cancelled(attached.recv());
     if tokio::time::timeout(sessions.env.limits.hello_wait, attached).await.is_err() {
@@ -50,32 +50,39 @@ pub(super) async fn start(
 /// ends.
 async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGuard) {
     let actor = &session.actor;
-    let Some(own) = sessions.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
+    let Some(user_stream) = sessions.env.world.user_stream_id(&actor.tenant, &actor.user) else {
+        return;
+    };
     let mut after = None;
     let mut is_first = true;
     while !session.outbox.is_closed() {
-        match page(&sessions, &session, own, after).await {
+        match inbox_page(&sessions, &session, user_stream, after).await {
             Ok((lines, next, head_ver)) => {
                 if std::mem::take(&mut is_first) {
-                    sessions.dispatcher.attach(&session, own, StartAt::After(head_ver), None);
+                    sessions.dispatcher.attach(
+                        &session,
+                        user_stream,
+                        StartAt::After(head_ver),
+                        None,
+                    );
                     sessions.dispatcher.read_settings(&session, Some(guard.clone()));
                     if head_ver == 0 {
                         register(&sessions, &session).await;
                     }
                 }
-                for line in lines {
-                    let (conversation, at_ver) = (line.conversation, line.at_ver);
+                for item in lines {
+                    let (conversation, at_ver) = (item.conversation, item.at_ver);
                     guard.report(AttachProgress::Member { conversation, at_ver });
-                    let from = StartAt::Now { at_ver: line.at_ver };
+                    let from = StartAt::Now { at_ver: item.at_ver };
                     sessions.dispatcher.attach(
                         &session,
-                        line.conversation,
+                        item.conversation,
                         from,
                         Some(guard.clone()),
                     );
                 }
                 if next.is_none() {
-                    guard.report(AttachProgress::Complete { stream: own, ver: head_ver });
+                    guard.report(AttachProgress::Complete { stream: user_stream, ver: head_ver });
                     return;
                 }
                 after = next;
@@ -103,15 +110,15 @@ async fn register(sessions: &Sessions, session: &Session) {
 
 type Page = (Vec<InboxItem>, Option<ConversationId>, u64);
 
-async fn page(
+async fn inbox_page(
     sessions: &Sessions,
     session: &Session,
-    own: ConversationId,
+    user_stream: ConversationId,
     after: Option<ConversationId>,
 ) -> Result<Page, Refusal> {
     match sessions
         .route
-        .query(own, Some(session.actor.clone()), Query::Inbox { after, limit: 0 })
+        .query(user_stream, Some(session.actor.clone()), Query::Inbox { after, limit: 0 })
         .await?
     {
         Answer::Inbox { lines, next, head_ver } => Ok((lines, next, head_ver)),
@@ -130,7 +137,7 @@ fn hello(sessions: &Sessions, session: &Session) -> Encoded {
         edge: sessions.env.node.to_string(),
         server_time_ms: unix_ms(),
         heartbeat_ms: u64::try_from(sessions.env.limits.heartbeat.as_millis()).unwrap_or(u64::MAX),
-        resume: resume::ticket(sessions, session),
+        resume: resume::issue_ticket(sessions, session),
         limits: HelloLimits {
             frame_bytes: limits::FRAME_BYTES as u64,
             body_bytes: limits::BODY_BYTES as u64,

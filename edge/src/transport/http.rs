@@ -18,7 +18,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conversation::delivery::Settling;
-use conversation::delivery::cursor::{CLOCKS_DIFFER_MS, ChangeAt, Cursor, Tracker};
+use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Tracker};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tasks::clock::unix_ms;
@@ -47,7 +47,7 @@ struct Reader {
     open: OpenSession,
     tracker: Tracker,
     /// The latest epoch of each conversation in which the client is behind.
-    terms: BTreeMap<ConversationId, Epoch>,
+    epochs: BTreeMap<ConversationId, Epoch>,
     /// Whether the catch-up is still in progress.
     is_behind: bool,
     /// Conversations that this request does not deliver. The cursor does not advance past their
@@ -82,7 +82,7 @@ enum Next {
 
 /// The fields of an event that determine its position.
 #[derive(Deserialize)]
-struct Head<'a> {
+struct EventHead<'a> {
     #[serde(borrow, rename = "type")]
     kind: Cow<'a, str>,
     conversation_id: Option<ConversationId>,
@@ -113,7 +113,7 @@ impl Reader {
         (device, presence): (Option<String>, Option<PresenceChoice>),
         from: Option<Cursor>,
     ) -> Result<Self, Refused> {
-        let claims = on_device(claims, device)?;
+        let claims = bind_device(claims, device)?;
         let permit = shared.admission.acquire_http_session()?;
         let starting = shared.sessions.admit(&actor_of(&claims)).await?;
         let open = OpenSession {
@@ -121,11 +121,11 @@ impl Reader {
             shared,
             _permit: permit,
         };
-        let begun_ms = unix_ms();
+        let started_ms = unix_ms();
         let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
         let recorded = progress.clone();
         let on_progress = move |progress| {
-            let (memberships, own) = &mut *recorded.lock();
+            let (memberships, user_stream) = &mut *recorded.lock();
             match progress {
                 AttachProgress::Member { conversation, at_ver } => {
                     memberships.entry(conversation).or_default().at_ver = at_ver;
@@ -133,7 +133,7 @@ impl Reader {
                 AttachProgress::Head { conversation, head } => {
                     memberships.entry(conversation).or_default().head = Some(head);
                 }
-                AttachProgress::Complete { stream, ver } => *own = Some((stream, ver)),
+                AttachProgress::Complete { stream, ver } => *user_stream = Some((stream, ver)),
             }
         };
         open.shared.sessions.begin(&open.session, starting, Arc::new(on_progress)).await;
@@ -141,21 +141,23 @@ impl Reader {
             open.shared.presences.set(&open.session, choice.into());
         }
         // Responses that arrive after this point are ignored.
-        let (memberships, own) = std::mem::take(&mut *progress.lock());
-        let Some(own) = own else {
+        let (memberships, user_stream) = std::mem::take(&mut *progress.lock());
+        let Some(user_stream) = user_stream else {
             let detail = "the user's home is not responding; retry later";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
         };
         let since_ms =
-            from.as_ref().map_or(begun_ms.saturating_sub(CLOCKS_DIFFER_MS), Cursor::since_ms);
-        let left = left::since(&open.shared, &open.session.actor.user, own, since_ms).await?;
-        let ends = left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.0)));
+            from.as_ref().map_or(started_ms.saturating_sub(CLOCK_SKEW_MS), Cursor::since_ms);
+        let left =
+            left::since(&open.shared, &open.session.actor.user, user_stream, since_ms).await?;
+        let leave_positions = left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.0)));
         let heads = memberships.iter().filter_map(|(id, it)| Some((*id, it.head?)));
-        let tracker = Tracker::begin(begun_ms, heads.clone().chain(ends), from.clone());
-        let terms = heads.map(|(id, head)| (id, head.epoch)).collect();
+        let tracker =
+            Tracker::begin(started_ms, heads.clone().chain(leave_positions), from.clone());
+        let epochs = heads.map(|(id, head)| (id, head.epoch)).collect();
         let unanswered = memberships.iter().filter(|(_, it)| it.head.is_none());
         let excluded = unanswered.map(|(id, _)| *id).collect();
-        let mut reader = Self { open, tracker, terms, is_behind: false, excluded };
+        let mut reader = Self { open, tracker, epochs, is_behind: false, excluded };
         for (id, leave) in left {
             match leave {
                 // The tracker drops the event if the client already has it.
@@ -178,12 +180,12 @@ impl Reader {
     ) -> Result<(), Refused> {
         let OpenSession { shared, session, .. } = &self.open;
         let Some(from) = from else {
-            self.terms.clear();
-            session.outbox.settle(Settling::pass);
+            self.epochs.clear();
+            session.outbox.settle(Settling::stop_waiting);
             return Ok(());
         };
-        let after = missing::after(shared, memberships, &from, &mut self.excluded).await?;
-        self.terms.retain(|conversation, _| after.contains_key(conversation));
+        let after = missing::sync_positions(shared, memberships, &from, &mut self.excluded).await?;
+        self.epochs.retain(|conversation, _| after.contains_key(conversation));
         shared.sessions.sync(session, None, after);
         self.is_behind = true;
         Ok(())
@@ -215,11 +217,11 @@ impl Reader {
             session.outbox.take(Bound::new(&shared.env.limits), 0, |next| taken = Some(next));
             let Some(taken) = taken else { return Poll::Pending };
             // Polling the session counts as activity.
-            session.note_alive(shared.env.now_ms());
+            session.mark_alive(shared.env.now_ms());
             match taken {
                 Outgoing::Ping => return Poll::Ready(Some(Next::Ping)),
                 Outgoing::Frame(frame) => {
-                    if let Some(event) = self.read(&frame) {
+                    if let Some(event) = self.process_frame(&frame) {
                         return Poll::Ready(Some(event));
                     }
                 }
@@ -228,10 +230,10 @@ impl Reader {
     }
 
     /// Advances the cursor past a frame, and returns the event unless the client should not get it.
-    fn read(&mut self, frame: &Encoded) -> Option<Next> {
+    fn process_frame(&mut self, frame: &Encoded) -> Option<Next> {
         let json = frame.json();
         let text = std::str::from_utf8(&json).ok()?;
-        let Head { kind, conversation_id, payload } = match serde_json::from_str(text) {
+        let EventHead { kind, conversation_id, payload } = match serde_json::from_str(text) {
             Ok(head) => head,
             Err(error) => {
                 tracing::error!(%error, "dropping an event whose envelope cannot be parsed");
@@ -251,8 +253,8 @@ impl Reader {
             }
             if let Some(ver) = ver {
                 // A `sync.reset` has no epoch, so use that of the conversation's head.
-                let term = || self.terms.get(&conversation).copied();
-                let epoch = epoch.map(Epoch).or_else(term).unwrap_or_default();
+                let head_epoch = || self.epochs.get(&conversation).copied();
+                let epoch = epoch.map(Epoch).or_else(head_epoch).unwrap_or_default();
                 let change = ChangeAt { ver, epoch, ts_ms: ts_ms.unwrap_or_else(unix_ms) };
                 if !self.tracker.send(&conversation, change) {
                     return None;
@@ -275,7 +277,7 @@ impl Reader {
 }
 
 /// Binds the claims to the requested device.
-fn on_device(claims: auth::Claims, device: Option<String>) -> Result<auth::Claims, Refused> {
+fn bind_device(claims: auth::Claims, device: Option<String>) -> Result<auth::Claims, Refused> {
     let device = device.map(DeviceId::new).transpose();
     let device = device.map_err(|error| Refused::bad_request(error.to_string()))?;
     match (&claims.device, device) {

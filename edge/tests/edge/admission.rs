@@ -7,7 +7,7 @@ use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
 use hearth_edge::Limits;
 use serde_json::json;
 
-use crate::harness::{Harness, now_ms, tenant, until, user};
+use crate::harness::{Harness, now_ms, tenant, user, wait_until};
 use crate::socket::{Client, http, raw};
 
 #[tokio::test]
@@ -18,10 +18,10 @@ async fn a_token_is_accepted_as_bearer_or_subprotocol_but_not_in_the_url() {
     let offer = format!("hearth.v1, hearth.token.{token}");
     let client = Client::open_with(edge, &[("sec-websocket-protocol", &offer)]).await.unwrap();
     assert_eq!(client.protocol.as_deref(), Some("hearth.v1"));
-    let answer = http(edge, "GET", &format!("/v1/stream?token={token}"), None, "").await;
-    assert_eq!((answer.status, &answer.body["code"]), (401, &json!("unauthenticated")));
-    let answer = http(edge, "GET", &format!("/v1/inbox?access_token={token}"), None, "").await;
-    assert_eq!(answer.status, 401);
+    let response = http(edge, "GET", &format!("/v1/stream?token={token}"), None, "").await;
+    assert_eq!((response.status, &response.body["code"]), (401, &json!("unauthenticated")));
+    let response = http(edge, "GET", &format!("/v1/inbox?access_token={token}"), None, "").await;
+    assert_eq!(response.status, 401);
 }
 
 #[tokio::test]
@@ -34,8 +34,8 @@ async fn an_invalid_token_is_rejected_with_its_code_before_the_upgrade() {
         ("", 401, "unauthenticated"),
         ("nonsense", 401, "unauthenticated"),
         (&format!("{head}.AAAA"), 401, "unauthenticated"),
-        (&harness.token_of("demo", "ann", 0), 401, "token_expired"),
-        (&harness.token_of("nobody", "ann", 60), 403, "forbidden"),
+        (&harness.tenant_token("demo", "ann", 0), 401, "token_expired"),
+        (&harness.tenant_token("nobody", "ann", 60), 403, "forbidden"),
     ] {
         let refused = Client::open(edge, token).await.err().expect("a refusal");
         assert_eq!(
@@ -52,11 +52,11 @@ async fn a_stream_token_can_only_open_a_stream() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
-    let answer =
+    let response =
         http(edge, "POST", "/v1/ws/token", Some(&token), r#"{"device_id":"phone-1"}"#).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
-    assert_eq!(answer.body["url"], format!("ws://{edge}/v1/stream"));
-    let stream_token = answer.body["token"].as_str().unwrap();
+    assert_eq!(response.status, 200, "{response:?}");
+    assert_eq!(response.body["url"], format!("ws://{edge}/v1/stream"));
+    let stream_token = response.body["token"].as_str().unwrap();
     let mut client = Client::open(edge, stream_token).await.unwrap();
     assert_eq!(client.next_of("hello").await["payload"]["device_id"], "phone-1");
     let again = Client::open(edge, stream_token).await.err().expect("a refusal");
@@ -77,7 +77,9 @@ async fn a_stream_token_can_only_open_a_stream() {
 async fn a_session_ends_when_its_token_expires() {
     let harness = Harness::start().await;
     let mut client =
-        Client::open(harness.edge.local_addr(), &harness.token_of("demo", "ann", 5)).await.unwrap();
+        Client::open(harness.edge.local_addr(), &harness.tenant_token("demo", "ann", 5))
+            .await
+            .unwrap();
     client.next_of("hello").await;
     assert_eq!(client.closed().await, Some(4001));
 }
@@ -85,11 +87,11 @@ async fn a_session_ends_when_its_token_expires() {
 #[tokio::test]
 async fn a_session_outlives_its_stream_token_but_not_its_identity_token() {
     let stream_token = Duration::from_secs(4);
-    let harness = Harness::with(Limits { stream_token, ..Limits::default() }).await;
+    let harness = Harness::with_limits(Limits { stream_token, ..Limits::default() }).await;
     let edge = harness.edge.local_addr();
-    let identity = harness.token_of("demo", "ann", 9);
-    let answer = http(edge, "POST", "/v1/ws/token", Some(&identity), "").await;
-    let token = answer.body["token"].as_str().unwrap();
+    let identity = harness.tenant_token("demo", "ann", 9);
+    let response = http(edge, "POST", "/v1/ws/token", Some(&identity), "").await;
+    let token = response.body["token"].as_str().unwrap();
     let mut client = Client::open(edge, token).await.unwrap();
     client.next_of("hello").await;
     loop {
@@ -108,7 +110,7 @@ async fn a_session_outlives_its_stream_token_but_not_its_identity_token() {
 async fn an_edge_outside_the_zone_returns_the_edges_inside_it() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
-    let token = harness.token_of("pinned", "ann", 60);
+    let token = harness.tenant_token("pinned", "ann", 60);
     let refused = Client::open(edge, &token).await.err().expect("a refusal");
     assert_eq!((refused.status, &refused.body["code"]), (421, &json!("wrong_zone")));
     assert_eq!(refused.body["alternatives"], json!(["http://there"]));
@@ -118,7 +120,7 @@ async fn an_edge_outside_the_zone_returns_the_edges_inside_it() {
 
 #[tokio::test]
 async fn a_full_edge_returns_retry_after() {
-    let harness = Harness::with(Limits { sessions: 1, ..Limits::default() }).await;
+    let harness = Harness::with_limits(Limits { sessions: 1, ..Limits::default() }).await;
     let _ann = harness.session("ann").await;
     let refused = Client::open(harness.edge.local_addr(), &harness.token("bob"))
         .await
@@ -131,9 +133,9 @@ async fn a_full_edge_returns_retry_after() {
 #[tokio::test]
 async fn a_plain_request_for_a_stream_gets_upgrade_required() {
     let harness = Harness::start().await;
-    let answer =
+    let response =
         http(harness.edge.local_addr(), "GET", "/v1/stream", Some(&harness.token("ann")), "").await;
-    assert_eq!((answer.status, &answer.body["code"]), (426, &json!("bad_request")));
+    assert_eq!((response.status, &response.body["code"]), (426, &json!("bad_request")));
 }
 
 #[tokio::test]
@@ -172,13 +174,14 @@ async fn a_draining_edge_sends_all_clients_to_other_edges() {
 #[tokio::test]
 async fn an_unresponsive_client_is_disconnected() {
     let harness =
-        Harness::with(Limits { heartbeat: Duration::from_secs(2), ..Limits::default() }).await;
-    let mut lively = harness.session("ann").await;
+        Harness::with_limits(Limits { heartbeat: Duration::from_secs(2), ..Limits::default() })
+            .await;
+    let mut responsive = harness.session("ann").await;
     let mut dead = harness.session("bob").await;
-    let answering = tokio::spawn(async move { lively.closed().await });
-    until("the unresponsive session has closed", || harness.edge.status().sessions == 1).await;
+    let responsive_task = tokio::spawn(async move { responsive.closed().await });
+    wait_until("the unresponsive session has closed", || harness.edge.status().sessions == 1).await;
     assert_eq!(dead.closed().await, Some(4008));
-    assert!(!answering.is_finished(), "a client that answers pings stays connected");
+    assert!(!responsive_task.is_finished(), "a client that answers pings stays connected");
 }
 
 #[tokio::test]
@@ -189,16 +192,16 @@ async fn silent_and_malformed_connections_do_not_exhaust_the_connection_limit() 
         http_connections: 2,
         ..Limits::default()
     };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let edge = harness.edge.local_addr();
     let silent: Vec<_> =
         futures_util::future::join_all((0..4).map(|_| net::Net::connect(&net::OsNet, edge))).await;
-    let answer = http(edge, "GET", "/nowhere", None, "").await;
-    assert_eq!(answer.status, 404);
+    let response = http(edge, "GET", "/nowhere", None, "").await;
+    assert_eq!(response.status, 404);
     drop(silent);
     let body = "POST /v1/groups HTTP/1.1\r\nhost: x\r\nauthorization: Bearer T\r\ncontent-length: 10\r\n\r\n{";
-    let answer = raw(edge, body.replace('T', &harness.token("ann")).as_bytes()).await;
-    assert_eq!(answer.status, 400);
+    let response = raw(edge, body.replace('T', &harness.token("ann")).as_bytes()).await;
+    assert_eq!(response.status, 400);
     assert_eq!(raw(edge, b"\x16\x03\x01 this is no HTTP\r\n\r\n").await.status, 400);
     let head = format!("GET / HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(100_000));
     assert_eq!(raw(edge, head.as_bytes()).await.status, 431);
@@ -211,16 +214,16 @@ async fn an_edge_that_stops_leaves_nothing_running() {
     harness.edge.stop(Duration::from_secs(5)).await;
     ann.next_of("goaway").await;
     assert_eq!(ann.closed().await, Some(1001));
-    until("all sessions have closed", || harness.edge.status().sessions == 0).await;
+    wait_until("all sessions have closed", || harness.edge.status().sessions == 0).await;
 }
 
 #[tokio::test]
 async fn replacing_keys_accepts_new_tokens_and_ends_sessions_of_the_old_keys() {
     let harness = Harness::start().await;
     let (edge, old) = (harness.edge.local_addr(), harness.token("ann"));
-    let mut before = harness.session("ann").await;
-    let early = http(edge, "POST", "/v1/ws/token", Some(&old), "").await;
-    let early = early.body["token"].as_str().unwrap().to_owned();
+    let mut old_session = harness.session("ann").await;
+    let old_stream_token = http(edge, "POST", "/v1/ws/token", Some(&old), "").await;
+    let old_stream_token = old_stream_token.body["token"].as_str().unwrap().to_owned();
     let issuer = DevIssuer::from_seed([9; 32]);
     let tenants = harness.world.tenants.iter().map(|tenant| tenant.id.clone()).collect();
     let (dev, stream) = (Some(issuer.public_key()), StreamKey::from_seed([8; 32]));
@@ -233,19 +236,19 @@ async fn replacing_keys_accepts_new_tokens_and_ends_sessions_of_the_old_keys() {
         .expect("a refusal");
     assert_eq!(refused.status, 401);
     let token = issuer.issue(&tenant("demo"), &user("bob"), None, 60, now_ms());
-    let mut after = Client::open(edge, &token).await.unwrap();
-    after.next_of("hello").await;
-    assert_eq!(before.closed().await, Some(4001));
-    let refused = Client::open(edge, &early).await.err().expect("a refusal");
+    let mut new_session = Client::open(edge, &token).await.unwrap();
+    new_session.next_of("hello").await;
+    assert_eq!(old_session.closed().await, Some(4001));
+    let refused = Client::open(edge, &old_stream_token).await.err().expect("a refusal");
     assert_eq!(refused.status, 401, "removing a key invalidates the stream tokens derived from it");
-    after.send(json!({"id": "p", "type": "ping"})).await;
-    assert_eq!(after.next_of("pong").await["re"], "p");
+    new_session.send(json!({"id": "p", "type": "ping"})).await;
+    assert_eq!(new_session.next_of("pong").await["re"], "p");
 }
 
 #[tokio::test]
 async fn a_session_has_a_maximum_lifetime_and_an_operator_can_end_it_earlier() {
     let harness =
-        Harness::with(Limits { session: Duration::from_secs(2), ..Limits::default() }).await;
+        Harness::with_limits(Limits { session: Duration::from_secs(2), ..Limits::default() }).await;
     assert_eq!(
         harness.session("ann").await.closed().await,
         Some(4001),

@@ -7,7 +7,7 @@ use hearth_edge::Limits;
 use net::{Net, OsNet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Harness, TIMEOUT, until};
+use crate::harness::{Harness, TIMEOUT, wait_until};
 use crate::socket::{Client, http};
 
 /// A TCP connection that the test reads and writes directly.
@@ -29,20 +29,23 @@ impl RawConnection {
     }
 
     async fn status(&mut self) -> u16 {
-        let mut answer = vec![0; 16 * 1024];
-        let n = tokio::time::timeout(TIMEOUT, self.0.read(&mut answer)).await.unwrap().unwrap();
-        let answer = String::from_utf8_lossy(&answer[..n]).into_owned();
-        answer.split(' ').nth(1).unwrap_or("0").parse().unwrap()
+        let mut response = vec![0; 16 * 1024];
+        let n = tokio::time::timeout(TIMEOUT, self.0.read(&mut response)).await.unwrap().unwrap();
+        let response = String::from_utf8_lossy(&response[..n]).into_owned();
+        response.split(' ').nth(1).unwrap_or("0").parse().unwrap()
     }
 
     /// Reads until the connection closes.
-    async fn rest(&mut self) -> String {
+    async fn read_to_end(&mut self) -> String {
         let mut all = Vec::new();
-        let mut piece = vec![0; 64 * 1024];
+        let mut chunk = vec![0; 64 * 1024];
         loop {
-            match tokio::time::timeout(TIMEOUT, self.0.read(&mut piece)).await.expect("its end") {
+            match tokio::time::timeout(TIMEOUT, self.0.read(&mut chunk))
+                .await
+                .expect("the connection closes")
+            {
                 Ok(0) | Err(_) => return String::from_utf8_lossy(&all).into_owned(),
-                Ok(n) => all.extend_from_slice(&piece[..n]),
+                Ok(n) => all.extend_from_slice(&chunk[..n]),
             }
         }
     }
@@ -59,44 +62,44 @@ async fn a_client_that_does_not_read_responses_is_disconnected() {
         http_pipelined: u32::MAX,
         ..Limits::default()
     };
-    let harness = Harness::with(limits).await;
-    let mut rude = RawConnection::open(harness.edge.local_addr()).await;
+    let harness = Harness::with_limits(limits).await;
+    let mut client = RawConnection::open(harness.edge.local_addr()).await;
     let requests = get("/v1/limits", &harness.token("ann")).repeat(100_000);
-    let sent = tokio::time::timeout(TIMEOUT, rude.0.write_all(requests.as_bytes())).await;
+    let sent = tokio::time::timeout(TIMEOUT, client.0.write_all(requests.as_bytes())).await;
     assert!(sent.expect("the edge closes the connection").is_err(), "the edge read all requests");
 }
 
 #[tokio::test]
 async fn pipelining_beyond_the_limit_closes_the_connection() {
     let harness = Harness::start().await;
-    let mut hasty = RawConnection::open(harness.edge.local_addr()).await;
+    let mut pipelining = RawConnection::open(harness.edge.local_addr()).await;
     let token = harness.token("ann");
-    hasty.send(&get("/v1/limits", &token).repeat(40)).await;
-    let answers = hasty.rest().await;
-    assert_eq!(answers.matches("HTTP/1.1 200").count(), 32);
-    assert_eq!(answers.matches("connection: close").count(), 1);
-    let mut calm = RawConnection::open(harness.edge.local_addr()).await;
+    pipelining.send(&get("/v1/limits", &token).repeat(40)).await;
+    let responses = pipelining.read_to_end().await;
+    assert_eq!(responses.matches("HTTP/1.1 200").count(), 32);
+    assert_eq!(responses.matches("connection: close").count(), 1);
+    let mut sequential = RawConnection::open(harness.edge.local_addr()).await;
     for _ in 0..40 {
-        assert_eq!(calm.get("/v1/limits", &token).await, 200);
+        assert_eq!(sequential.get("/v1/limits", &token).await, 200);
     }
 }
 
 #[tokio::test]
 async fn an_unauthenticated_connection_is_closed_after_the_request_limit() {
     let harness = Harness::start().await;
-    let mut stranger = RawConnection::open(harness.edge.local_addr()).await;
+    let mut anonymous = RawConnection::open(harness.edge.local_addr()).await;
     for _ in 0..31 {
-        assert_eq!(stranger.get("/v1/inbox", "none").await, 401);
+        assert_eq!(anonymous.get("/v1/inbox", "none").await, 401);
     }
-    stranger.send(&get("/v1/inbox", "none")).await;
-    let last = stranger.rest().await;
+    anonymous.send(&get("/v1/inbox", "none")).await;
+    let last = anonymous.read_to_end().await;
     assert!(last.starts_with("HTTP/1.1 401") && last.contains("connection: close"), "{last}");
 }
 
 #[tokio::test]
 async fn the_per_address_rate_limit_applies_only_to_unauthenticated_connections() {
     let limits = Limits { strangers_per_minute: 2, ..Limits::default() };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     for _ in 0..5 {
         assert_eq!(RawConnection::open(edge).await.get("/v1/limits", &token).await, 200);
@@ -107,30 +110,40 @@ async fn the_per_address_rate_limit_applies_only_to_unauthenticated_connections(
     }
     let mut third = RawConnection::open(edge).await;
     third.send(&get("/v1/limits", &token)).await;
-    let told = third.rest().await;
-    assert!(told.starts_with("HTTP/1.1 429") && told.contains("rate_limited"), "{told}");
-    assert!(told.contains("retry-after: 5") && told.contains("connection: close"), "{told}");
+    let response = third.read_to_end().await;
+    assert!(
+        response.starts_with("HTTP/1.1 429") && response.contains("rate_limited"),
+        "{response}"
+    );
+    assert!(
+        response.contains("retry-after: 5") && response.contains("connection: close"),
+        "{response}"
+    );
     drop(ann);
 }
 
 #[tokio::test]
 async fn connections_and_sessions_are_limited_per_address() {
     let limits = Limits { connections_per_address: 2, ..Limits::default() };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let edge = harness.edge.local_addr();
     let ann = harness.session("ann").await;
     let mut second = RawConnection::open(edge).await;
     assert_eq!(second.get("/nowhere", "none").await, 404);
-    assert_eq!(RawConnection::open(edge).await.rest().await, "", "the third connection is closed");
+    assert_eq!(
+        RawConnection::open(edge).await.read_to_end().await,
+        "",
+        "the third connection is closed"
+    );
     drop(ann);
-    until("the session has ended", || harness.edge.status().sessions == 0).await;
+    wait_until("the session has ended", || harness.edge.status().sessions == 0).await;
     // The socket closes shortly after the session ends.
     loop {
         let mut third = RawConnection::open(edge).await;
         let _ = third.0.write_all(get("/nowhere", "none").as_bytes()).await;
-        let mut answer = [0; 12];
-        if third.0.read_exact(&mut answer).await.is_ok() {
-            assert_eq!(&answer, b"HTTP/1.1 404");
+        let mut response = [0; 12];
+        if third.0.read_exact(&mut response).await.is_ok() {
+            assert_eq!(&response, b"HTTP/1.1 404");
             return;
         }
     }
@@ -139,31 +152,36 @@ async fn connections_and_sessions_are_limited_per_address() {
 #[tokio::test]
 async fn unauthenticated_connections_evict_each_other_but_not_users() {
     let limits = Limits { http_connections: 3, ..Limits::default() };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let (mut idle, mut busy) = (RawConnection::open(edge).await, RawConnection::open(edge).await);
     assert_eq!(idle.get("/v1/inbox", &token).await, 200);
-    harness.owner.homes().deaf = true;
-    let body = format!(r#"{{"conversation_id":"{tea}","client_msg_id":"m1","body":"hi"}}"#);
+    harness.owner.homes().ignore_commands = true;
+    let body = format!(r#"{{"conversation_id":"{group}","client_msg_id":"m1","body":"hi"}}"#);
     busy.send(&format!(
         "POST /v1/messages HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\n\
          content-length: {}\r\n\r\n{body}",
         body.len()
     ))
     .await;
-    until("the command has reached the owner", || !harness.owner.homes().commands.is_empty()).await;
-    let mut strangers = Vec::new();
+    wait_until("the command has reached the owner", || !harness.owner.homes().commands.is_empty())
+        .await;
+    let mut anonymous_clients = Vec::new();
     for _ in 0..10 {
-        strangers.push(RawConnection::open(edge).await);
+        anonymous_clients.push(RawConnection::open(edge).await);
     }
-    for stranger in &mut strangers[..9] {
-        assert_eq!(stranger.rest().await, "", "the oldest unauthenticated connection is evicted");
+    for anonymous in &mut anonymous_clients[..9] {
+        assert_eq!(
+            anonymous.read_to_end().await,
+            "",
+            "the oldest unauthenticated connection is evicted"
+        );
     }
-    assert_eq!(strangers[9].get("/nowhere", "none").await, 404);
+    assert_eq!(anonymous_clients[9].get("/nowhere", "none").await, 404);
     assert_eq!(idle.get("/v1/inbox", &token).await, 200, "an authenticated connection is kept");
-    harness.owner.homes().deaf = false;
+    harness.owner.homes().ignore_commands = false;
     harness.owner.homes().end_streams();
     assert_eq!(busy.status().await, 201);
 }
@@ -171,7 +189,7 @@ async fn unauthenticated_connections_evict_each_other_but_not_users() {
 #[tokio::test]
 async fn a_slow_body_is_accepted_and_a_stalled_one_times_out() {
     let limits = Limits { http_read: Duration::from_secs(1), ..Limits::default() };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let token = harness.token("ann");
     let body = format!(r#"{{"name":"tea"{}}}"#, " ".repeat(10_000));
     let head = format!(
@@ -181,9 +199,9 @@ async fn a_slow_body_is_accepted_and_a_stalled_one_times_out() {
     );
     let mut slow = RawConnection::open(harness.edge.local_addr()).await;
     slow.send(&head).await;
-    for piece in body.as_bytes().chunks(body.len().div_ceil(15)) {
+    for chunk in body.as_bytes().chunks(body.len().div_ceil(15)) {
         tokio::time::sleep(Duration::from_millis(150)).await;
-        slow.0.write_all(piece).await.unwrap();
+        slow.0.write_all(chunk).await.unwrap();
     }
     assert_eq!(slow.status().await, 201);
     let mut stalled = RawConnection::open(harness.edge.local_addr()).await;
@@ -200,11 +218,11 @@ async fn a_slow_request_head_and_an_idle_connection_time_out() {
         http_idle: Duration::from_secs(2),
         ..Limits::default()
     };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let edge = harness.edge.local_addr();
-    let mut drip = RawConnection::open(edge).await;
+    let mut slow = RawConnection::open(edge).await;
     let mut sent = 0;
-    while drip.0.write_all(b"GET / HTTP/1.1\r\nx: "[sent % 18..][..1].as_ref()).await.is_ok() {
+    while slow.0.write_all(b"GET / HTTP/1.1\r\nx: "[sent % 18..][..1].as_ref()).await.is_ok() {
         sent += 1;
         assert!(sent < 10_000, "the slow request head never timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -214,14 +232,14 @@ async fn a_slow_request_head_and_an_idle_connection_time_out() {
     // Longer than the timeout for a request head.
     tokio::time::sleep(Duration::from_millis(800)).await;
     assert_eq!(idle.get("/nowhere", "none").await, 404);
-    assert_eq!(idle.rest().await, "");
+    assert_eq!(idle.read_to_end().await, "");
     assert_eq!(http(edge, "GET", "/nowhere", None, "").await.status, 404);
 }
 
 #[tokio::test]
 async fn sessions_do_not_count_toward_the_http_connection_limit() {
     let limits = Limits { http_connections: 1, ..Limits::default() };
-    let harness = Harness::with(limits).await;
+    let harness = Harness::with_limits(limits).await;
     let mut sessions: Vec<Client> = Vec::new();
     for _ in 0..3 {
         sessions.push(harness.session("ann").await);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hearth_edge::Limits;
 use serde_json::json;
 
-use crate::harness::{Harness, until};
+use crate::harness::{Harness, wait_until};
 
 fn seq(frame: &serde_json::Value) -> u64 {
     frame["payload"]["seq"].as_u64().unwrap()
@@ -14,7 +14,7 @@ fn seq(frame: &serde_json::Value) -> u64 {
 #[tokio::test]
 async fn only_members_receive_messages_and_receive_them_in_order() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut sessions = vec![
         harness.session("ann").await,
         harness.session("bob").await,
@@ -22,7 +22,7 @@ async fn only_members_receive_messages_and_receive_them_in_order() {
     ];
     let mut eve = harness.session("eve").await;
     for n in 1..=50 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", group, &format!("m{n}"), "hi");
     }
     for session in &mut sessions {
         for n in 1..=50 {
@@ -38,9 +38,9 @@ async fn the_size_of_a_membership_event_does_not_grow_with_the_group() {
     let harness = Harness::start().await;
     let names: Vec<String> = (0..900).map(|n| format!("a-member-with-a-long-name-{n}")).collect();
     let members: Vec<&str> = names.iter().map(String::as_str).collect();
-    let tea = harness.group("ann", &members);
+    let group = harness.group("ann", &members);
     let mut ann = harness.session("ann").await;
-    harness.change("ann", tea, &["bob"], &[]);
+    harness.change_members("ann", group, &["bob"], &[]);
     let updated = ann.next_of("conversation.updated").await;
     assert_eq!(updated["payload"]["member_count"], 902);
     assert!(updated.to_string().len() < 512, "{updated}");
@@ -49,28 +49,28 @@ async fn the_size_of_a_membership_event_does_not_grow_with_the_group() {
 #[tokio::test]
 async fn added_removed_and_remaining_members_receive_membership_events() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
-    harness.send_message("ann", tea, "m1", "before");
-    harness.change("ann", tea, &["bob"], &[]);
+    harness.send_message("ann", group, "m1", "before");
+    harness.change_members("ann", group, &["bob"], &[]);
     let joined = bob.next_of("conversation.joined").await;
     assert_eq!((&joined["payload"]["ver"], &joined["payload"]["name"]), (&json!(3), &json!("tea")));
     assert_eq!(joined["payload"].get("members"), None);
-    let place = (&joined["payload"]["role"], &joined["payload"]["joined_seq"]);
-    assert_eq!(place, (&json!("member"), &json!(2)));
+    let membership = (&joined["payload"]["role"], &joined["payload"]["joined_seq"]);
+    assert_eq!(membership, (&json!("member"), &json!(2)));
     let updated = ann.next_of("conversation.updated").await;
-    let told = json!({"ver": 3, "epoch": 1, "by": "ann", "member_count": 2,
+    let expected = json!({"ver": 3, "epoch": 1, "by": "ann", "member_count": 2,
         "added": [{"user_id": "bob", "role": "member"}]});
-    assert_eq!(updated["payload"], told);
-    harness.send_message("ann", tea, "m2", "welcome");
+    assert_eq!(updated["payload"], expected);
+    harness.send_message("ann", group, "m2", "welcome");
     assert_eq!(seq(&bob.next_of("message.new").await), 2);
-    harness.change("ann", tea, &[], &["bob"]);
+    harness.change_members("ann", group, &[], &["bob"]);
     let left = bob.next_of("conversation.left").await;
     assert_eq!(left["payload"], json!({"ver": 5, "epoch": 1, "by": "ann"}));
-    harness.send_message("ann", tea, "m3", "gone");
-    harness.change("ann", tea, &["bob"], &[]);
+    harness.send_message("ann", group, "m3", "gone");
+    harness.change_members("ann", group, &["bob"], &[]);
     assert_eq!(bob.next_of("conversation.joined").await["payload"]["ver"], 7);
-    harness.send_message("ann", tea, "m4", "back");
+    harness.send_message("ann", group, "m4", "back");
     assert_eq!(
         seq(&bob.next_of("message.new").await),
         4,
@@ -83,10 +83,14 @@ async fn online_members_receive_a_new_conversation_with_all_its_messages() {
     let harness = Harness::start().await;
     let mut bob = harness.session("bob").await;
     for n in 0..5 {
-        let tea = harness.group("ann", &["bob"]);
-        harness.send_message("ann", tea, "m1", "at once");
-        harness.send_message("ann", tea, "m2", "and again");
-        assert_eq!(bob.next_of("conversation.joined").await["conversation_id"], json!(tea), "{n}");
+        let group = harness.group("ann", &["bob"]);
+        harness.send_message("ann", group, "m1", "at once");
+        harness.send_message("ann", group, "m2", "and again");
+        assert_eq!(
+            bob.next_of("conversation.joined").await["conversation_id"],
+            json!(group),
+            "{n}"
+        );
         assert_eq!(seq(&bob.next_of("message.new").await), 1);
         assert_eq!(seq(&bob.next_of("message.new").await), 2);
     }
@@ -95,14 +99,14 @@ async fn online_members_receive_a_new_conversation_with_all_its_messages() {
 #[tokio::test]
 async fn a_new_member_catches_up_on_a_conversation_that_the_edge_already_watches() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
-    harness.send_message("ann", tea, "m1", "one");
+    harness.send_message("ann", group, "m1", "one");
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
     let mut cid = harness.session("cid").await;
-    harness.change("ann", tea, &["cid"], &[]);
+    harness.change_members("ann", group, &["cid"], &[]);
     for n in 2..=30 {
-        harness.send_message("ann", tea, &format!("m{n}"), "more");
+        harness.send_message("ann", group, &format!("m{n}"), "more");
     }
     assert_eq!(cid.next_of("conversation.joined").await["payload"]["ver"], 3);
     for n in 2..=30 {
@@ -113,23 +117,23 @@ async fn a_new_member_catches_up_on_a_conversation_that_the_edge_already_watches
 #[tokio::test]
 async fn a_sync_returns_the_missing_messages_in_order_and_then_the_heads() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     for n in 1..=250 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", group, &format!("m{n}"), "hi");
     }
     let mut bob = harness.session("bob").await;
-    bob.sync(tea, 20).await;
+    bob.sync(group, 20).await;
     let (seqs, done) = bob.synced().await;
     assert_eq!(seqs, (21..=250).collect::<Vec<_>>());
     assert_eq!(
         (&done["re"], &done["payload"]["heads"]),
-        (&json!("sync"), &json!({tea.to_string(): 250}))
+        (&json!("sync"), &json!({group.to_string(): 250}))
     );
-    bob.sync(tea, 250).await;
+    bob.sync(group, 250).await;
     assert_eq!(bob.synced().await.0, Vec::<u64>::new());
-    bob.sync(tea, 9_999).await;
+    bob.sync(group, 9_999).await;
     assert_eq!(bob.synced().await.0, Vec::<u64>::new());
-    harness.send_message("ann", tea, "last", "live again");
+    harness.send_message("ann", group, "last", "live again");
     assert_eq!(seq(&bob.next_of("message.new").await), 251);
     bob.send(json!({"type": "sync", "payload": {"after": {}}})).await;
     assert_eq!(bob.next_of("sync.done").await["payload"]["heads"], json!({}));
@@ -138,42 +142,42 @@ async fn a_sync_returns_the_missing_messages_in_order_and_then_the_heads() {
 #[tokio::test]
 async fn a_sync_right_after_hello_under_load_has_no_gaps_or_duplicates() {
     let harness =
-        Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
-    let tea = harness.group("ann", &["bob"]);
+        Harness::with_limits(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let group = harness.group("ann", &["bob"]);
     for round in 0..5u64 {
         let total = (round + 1) * 300;
         let from = round * 300;
-        let talk = async {
+        let send = async {
             for n in from + 1..=total {
-                harness.send_message("ann", tea, &format!("m{n}"), "hi");
+                harness.send_message("ann", group, &format!("m{n}"), "hi");
                 if n % 7 == 0 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             }
         };
-        let listen = async {
+        let receive = async {
             let mut bob = harness.session("bob").await;
-            bob.sync(tea, from).await;
+            bob.sync(group, from).await;
             for n in from + 1..=total {
                 assert_eq!(seq(&bob.next_of("message.new").await), n);
             }
             bob.next_of("sync.done").await;
         };
-        tokio::join!(talk, listen);
+        tokio::join!(send, receive);
     }
 }
 
 #[tokio::test]
 async fn a_sync_fails_only_for_the_conversations_that_the_user_cannot_read() {
     let harness = Harness::start().await;
-    let (tea, secret) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
-    harness.send_message("ann", tea, "m1", "hi");
+    let (group, secret) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
+    harness.send_message("ann", group, "m1", "hi");
     let mut bob = harness.session("bob").await;
-    let mut nowhere = tea;
-    nowhere.unique = [9; 16];
-    let mut far = tea;
-    far.shard.n = 9_999;
-    let after = json!({tea.to_string(): 0, secret.to_string(): 0, nowhere.to_string(): 0, far.to_string(): 0});
+    let mut unknown = group;
+    unknown.unique = [9; 16];
+    let mut unknown_shard = group;
+    unknown_shard.shard.n = 9_999;
+    let after = json!({group.to_string(): 0, secret.to_string(): 0, unknown.to_string(): 0, unknown_shard.to_string(): 0});
     bob.send(json!({"id": "s", "type": "sync", "payload": {"after": after}})).await;
     let mut errors = Vec::new();
     for _ in 0..3 {
@@ -182,25 +186,25 @@ async fn a_sync_fails_only_for_the_conversations_that_the_user_cannot_read() {
         errors.push((error["conversation_id"].clone(), error["payload"]["code"].clone()));
     }
     for (conversation, code) in
-        [(secret, "not_a_member"), (nowhere, "not_found"), (far, "not_found")]
+        [(secret, "not_a_member"), (unknown, "not_found"), (unknown_shard, "not_found")]
     {
         assert!(errors.contains(&(json!(conversation), json!(code))), "{conversation}: {errors:?}");
     }
-    assert_eq!(bob.next_of("sync.done").await["payload"]["heads"], json!({tea.to_string(): 1}));
+    assert_eq!(bob.next_of("sync.done").await["payload"]["heads"], json!({group.to_string(): 1}));
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
 }
 
 #[tokio::test]
 async fn a_slow_reader_is_notified_that_it_is_behind_and_misses_nothing() {
     let limits = Limits { outbox_events: 8, outbox_bytes: 200_000, ..Limits::default() };
-    let harness = Harness::with(limits).await;
-    let tea = harness.group("ann", &["bob"]);
+    let harness = Harness::with_limits(limits).await;
+    let group = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
     bob.send(json!({"type": "ping"})).await;
     bob.next_of("pong").await;
     let long = "x".repeat(16_000);
     for n in 1..=800 {
-        harness.send_message("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", group, &format!("m{n}"), &long);
         if n % 50 == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -223,28 +227,28 @@ async fn a_slow_reader_is_notified_that_it_is_behind_and_misses_nothing() {
         }
     }
     assert!(behind > 0);
-    harness.send_message("ann", tea, "last", "live again");
+    harness.send_message("ann", group, "last", "live again");
     assert_eq!(seq(&bob.next_of("message.new").await), 801);
 }
 
 #[tokio::test]
 async fn a_membership_change_during_a_backfill_is_not_lost() {
     let limits = Limits { outbox_events: 4, outbox_bytes: 100_000, ..Limits::default() };
-    let harness = Harness::with(limits).await;
-    let tea = harness.group("ann", &["bob"]);
+    let harness = Harness::with_limits(limits).await;
+    let group = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
     let long = "x".repeat(16_000);
     for n in 1..=600 {
-        harness.send_message("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", group, &format!("m{n}"), &long);
         if n == 500 {
-            harness.change("ann", tea, &["cid"], &[]);
+            harness.change_members("ann", group, &["cid"], &[]);
         }
         if n % 50 == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
-    harness.change("ann", tea, &[], &["bob"]);
-    harness.send_message("ann", tea, "secret", "he must not read this");
+    harness.change_members("ann", group, &[], &["bob"]);
+    harness.send_message("ann", group, "secret", "he must not read this");
     let (mut last, mut updates) = (0, 0);
     loop {
         let frame = bob.next().await.unwrap();
@@ -268,45 +272,48 @@ async fn a_membership_change_during_a_backfill_is_not_lost() {
 async fn a_stalled_reader_is_disconnected() {
     let limits =
         Limits { stall: Duration::from_millis(1_500), outbox_events: 8, ..Limits::default() };
-    let harness = Harness::with(limits).await;
-    let tea = harness.group("ann", &["bob"]);
+    let harness = Harness::with_limits(limits).await;
+    let group = harness.group("ann", &["bob"]);
     let bob = harness.session("bob").await;
     let long = "x".repeat(16_000);
     for n in 1..=1_000 {
-        harness.send_message("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", group, &format!("m{n}"), &long);
     }
-    until("the stalled session has closed", || harness.edge.status().sessions == 0).await;
+    wait_until("the stalled session has closed", || harness.edge.status().sessions == 0).await;
     drop(bob);
 }
 
 #[tokio::test]
 async fn a_conversation_without_subscribers_is_unwatched_after_a_delay() {
     let harness =
-        Harness::with(Limits { linger: Duration::from_millis(100), ..Limits::default() }).await;
-    let tea = harness.group("ann", &["bob"]);
+        Harness::with_limits(Limits { linger: Duration::from_millis(100), ..Limits::default() })
+            .await;
+    let group = harness.group("ann", &["bob"]);
     let bob = harness.session("bob").await;
-    assert_eq!(harness.owner.homes().watchers(tea), 1);
+    assert_eq!(harness.owner.homes().watchers(group), 1);
     drop(bob);
-    until("the conversation is no longer watched", || harness.owner.homes().watchers(tea) == 0)
-        .await;
+    wait_until("the conversation is no longer watched", || {
+        harness.owner.homes().watchers(group) == 0
+    })
+    .await;
     let mut bob = harness.session("bob").await;
-    harness.send_message("ann", tea, "m1", "hi");
+    harness.send_message("ann", group, "m1", "hi");
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
 }
 
 #[tokio::test]
 async fn messages_lost_with_a_region_are_replaced_by_those_of_the_new_epoch() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let (mut bob, mut ann) = (harness.session("bob").await, harness.session("ann").await);
     for n in 1..=4 {
-        harness.send_message("ann", tea, &format!("m{n}"), "as it was");
+        harness.send_message("ann", group, &format!("m{n}"), "as it was");
         assert_eq!(seq(&bob.next_of("message.new").await), n);
     }
     // Keep only the group's creation and the first message.
-    harness.owner.homes().lose(tea, 2);
+    harness.owner.homes().lose_region(group, 2);
     for n in 1..=5 {
-        harness.send_message("ann", tea, &format!("n{n}"), "as it is");
+        harness.send_message("ann", group, &format!("n{n}"), "as it is");
     }
     for session in [&mut bob, &mut ann] {
         let mut frame = session.next_of("message.new").await;
@@ -326,35 +333,35 @@ async fn messages_lost_with_a_region_are_replaced_by_those_of_the_new_epoch() {
 #[tokio::test]
 async fn a_backfill_leaves_no_task_behind() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     for n in 1..=150 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", group, &format!("m{n}"), "hi");
     }
     let mut bob = harness.session("bob").await;
     for after in [0, 150, 40] {
-        bob.sync(tea, after).await;
+        bob.sync(group, after).await;
         bob.next_of("sync.done").await;
-        until("the backfill task has ended", || harness.edge.status().backfills == 0).await;
+        wait_until("the backfill task has ended", || harness.edge.status().backfills == 0).await;
     }
 }
 
 #[tokio::test]
 async fn a_frame_after_a_sync_does_not_let_live_events_overtake_the_response() {
     let harness =
-        Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
-    let tea = harness.group("ann", &["bob"]);
+        Harness::with_limits(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let group = harness.group("ann", &["bob"]);
     for n in 1..=40 {
-        harness.send_message("ann", tea, &format!("m{n}"), "before");
+        harness.send_message("ann", group, &format!("m{n}"), "before");
     }
     let mut bob = harness.session("bob").await;
     for n in 41..=60 {
-        harness.send_message("ann", tea, &format!("m{n}"), "live");
+        harness.send_message("ann", group, &format!("m{n}"), "live");
     }
     // Once a later message has been delivered to its sender, these messages are queued at the edge.
     let mut ann = harness.session("ann").await;
-    ann.send_message(tea, "seen", "seen").await;
+    ann.send_message(group, "seen", "seen").await;
     while seq(&ann.next_of("message.new").await) < 61 {}
-    let sync = json!({"id": "s", "type": "sync", "payload": {"after": {tea.to_string(): 10}}});
+    let sync = json!({"id": "s", "type": "sync", "payload": {"after": {group.to_string(): 10}}});
     bob.send_together([sync, json!({"id": "p", "type": "ping"})]).await;
     let (seqs, _) = bob.synced().await;
     assert_eq!(seqs, (11..=61).collect::<Vec<_>>());

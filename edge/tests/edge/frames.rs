@@ -34,24 +34,25 @@ async fn meta_is_delivered_byte_for_byte() {
     let meta = r#"{ "z":1180591620717411303424, "a" : [1.10,-0, 1e400,null],"z":"\u00e9" }"#;
     let expected = format!("\"meta\":{meta}");
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     let frame = format!(
-        r#"{{"type":"message.send","conversation_id":"{tea}","client_msg_id":"m1","payload":{{"meta":{meta},"body":"hi"}}}}"#
+        r#"{{"type":"message.send","conversation_id":"{group}","client_msg_id":"m1","payload":{{"meta":{meta},"body":"hi"}}}}"#
     );
     ann.stream.send(Message::text(frame)).await.unwrap();
     for client in [&mut ann, &mut bob] {
         let text = client.text_of("message.new").await;
         assert!(text.contains(&expected), "{text}");
     }
-    let post =
-        format!(r#"{{"meta":{meta},"body":"hi","conversation_id":"{tea}","client_msg_id":"m2"}}"#);
+    let post = format!(
+        r#"{{"meta":{meta},"body":"hi","conversation_id":"{group}","client_msg_id":"m2"}}"#
+    );
     let (edge, token) = (harness.edge.local_addr(), harness.token("bob"));
     let sent = http(edge, "POST", "/v1/messages", Some(&token), &post).await;
     assert_eq!((sent.status, &sent.body["seq"]), (201, &json!(2)), "{}", sent.text);
     let text = ann.text_of("message.new").await;
     assert!(text.contains(&expected), "{text}");
-    let path = format!("/v1/conversations/{tea}/messages");
+    let path = format!("/v1/conversations/{group}/messages");
     let page = http(edge, "GET", &path, Some(&token), "").await.text;
     assert_eq!(page.matches(&expected).count(), 2, "{page}");
 }
@@ -59,12 +60,12 @@ async fn meta_is_delivered_byte_for_byte() {
 #[tokio::test]
 async fn a_send_is_acknowledged_and_delivered_as_an_event() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
-    ann.send_message(tea, "m1", "hi").await;
+    ann.send_message(group, "m1", "hi").await;
     let ack = ann.next_of("message.ack").await;
     assert_eq!((&ack["re"], &ack["client_msg_id"]), (&json!("m1"), &json!("m1")));
-    assert_eq!(ack["conversation_id"], json!(tea));
+    assert_eq!(ack["conversation_id"], json!(group));
     assert_eq!((&ack["payload"]["seq"], &ack["payload"]["duplicate"]), (&json!(1), &json!(false)));
     assert_eq!(ack["payload"]["durability"], "region");
     for client in [&mut ann, &mut bob] {
@@ -75,9 +76,9 @@ async fn a_send_is_acknowledged_and_delivered_as_an_event() {
             (&json!("ann"), &json!("hi"))
         );
     }
-    ann.send_message(tea, "m1", "hi").await;
+    ann.send_message(group, "m1", "hi").await;
     assert_eq!(ann.next_of("message.ack").await["payload"]["duplicate"], true);
-    ann.send_message(tea, "m1", "something else").await;
+    ann.send_message(group, "m1", "something else").await;
     let error = ann.next_of("error").await;
     assert_eq!(
         (&error["payload"]["code"], &error["client_msg_id"]),
@@ -107,7 +108,7 @@ async fn ping_returns_pong_and_unknown_types_return_an_error() {
 #[tokio::test]
 async fn the_error_for_a_bad_frame_echoes_its_ids_and_keeps_the_session_open() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
     let foreign = harness
         .world
@@ -115,15 +116,15 @@ async fn the_error_for_a_bad_frame_echoes_its_ids_and_keeps_the_session_open() {
         .unwrap();
     for (frame, code) in [
         (
-            json!({"id": "x", "type": "message.send", "conversation_id": tea, "client_msg_id": "c", "payload": {}}),
+            json!({"id": "x", "type": "message.send", "conversation_id": group, "client_msg_id": "c", "payload": {}}),
             "bad_frame",
         ),
         (
-            json!({"id": "x", "type": "message.send", "conversation_id": tea, "client_msg_id": "c", "payload": {"body": ""}}),
+            json!({"id": "x", "type": "message.send", "conversation_id": group, "client_msg_id": "c", "payload": {"body": ""}}),
             "bad_request",
         ),
         (
-            json!({"id": "x", "type": "message.send", "conversation_id": tea, "client_msg_id": "c",
+            json!({"id": "x", "type": "message.send", "conversation_id": group, "client_msg_id": "c",
                 "payload": {"body": "x".repeat(16_385)}}),
             "too_large",
         ),
@@ -144,7 +145,7 @@ async fn the_error_for_a_bad_frame_echoes_its_ids_and_keeps_the_session_open() {
         assert_eq!(error["client_msg_id"], frame["client_msg_id"]);
         assert_eq!(error["conversation_id"], frame["conversation_id"]);
     }
-    ann.send_message(tea, "m", "alive").await;
+    ann.send_message(group, "m", "alive").await;
     ann.next_of("message.ack").await;
 }
 
@@ -219,13 +220,13 @@ async fn a_close_is_echoed_and_a_ping_answered() {
     assert_eq!(pong, Message::Pong("x".into()));
     ann.stream.send(Message::Close(None)).await.unwrap();
     assert_eq!(ann.closed().await, None);
-    crate::harness::until("the session is gone", || harness.edge.status().sessions == 0).await;
+    crate::harness::wait_until("the session is gone", || harness.edge.status().sessions == 0).await;
 }
 
 #[test]
 fn arbitrary_text_frames_get_a_response_and_never_cause_a_panic() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let harness = runtime.block_on(Harness::with(hearth_edge::Limits {
+    let harness = runtime.block_on(Harness::with_limits(hearth_edge::Limits {
         bad_frames: u32::MAX,
         ..hearth_edge::Limits::default()
     }));
@@ -238,11 +239,11 @@ fn arbitrary_text_frames_get_a_response_and_never_cause_a_panic() {
                 ann.stream.send(Message::text(frame)).await.unwrap();
             }
             ann.send(json!({"id": "end", "type": "ping"})).await;
-            let mut answers = 0;
+            let mut errors = 0;
             while ann.next().await.unwrap()["type"] == "error" {
-                answers += 1;
+                errors += 1;
             }
-            assert_eq!(answers, 2);
+            assert_eq!(errors, 2);
         });
     });
 }

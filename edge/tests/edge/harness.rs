@@ -75,7 +75,7 @@ pub(crate) struct Harness {
     mesh: Mesh,
 }
 
-/// See [`Harness::edge_elsewhere`].
+/// See [`Harness::remote_edge`].
 pub(crate) struct RemoteEdge {
     pub(crate) edge: Edge,
     mesh: Mesh,
@@ -105,25 +105,28 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// Waits until the condition holds. Panics after [`TIMEOUT`].
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) async fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
     let wait = async {
-        while !is_so() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(TIMEOUT, wait)
         .await
-        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+        .unwrap_or_else(|_| panic!("timed out waiting until {description}"));
 }
 
 /// Starts a mesh node with `others` as its peers.
-fn join(ca: &MeshCa, name: &str, others: &[Mesh]) -> Mesh {
+fn join_mesh(ca: &MeshCa, name: &str, others: &[Mesh]) -> Mesh {
     let node: NodeId = name.parse().unwrap();
     let identity = ca.issue(&node).unwrap();
-    let any = "127.0.0.1:0".parse().unwrap();
+    let bind_addr = "127.0.0.1:0".parse().unwrap();
     let peers = others.iter().map(|other| (other.node().clone(), other.local_addr())).collect();
-    Mesh::start(MeshOptions { peers, ..MeshOptions::new(node, identity, any, Arc::new(OsNet)) })
-        .unwrap()
+    Mesh::start(MeshOptions {
+        peers,
+        ..MeshOptions::new(node, identity, bind_addr, Arc::new(OsNet))
+    })
+    .unwrap()
 }
 
 async fn start(
@@ -141,7 +144,7 @@ async fn start(
     };
     let listener = OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let public_url = format!("http://{}", listener.local_addr().unwrap());
-    let site = EdgeContext {
+    let context = EdgeContext {
         node: mesh.node().clone(),
         world: world.clone(),
         mesh: mesh.clone(),
@@ -162,31 +165,31 @@ async fn start(
         regional: regional.clone(),
         limits,
     };
-    Edge::start(site, options).unwrap()
+    Edge::start(context, options).unwrap()
 }
 
 impl Harness {
     pub(crate) async fn start() -> Self {
-        Self::with(Limits::default()).await
+        Self::with_limits(Limits::default()).await
     }
 
     /// Starts the harness with custom limits, so that a test can reach them.
-    pub(crate) async fn with(limits: Limits) -> Self {
-        Self::serving(limits, None).await
+    pub(crate) async fn with_limits(limits: Limits) -> Self {
+        Self::with_tls(limits, None).await
     }
 
     /// Starts the harness with custom limits and optional TLS.
-    pub(crate) async fn serving(limits: Limits, tls: Option<Tls>) -> Self {
-        Self::behind(limits, tls, Proxies::default()).await
+    pub(crate) async fn with_tls(limits: Limits, tls: Option<Tls>) -> Self {
+        Self::with_proxies(limits, tls, Proxies::default()).await
     }
 
     /// Starts the harness with custom limits, optional TLS and trusted proxies.
-    pub(crate) async fn behind(limits: Limits, tls: Option<Tls>, proxies: Proxies) -> Self {
+    pub(crate) async fn with_proxies(limits: Limits, tls: Option<Tls>, proxies: Proxies) -> Self {
         let world = Arc::new(World::parse(WORLD).unwrap());
         let ca = MeshCa::create().unwrap();
         let owner = Owner::new(world.clone());
         let cores: Vec<Mesh> =
-            ["r1/core/1", "r1/core/2"].iter().map(|name| join(&ca, name, &[])).collect();
+            ["r1/core/1", "r1/core/2"].iter().map(|name| join_mesh(&ca, name, &[])).collect();
         for core in &cores {
             for other in &cores {
                 if core.node() != other.node() {
@@ -196,11 +199,11 @@ impl Harness {
             tokio::spawn(owner.clone().run(core.clone()));
         }
         let regional = RegionCache::in_process();
-        let mesh = join(&ca, "r1/edge/1", &cores);
+        let mesh = join_mesh(&ca, "r1/edge/1", &cores);
         let cores = cores.into_iter().map(Some).collect();
         let issuer = DevIssuer::from_seed([7; 32]);
-        let served = (limits, tls, proxies);
-        let edge = start(&world, &mesh, &issuer, served, &regional).await;
+        let config = (limits, tls, proxies);
+        let edge = start(&world, &mesh, &issuer, config, &regional).await;
         Self { edge, owner, world, cores, issuer, ca, regional, mesh }
     }
 
@@ -212,24 +215,24 @@ impl Harness {
     /// Starts a second edge that uses the given region cache.
     pub(crate) async fn another_edge_with(&self, regional: &RegionCache) -> (Edge, Mesh) {
         let cores: Vec<_> = self.cores.iter().flatten().cloned().collect();
-        let mesh = join(&self.ca, "r1/edge/2", &cores);
-        let served = (Limits::default(), None, Proxies::default());
-        let edge = start(&self.world, &mesh, &self.issuer, served, regional).await;
+        let mesh = join_mesh(&self.ca, "r1/edge/2", &cores);
+        let config = (Limits::default(), None, Proxies::default());
+        let edge = start(&self.world, &mesh, &self.issuer, config, regional).await;
         (edge, mesh)
     }
 
     /// Starts an edge in another region of the same mesh, and waits until both edges consider each
     /// other alive.
-    pub(crate) async fn edge_elsewhere(&self) -> RemoteEdge {
+    pub(crate) async fn remote_edge(&self) -> RemoteEdge {
         let mut peers: Vec<Mesh> = self.cores.iter().flatten().cloned().collect();
         peers.push(self.mesh.clone());
-        let mesh = join(&self.ca, "r2/edge/1", &peers);
+        let mesh = join_mesh(&self.ca, "r2/edge/1", &peers);
         // Make the edge wait for the client's first frame, however loaded the machine is.
         let limits = Limits { settle: TIMEOUT, ..Limits::default() };
-        let served = (limits, None, Proxies::default());
+        let config = (limits, None, Proxies::default());
         let regional = RegionCache::in_process();
-        let edge = start(&self.world, &mesh, &self.issuer, served, &regional).await;
-        until("the edges see each other", || {
+        let edge = start(&self.world, &mesh, &self.issuer, config, &regional).await;
+        wait_until("the edges see each other", || {
             let sees = |one: &Mesh, other: &Mesh| {
                 one.membership().borrow().is_alive(other.node()) && !one.active_peers().is_empty()
             };
@@ -239,16 +242,16 @@ impl Harness {
         RemoteEdge { edge, mesh }
     }
 
-    pub(crate) fn token_for(&self, user_name: &str, device: &str) -> String {
+    pub(crate) fn device_token(&self, user_name: &str, device: &str) -> String {
         let device = wire::DeviceId::new(device).unwrap();
         self.issuer.issue(&tenant("demo"), &user(user_name), Some(&device), 3_600, now_ms())
     }
 
     pub(crate) fn token(&self, user: &str) -> String {
-        self.token_of("demo", user, 3_600)
+        self.tenant_token("demo", user, 3_600)
     }
 
-    pub(crate) fn token_of(&self, tenant_name: &str, user_name: &str, ttl_s: u64) -> String {
+    pub(crate) fn tenant_token(&self, tenant_name: &str, user_name: &str, ttl_s: u64) -> String {
         self.issuer.issue(&tenant(tenant_name), &user(user_name), None, ttl_s, now_ms())
     }
 
@@ -269,28 +272,39 @@ impl Harness {
             .new_group_id(&tenant("demo"), RegionId(1), Durability::Region, random)
             .unwrap();
         let members = members.iter().map(|name| user(name)).collect();
-        self.elsewhere(owner, id, UserCommand::CreateGroup { name: "tea".into(), members });
+        self.execute(owner, id, UserCommand::CreateGroup { name: "tea".into(), members });
         id
     }
 
     /// Executes a command as if it had been sent through another edge.
-    pub(crate) fn elsewhere(&self, who: &str, id: ConversationId, command: UserCommand) -> Answer {
-        self.owner.homes().command(&self.world, &actor(who), id, command).unwrap()
+    pub(crate) fn execute(
+        &self,
+        user_name: &str,
+        id: ConversationId,
+        command: UserCommand,
+    ) -> Answer {
+        self.owner.homes().command(&self.world, &actor(user_name), id, command).unwrap()
     }
 
     /// Sends a message as if through another edge.
-    pub(crate) fn send_message(&self, who: &str, id: ConversationId, name: &str, body: &str) {
+    pub(crate) fn send_message(&self, user_name: &str, id: ConversationId, name: &str, body: &str) {
         let client_msg_id = ClientMsgId::new(name).unwrap();
         let draft = Draft::text(client_msg_id, body);
-        self.elsewhere(who, id, UserCommand::Send(draft));
+        self.execute(user_name, id, UserCommand::Send(draft));
     }
 
     /// Changes the members of a group as if through another edge.
-    pub(crate) fn change(&self, who: &str, id: ConversationId, add: &[&str], remove: &[&str]) {
+    pub(crate) fn change_members(
+        &self,
+        user_name: &str,
+        id: ConversationId,
+        add: &[&str],
+        remove: &[&str],
+    ) {
         let users = |names: &[&str]| names.iter().map(|name| user(name)).collect::<Vec<_>>();
         let roles: Vec<(UserId, Role)> = Vec::new();
-        self.elsewhere(
-            who,
+        self.execute(
+            user_name,
             id,
             UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles },
         );

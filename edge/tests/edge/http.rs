@@ -20,9 +20,10 @@ impl Harness {
 #[tokio::test]
 async fn a_group_can_be_created_read_and_changed() {
     let harness = Harness::start().await;
-    let made = harness.post("ann", "/v1/groups", json!({"name": "tea", "members": ["bob"]})).await;
-    assert_eq!(made.status, 201, "{made:?}");
-    let id = made.body["conversation_id"].as_str().unwrap().to_owned();
+    let created =
+        harness.post("ann", "/v1/groups", json!({"name": "tea", "members": ["bob"]})).await;
+    assert_eq!(created.status, 201, "{created:?}");
+    let id = created.body["conversation_id"].as_str().unwrap().to_owned();
     for (field, value) in [
         ("kind", json!("group")),
         ("name", json!("tea")),
@@ -36,10 +37,10 @@ async fn a_group_can_be_created_read_and_changed() {
             json!([{"user_id": "ann", "role": "owner", "joined_seq": 1}, {"user_id": "bob", "role": "member", "joined_seq": 1}]),
         ),
     ] {
-        assert_eq!(made.body[field], value, "{field}");
+        assert_eq!(created.body[field], value, "{field}");
     }
     let path = format!("/v1/groups/{id}");
-    assert_eq!(harness.get("bob", &path).await.body, made.body);
+    assert_eq!(harness.get("bob", &path).await.body, created.body);
     assert_eq!(
         harness.get("bob", &format!("{path}?members_after=ann")).await.body["members"][0]["user_id"],
         "bob"
@@ -70,8 +71,8 @@ async fn both_users_get_the_same_direct_conversation() {
 #[tokio::test]
 async fn messages_are_deduplicated_and_read_in_pages() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
-    let body = json!({"conversation_id": tea, "client_msg_id": "m1", "body": "hi", "mentions": ["bob"], "meta": {"a": 1}});
+    let group = harness.group("ann", &["bob"]);
+    let body = json!({"conversation_id": group, "client_msg_id": "m1", "body": "hi", "mentions": ["bob"], "meta": {"a": 1}});
     let sent = harness.post("ann", "/v1/messages", body.clone()).await;
     assert_eq!(
         (sent.status, &sent.body["seq"], &sent.body["duplicate"]),
@@ -79,14 +80,14 @@ async fn messages_are_deduplicated_and_read_in_pages() {
     );
     let again = harness.post("ann", "/v1/messages", body).await;
     assert_eq!((again.status, &again.body["duplicate"]), (200, &json!(true)));
-    let other = json!({"conversation_id": tea, "client_msg_id": "m1", "body": "else"});
+    let other = json!({"conversation_id": group, "client_msg_id": "m1", "body": "else"});
     assert_eq!(harness.post("ann", "/v1/messages", other).await.status, 409);
     for n in 2..=60 {
-        harness.send_message("bob", tea, &format!("m{n}"), "more");
+        harness.send_message("bob", group, &format!("m{n}"), "more");
     }
-    let path = format!("/v1/conversations/{tea}/messages");
-    let seqs = |answer: &HttpResponse| -> Vec<u64> {
-        answer.body["messages"]
+    let path = format!("/v1/conversations/{group}/messages");
+    let seqs = |response: &HttpResponse| -> Vec<u64> {
+        response.body["messages"]
             .as_array()
             .unwrap()
             .iter()
@@ -112,10 +113,10 @@ async fn messages_are_deduplicated_and_read_in_pages() {
 #[tokio::test]
 async fn the_inbox_lists_the_users_conversations() {
     let harness = Harness::start().await;
-    let (tea, _) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
+    let (group, _) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
     let inbox = harness.get("bob", "/v1/inbox").await;
     assert_eq!(inbox.body["conversations"].as_array().unwrap().len(), 1);
-    assert_eq!(inbox.body["conversations"][0]["conversation_id"], json!(tea));
+    assert_eq!(inbox.body["conversations"][0]["conversation_id"], json!(group));
     assert_eq!(inbox.body["next"], Value::Null);
     assert_eq!(
         harness.get("ann", "/v1/inbox?limit=1").await.body["conversations"]
@@ -132,7 +133,7 @@ async fn the_inbox_lists_the_users_conversations() {
 #[tokio::test]
 async fn the_inbox_is_paged_by_most_recent_activity() {
     let harness = Harness::start().await;
-    let made: Vec<_> = (0..5).map(|_| harness.group("ann", &[])).collect();
+    let created: Vec<_> = (0..5).map(|_| harness.group("ann", &[])).collect();
     let (mut seen, mut path) = (Vec::new(), "/v1/inbox?limit=2".to_owned());
     loop {
         let page = harness.get("ann", &path).await;
@@ -145,12 +146,12 @@ async fn the_inbox_is_paged_by_most_recent_activity() {
         path = format!("/v1/inbox?limit=2&cursor={next}");
     }
     assert!(seen.len() == 5, "{seen:?}");
-    let asked = harness.owner.homes().queries.clone();
-    assert!(matches!(asked[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{asked:?}");
+    let queries = harness.owner.homes().queries.clone();
+    assert!(matches!(queries[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{queries:?}");
     // Conversations active in the same millisecond are ordered by ID.
     assert!(seen.is_sorted_by(|a, b| a > b), "{seen:?}");
-    assert!(made.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");
-    let id = &made[0];
+    assert!(created.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");
+    let id = &created[0];
     for bad in [format!("1.{id}"), format!("1.2.{id}.3"), format!("-1.2.{id}"), "1.2.".to_owned()] {
         let refused = harness.get("ann", &format!("/v1/inbox?cursor={bad}")).await;
         assert_eq!((refused.status, &refused.body["code"]), (400, &json!("bad_request")), "{bad}");
@@ -161,27 +162,28 @@ async fn the_inbox_is_paged_by_most_recent_activity() {
 async fn a_user_at_the_conversation_limit_cannot_create_more() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
-    let (ann, bob) = (harness.token_of("small", "ann", 60), harness.token_of("small", "bob", 60));
-    let ask = async |token: &str, path: &str, body: Value| {
-        let answer = http(edge, "POST", path, Some(token), &body.to_string()).await;
-        (answer.status, answer.body["code"].as_str().unwrap_or_default().to_owned())
+    let (ann, bob) =
+        (harness.tenant_token("small", "ann", 60), harness.tenant_token("small", "bob", 60));
+    let post = async |token: &str, path: &str, body: Value| {
+        let response = http(edge, "POST", path, Some(token), &body.to_string()).await;
+        (response.status, response.body["code"].as_str().unwrap_or_default().to_owned())
     };
-    let with = |user: &str| json!({"kind": "direct", "user_id": user});
+    let direct = |user: &str| json!({"kind": "direct", "user_id": user});
     let group = |members: &[&str]| json!({"name": "tea", "members": members});
-    let (made, there) = ((201, String::new()), (200, String::new()));
+    let (created, existing) = ((201, String::new()), (200, String::new()));
     let full = (403, "quota_exceeded".to_owned());
-    assert_eq!(ask(&ann, "/v1/conversations", with("bob")).await, made);
-    assert_eq!(ask(&ann, "/v1/groups", group(&[])).await, made);
-    assert_eq!(ask(&ann, "/v1/groups", group(&[])).await, full);
-    assert_eq!(ask(&ann, "/v1/conversations", with("cem")).await, full);
+    assert_eq!(post(&ann, "/v1/conversations", direct("bob")).await, created);
+    assert_eq!(post(&ann, "/v1/groups", group(&[])).await, created);
+    assert_eq!(post(&ann, "/v1/groups", group(&[])).await, full);
+    assert_eq!(post(&ann, "/v1/conversations", direct("cem")).await, full);
     assert_eq!(
-        ask(&ann, "/v1/conversations", with("bob")).await,
-        there,
+        post(&ann, "/v1/conversations", direct("bob")).await,
+        existing,
         "an existing conversation can still be opened"
     );
     assert_eq!(
-        ask(&bob, "/v1/groups", group(&["ann"])).await,
-        made,
+        post(&bob, "/v1/groups", group(&["ann"])).await,
+        created,
         "other users can still add them"
     );
     let inbox = http(edge, "GET", "/v1/inbox", Some(&ann), "").await;
@@ -191,14 +193,14 @@ async fn a_user_at_the_conversation_limit_cannot_create_more() {
 #[tokio::test]
 async fn another_tenant_cannot_access_a_conversation_by_its_id() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
-    let token = harness.token_of("other", "ann", 60);
+    let group = harness.group("ann", &["bob"]);
+    let token = harness.tenant_token("other", "ann", 60);
     let edge = harness.edge.local_addr();
-    let send = json!({"conversation_id": tea, "client_msg_id": "m", "body": "x"}).to_string();
+    let send = json!({"conversation_id": group, "client_msg_id": "m", "body": "x"}).to_string();
     for (method, path, body) in [
-        ("GET", format!("/v1/groups/{tea}"), ""),
-        ("GET", format!("/v1/conversations/{tea}/messages"), ""),
-        ("POST", format!("/v1/groups/{tea}/members"), r#"{"add":["ann"]}"#),
+        ("GET", format!("/v1/groups/{group}"), ""),
+        ("GET", format!("/v1/conversations/{group}/messages"), ""),
+        ("POST", format!("/v1/groups/{group}/members"), r#"{"add":["ann"]}"#),
         ("POST", "/v1/messages".to_owned(), &send),
     ] {
         let refused = http(edge, method, &path, Some(&token), body).await;
@@ -209,9 +211,9 @@ async fn another_tenant_cannot_access_a_conversation_by_its_id() {
         );
     }
     let mut ann = crate::socket::Client::open(edge, &token).await.unwrap();
-    ann.sync(tea, 0).await;
+    ann.sync(group, 0).await;
     assert_eq!(ann.next_of("error").await["payload"]["code"], "not_found");
-    harness.send_message("ann", tea, "m1", "secret");
+    harness.send_message("ann", group, "m1", "secret");
     ann.send(json!({"type": "ping"})).await;
     ann.next_of("pong").await;
     assert!(!harness.edge.status().links.is_empty());
@@ -266,22 +268,22 @@ async fn every_error_is_a_problem_document_with_a_code() {
         ("POST", "/v1/conversations", r#"{"kind":"direct","user_id":""}"#, 400, "bad_request"),
         ("POST", "/v1/conversations", r#"{"kind":"direct","user_id":"ann"}"#, 400, "bad_request"),
     ] {
-        let answer = http(edge, method, path, Some(&token), body).await;
+        let response = http(edge, method, path, Some(&token), body).await;
         assert_eq!(
-            (answer.status, &answer.body["code"]),
+            (response.status, &response.body["code"]),
             (status, &json!(code)),
-            "{method} {path} {answer:?}"
+            "{method} {path} {response:?}"
         );
         assert_eq!(
-            (&answer.body["status"], &answer.body["type"]),
+            (&response.body["status"], &response.body["type"]),
             (&json!(status), &json!("about:blank"))
         );
         assert!(
-            answer.head.to_lowercase().contains("content-type: application/problem+json"),
+            response.head.to_lowercase().contains("content-type: application/problem+json"),
             "{}",
-            answer.head
+            response.head
         );
-        assert!(!answer.body["detail"].as_str().unwrap().contains("xxxx"));
+        assert!(!response.body["detail"].as_str().unwrap().contains("xxxx"));
     }
     let anonymous = http(edge, "GET", "/v1/inbox", None, "").await;
     assert_eq!(anonymous.status, 401);
@@ -291,25 +293,25 @@ async fn every_error_is_a_problem_document_with_a_code() {
 #[tokio::test]
 async fn the_config_endpoint_lists_the_edges_without_authentication() {
     let harness = Harness::start().await;
-    let told = http(harness.edge.local_addr(), "GET", "/v1/config", None, "").await;
-    let there = json!({"region": "there", "url": "http://there"});
-    assert_eq!((told.status, &told.body["edges"][0]), (200, &there));
-    assert_eq!((&told.body["region"], &told.body["dev_login"]), (&json!("here"), &json!(true)));
-    let told = http(harness.edge.local_addr(), "GET", "/v1/config?all=1", None, "").await;
-    assert_eq!(told.status, 400);
+    let config = http(harness.edge.local_addr(), "GET", "/v1/config", None, "").await;
+    let remote_edge = json!({"region": "there", "url": "http://there"});
+    assert_eq!((config.status, &config.body["edges"][0]), (200, &remote_edge));
+    assert_eq!((&config.body["region"], &config.body["dev_login"]), (&json!("here"), &json!(true)));
+    let config = http(harness.edge.local_addr(), "GET", "/v1/config?all=1", None, "").await;
+    assert_eq!(config.status, 400);
 }
 
 #[tokio::test]
 async fn a_local_mesh_issues_development_tokens_to_local_clients() {
     let harness = Harness::start().await;
-    let ask = async |body: Value| {
+    let post = async |body: Value| {
         http(harness.edge.local_addr(), "POST", "/v1/dev/token", None, &body.to_string()).await
     };
-    let given = ask(json!({"user": "ann", "tenant": "demo"})).await;
-    let token = given.body["token"].as_str().unwrap().to_owned();
+    let issued = post(json!({"user": "ann", "tenant": "demo"})).await;
+    let token = issued.body["token"].as_str().unwrap().to_owned();
     let inbox = http(harness.edge.local_addr(), "GET", "/v1/inbox", Some(&token), "").await;
     assert_eq!(inbox.status, 200);
-    assert_eq!(ask(json!({"user": "ann"})).await.status, 200);
-    assert_eq!(ask(json!({"user": "ann", "tenant": "nobody"})).await.status, 404);
-    assert_eq!(ask(json!({"user": ""})).await.status, 400);
+    assert_eq!(post(json!({"user": "ann"})).await.status, 200);
+    assert_eq!(post(json!({"user": "ann", "tenant": "nobody"})).await.status, 404);
+    assert_eq!(post(json!({"user": ""})).await.status, 400);
 }

@@ -82,19 +82,19 @@ async fn poll(edge: &Edge, token: &str, query: &str) -> HttpResponse {
     http(edge.local_addr(), "GET", &format!("/v1/poll?{query}"), Some(token), "").await
 }
 
-fn seqs(answer: &HttpResponse) -> Vec<u64> {
-    let events = answer.body["events"].as_array().unwrap_or_else(|| panic!("{answer:?}"));
+fn seqs(response: &HttpResponse) -> Vec<u64> {
+    let events = response.body["events"].as_array().unwrap_or_else(|| panic!("{response:?}"));
     events.iter().map(|event| event["payload"]["seq"].as_u64().unwrap()).collect()
 }
 
 #[tokio::test]
 async fn events_resume_at_another_edge_from_the_last_event_id() {
     let harness = Harness::start().await;
-    let other = harness.edge_elsewhere().await;
-    let (tea, quiet) = (harness.group("ann", &["bob"]), harness.group("ann", &["bob"]));
+    let other = harness.remote_edge().await;
+    let (group, quiet) = (harness.group("ann", &["bob"]), harness.group("ann", &["bob"]));
     let token = harness.token("bob");
     for n in 1..=3 {
-        harness.send_message("ann", tea, &format!("m{n}"), "before bob comes");
+        harness.send_message("ann", group, &format!("m{n}"), "before bob comes");
     }
     let mut events = Events::open(harness.edge.local_addr(), &token, None).await;
     assert_eq!(events.next().await["type"], "hello");
@@ -103,7 +103,7 @@ async fn events_resume_at_another_edge_from_the_last_event_id() {
     for round in 0..6_u64 {
         for n in 0..10 {
             let seq = 4 + round * 10 + n;
-            harness.send_message("ann", tea, &format!("m{seq}"), "hi");
+            harness.send_message("ann", group, &format!("m{seq}"), "hi");
         }
         // Disconnect partway through, at a different point in each round.
         all.extend(events.seqs(4 + round * 10 + round).await);
@@ -120,11 +120,11 @@ async fn events_resume_at_another_edge_from_the_last_event_id() {
 #[tokio::test]
 async fn white_space_in_meta_does_not_break_the_lines_of_an_event() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut events = Events::open(harness.edge.local_addr(), &harness.token("bob"), None).await;
     assert_eq!(events.next().await["type"], "hello");
     let post = format!(
-        "{{\"meta\":{{\"a\":\r\n1}},\"body\":\"hi\",\"conversation_id\":\"{tea}\",\"client_msg_id\":\"m1\"}}"
+        "{{\"meta\":{{\"a\":\r\n1}},\"body\":\"hi\",\"conversation_id\":\"{group}\",\"client_msg_id\":\"m1\"}}"
     );
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     assert_eq!(http(edge, "POST", "/v1/messages", Some(&token), &post).await.status, 201);
@@ -134,54 +134,54 @@ async fn white_space_in_meta_does_not_break_the_lines_of_an_event() {
 #[tokio::test]
 async fn polls_return_every_message_once_across_edges() {
     let harness = Harness::start().await;
-    let other = harness.edge_elsewhere().await;
-    let tea = harness.group("ann", &["bob"]);
+    let other = harness.remote_edge().await;
+    let group = harness.group("ann", &["bob"]);
     let token = harness.token("bob");
-    let now = poll(&harness.edge, &token, "wait_ms=0").await;
-    assert_eq!(seqs(&now), [] as [u64; 0]);
-    let mut cursor = now.body["cursor"].as_str().unwrap().to_owned();
-    let (mut all, mut said) = (Vec::new(), 0_u64);
+    let initial = poll(&harness.edge, &token, "wait_ms=0").await;
+    assert_eq!(seqs(&initial), [] as [u64; 0]);
+    let mut cursor = initial.body["cursor"].as_str().unwrap().to_owned();
+    let (mut all, mut sent) = (Vec::new(), 0_u64);
     while all.len() < 30 {
         for _ in 0..3 {
-            said += 1;
-            harness.send_message("ann", tea, &format!("m{said}"), "hi");
+            sent += 1;
+            harness.send_message("ann", group, &format!("m{sent}"), "hi");
         }
-        let edge = if said % 2 == 0 { &harness.edge } else { &other.edge };
-        let answer = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
+        let edge = if sent % 2 == 0 { &harness.edge } else { &other.edge };
+        let response = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
         let again = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
         assert!(
-            seqs(&again).starts_with(&seqs(&answer)),
+            seqs(&again).starts_with(&seqs(&response)),
             "a repeated poll returns the same messages, in case the response was lost"
         );
-        all.extend(seqs(&answer));
-        cursor = answer.body["cursor"].as_str().unwrap().to_owned();
+        all.extend(seqs(&response));
+        cursor = response.body["cursor"].as_str().unwrap().to_owned();
     }
     assert_eq!(all, (1..=all.len() as u64).collect::<Vec<_>>());
 
     // Bob joins a new group, and the next poll reports it.
-    let more = harness.group("ann", &["bob"]);
+    let new_group = harness.group("ann", &["bob"]);
     let joined = poll(&harness.edge, &token, &format!("cursor={cursor}")).await;
     let events = joined.body["events"].as_array().unwrap();
     let joined_to = events.iter().find(|event| event["type"] == "conversation.joined");
-    assert_eq!(joined_to.unwrap()["conversation_id"], json!(more));
+    assert_eq!(joined_to.unwrap()["conversation_id"], json!(new_group));
 }
 
 #[tokio::test]
 async fn an_invalid_poll_returns_an_error_code() {
-    let harness = Harness::with(Limits::default()).await;
+    let harness = Harness::with_limits(Limits::default()).await;
     let (ann, bob) = (harness.token("ann"), harness.token("bob"));
-    let now = poll(&harness.edge, &ann, "wait_ms=0").await;
-    let anns = format!("cursor={}", now.body["cursor"].as_str().unwrap());
+    let initial = poll(&harness.edge, &ann, "wait_ms=0").await;
+    let ann_cursor = format!("cursor={}", initial.body["cursor"].as_str().unwrap());
     for (query, code) in [
         ("wait_ms=30001", "bad_request"),
         ("wait_ms=-1", "bad_request"),
         ("cursor=nonsense", "bad_request"),
-        (anns.as_str(), "bad_request"),
+        (ann_cursor.as_str(), "bad_request"),
         ("since=1", "bad_request"),
     ] {
-        let answer = poll(&harness.edge, &bob, query).await;
-        assert_eq!((answer.status, &answer.body["code"]), (400, &json!(code)), "{query}");
+        let response = poll(&harness.edge, &bob, query).await;
+        assert_eq!((response.status, &response.body["code"]), (400, &json!(code)), "{query}");
     }
-    let nobody = http(harness.edge.local_addr(), "GET", "/v1/events", None, "").await;
-    assert_eq!(nobody.status, 401);
+    let anonymous = http(harness.edge.local_addr(), "GET", "/v1/events", None, "").await;
+    assert_eq!(anonymous.status, 401);
 }

@@ -7,7 +7,7 @@ use hearth_edge::Limits;
 use serde_json::json;
 use wire::command::{Command, UserCommand};
 
-use crate::harness::{Harness, until};
+use crate::harness::{Harness, wait_until};
 use crate::socket::http;
 
 fn seq(frame: &serde_json::Value) -> u64 {
@@ -17,16 +17,16 @@ fn seq(frame: &serde_json::Value) -> u64 {
 #[tokio::test]
 async fn unanswered_commands_are_resent_in_order_and_unchanged() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().deaf = true;
+    harness.owner.homes().ignore_commands = true;
     for n in 1..=20 {
-        ann.send_message(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(group, &format!("m{n}"), "hi").await;
     }
-    until("all commands have arrived", || harness.owner.homes().commands.len() == 20).await;
+    wait_until("all commands have arrived", || harness.owner.homes().commands.len() == 20).await;
     {
         let mut homes = harness.owner.homes();
-        homes.deaf = false;
+        homes.ignore_commands = false;
         homes.end_streams();
     }
     for n in 1..=20 {
@@ -45,14 +45,14 @@ async fn unanswered_commands_are_resent_in_order_and_unchanged() {
 #[tokio::test]
 async fn retrying_an_executed_but_unanswered_command_returns_a_duplicate() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().mute = true;
-    ann.send_message(tea, "m1", "hi").await;
+    harness.owner.homes().drop_replies = true;
+    ann.send_message(group, "m1", "hi").await;
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
     {
         let mut homes = harness.owner.homes();
-        homes.mute = false;
+        homes.drop_replies = false;
         homes.end_streams();
     }
     let ack = ann.next_of("message.ack").await;
@@ -62,44 +62,48 @@ async fn retrying_an_executed_but_unanswered_command_returns_a_duplicate() {
 #[tokio::test]
 async fn an_owner_that_does_not_respond_in_time_is_reported_as_unavailable() {
     let harness =
-        Harness::with(Limits { home_deadline: Duration::from_secs(1), ..Limits::default() }).await;
-    let tea = harness.group("ann", &[]);
+        Harness::with_limits(Limits { home_deadline: Duration::from_secs(1), ..Limits::default() })
+            .await;
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().deaf = true;
-    ann.send_message(tea, "m1", "hi").await;
+    harness.owner.homes().ignore_commands = true;
+    ann.send_message(group, "m1", "hi").await;
     let error = ann.next_of("error").await;
     assert_eq!(
         (&error["payload"]["code"], &error["client_msg_id"]),
         (&json!("home_unavailable"), &json!("m1"))
     );
     assert!(error["payload"]["retry_after_ms"].is_u64());
-    let body = json!({"conversation_id": tea, "client_msg_id": "m2", "body": "hi"}).to_string();
-    let answer =
+    let body = json!({"conversation_id": group, "client_msg_id": "m2", "body": "hi"}).to_string();
+    let response =
         http(harness.edge.local_addr(), "POST", "/v1/messages", Some(&harness.token("ann")), &body)
             .await;
-    assert_eq!((answer.status, &answer.body["code"]), (503, &json!("home_unavailable")));
-    assert!(answer.head.contains("retry-after"));
+    assert_eq!((response.status, &response.body["code"]), (503, &json!("home_unavailable")));
+    assert!(response.head.contains("retry-after"));
 }
 
 #[tokio::test]
 async fn a_session_over_its_request_limit_gets_backpressure_and_loses_nothing() {
-    let harness = Harness::with(Limits { requests_per_session: 4, ..Limits::default() }).await;
-    let tea = harness.group("ann", &["bob"]);
+    let harness =
+        Harness::with_limits(Limits { requests_per_session: 4, ..Limits::default() }).await;
+    let group = harness.group("ann", &["bob"]);
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().deaf = true;
+    harness.owner.homes().ignore_commands = true;
     for n in 1..=30 {
-        ann.send_message(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(group, &format!("m{n}"), "hi").await;
     }
-    until("four commands have arrived", || harness.owner.homes().commands.len() == 4).await;
+    wait_until("four commands have arrived", || harness.owner.homes().commands.len() == 4).await;
     // A later command from another session arrives, but no further command from this one.
     let mut bob = harness.session("bob").await;
-    bob.send_message(tea, "later", "hi").await;
-    until("the other session's command has arrived", || harness.owner.homes().commands.len() >= 5)
-        .await;
+    bob.send_message(group, "later", "hi").await;
+    wait_until("the other session's command has arrived", || {
+        harness.owner.homes().commands.len() >= 5
+    })
+    .await;
     assert_eq!(harness.owner.homes().commands.len(), 5);
     {
         let mut homes = harness.owner.homes();
-        homes.deaf = false;
+        homes.ignore_commands = false;
         homes.end_streams();
     }
     let mut last = 0;
@@ -113,12 +117,12 @@ async fn a_session_over_its_request_limit_gets_backpressure_and_loses_nothing() 
 #[tokio::test]
 async fn a_full_shard_queue_returns_overloaded() {
     let limits = Limits { requests_per_shard: 4, ..Limits::default() };
-    let harness = Harness::with(limits).await;
-    let tea = harness.group("ann", &[]);
+    let harness = Harness::with_limits(limits).await;
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().deaf = true;
+    harness.owner.homes().ignore_commands = true;
     for n in 1..=5 {
-        ann.send_message(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(group, &format!("m{n}"), "hi").await;
     }
     let error = ann.next_of("error").await;
     assert_eq!(
@@ -133,12 +137,12 @@ async fn a_core_that_is_not_the_owner_redirects_to_the_owner() {
     for name in ["r1/core/1", "r1/core/2"] {
         {
             let mut homes = harness.owner.homes();
-            homes.elsewhere = Some(name.parse().unwrap());
+            homes.redirect_to = Some(name.parse().unwrap());
             homes.end_streams();
         }
-        let tea = harness.group("ann", &[]);
+        let group = harness.group("ann", &[]);
         let mut ann = harness.session("ann").await;
-        ann.send_message(tea, "m1", "hi").await;
+        ann.send_message(group, "m1", "hi").await;
         assert_eq!(seq(&ann.next_of("message.ack").await), 1);
         assert!(
             harness
@@ -154,18 +158,18 @@ async fn a_core_that_is_not_the_owner_redirects_to_the_owner() {
 #[tokio::test]
 async fn sends_and_delivery_continue_after_an_owner_crashes() {
     let mut harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
-    ann.send_message(tea, "m1", "hi").await;
+    ann.send_message(group, "m1", "hi").await;
     assert_eq!(seq(&ann.next_of("message.ack").await), 1);
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
     let links = harness.edge.status().links;
-    let link = links.iter().find(|link| link.shard == tea.shard).unwrap();
+    let link = links.iter().find(|link| link.shard == group.shard).unwrap();
     let dead = usize::from(link.owner.as_ref().unwrap().to_string().ends_with('2'));
     drop(harness.cores[dead].take());
     harness.owner.homes().end_streams();
-    harness.send_message("ann", tea, "m2", "meanwhile");
-    ann.send_message(tea, "m3", "hello?").await;
+    harness.send_message("ann", group, "m2", "meanwhile");
+    ann.send_message(group, "m3", "hello?").await;
     assert_eq!(seq(&ann.next_of("message.ack").await), 3);
     for n in 2..=3 {
         assert_eq!(seq(&bob.next_of("message.new").await), n);
@@ -175,14 +179,14 @@ async fn sends_and_delivery_continue_after_an_owner_crashes() {
 #[tokio::test]
 async fn changes_missing_from_the_feed_are_fetched() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
-    harness.owner.homes().forgetful = true;
+    harness.owner.homes().drop_feed = true;
     for n in 1..=5 {
-        harness.send_message("ann", tea, &format!("m{n}"), "lost");
+        harness.send_message("ann", group, &format!("m{n}"), "lost");
     }
-    harness.owner.homes().forgetful = false;
-    harness.send_message("ann", tea, "m6", "seen");
+    harness.owner.homes().drop_feed = false;
+    harness.send_message("ann", group, "m6", "seen");
     for n in 1..=6 {
         assert_eq!(seq(&bob.next_of("message.new").await), n);
     }
@@ -190,15 +194,18 @@ async fn changes_missing_from_the_feed_are_fetched() {
 
 #[tokio::test]
 async fn hello_is_sent_after_a_timeout_and_slow_conversations_attach_later() {
-    let harness =
-        Harness::with(Limits { hello_wait: Duration::from_millis(300), ..Limits::default() }).await;
-    let tea = harness.group("ann", &[]);
-    harness.owner.homes().elsewhere = Some("r1/core/9".parse().unwrap());
+    let harness = Harness::with_limits(Limits {
+        hello_wait: Duration::from_millis(300),
+        ..Limits::default()
+    })
+    .await;
+    let group = harness.group("ann", &[]);
+    harness.owner.homes().redirect_to = Some("r1/core/9".parse().unwrap());
     harness.owner.homes().end_streams();
     let mut ann = harness.session("ann").await;
-    harness.owner.homes().elsewhere = None;
-    until("the conversation is watched", || harness.owner.homes().watchers(tea) == 1).await;
-    harness.send_message("ann", tea, "m1", "hi");
+    harness.owner.homes().redirect_to = None;
+    wait_until("the conversation is watched", || harness.owner.homes().watchers(group) == 1).await;
+    harness.send_message("ann", group, "m1", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
     let is_send =
         |(_, command): &(u64, Command)| matches!(command, Command::User(UserCommand::Send(_)));

@@ -12,7 +12,7 @@ use crate::harness::Harness;
 const NEW_KIND: u16 = 900;
 
 /// Appends the fields that the next version adds after the known ones.
-fn later(out: &mut Vec<u8>) {
+fn append_new_fields(out: &mut Vec<u8>) {
     codec::write(&("a field of the next version", 42u64), out);
 }
 
@@ -26,19 +26,19 @@ pub(crate) fn frames(frame: &FromOwner) -> [FromOwner; 3] {
         let deliveries: Vec<Vec<u8>> = deliveries.iter().map(newer_delivery).collect();
         codec::write(&deliveries, &mut fields);
     }
-    later(&mut fields);
-    let news = |flags| {
-        let mut news = Unknown::new(NEW_KIND, b"news".to_vec());
-        news.flags = flags;
-        FromOwner::Unknown(news)
+    append_new_fields(&mut fields);
+    let unknown = |flags| {
+        let mut unknown = Unknown::new(NEW_KIND, b"news".to_vec());
+        unknown.flags = flags;
+        FromOwner::Unknown(unknown)
     };
-    [news(SKIPPABLE), news(0), FromOwner::Unknown(Unknown::new(head.kind, fields))]
+    [unknown(SKIPPABLE), unknown(0), FromOwner::Unknown(Unknown::new(head.kind, fields))]
 }
 
 fn newer_delivery(Delivery { change, view }: &Delivery) -> Vec<u8> {
     let mut fields = Vec::new();
     codec::write(&(newer_change(change), view), &mut fields);
-    later(&mut fields);
+    append_new_fields(&mut fields);
     fields
 }
 
@@ -47,14 +47,14 @@ fn newer_delivery(Delivery { change, view }: &Delivery) -> Vec<u8> {
 fn newer_change(change: &Change) -> Vec<u8> {
     let mut event = Vec::new();
     let mut head = change.event.pack(&mut event);
-    later(&mut event);
+    append_new_fields(&mut event);
     if matches!(change.event, Event::MembersChanged(_)) {
         head.kind = NEW_KIND;
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;
     let mut fields = Vec::new();
     codec::write(&(conversation, ver, epoch, ts_ms, (head.kind, head.flags, event)), &mut fields);
-    later(&mut fields);
+    append_new_fields(&mut fields);
     fields
 }
 
@@ -62,20 +62,20 @@ fn newer_change(change: &Change) -> Vec<u8> {
 async fn an_edge_delivers_known_events_from_a_newer_core_and_skips_the_rest() {
     let harness = Harness::start().await;
     harness.owner.homes().newer = true;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut ann = harness.session("ann").await;
     let seq = |frame: &serde_json::Value| frame["payload"]["seq"].as_u64().unwrap();
-    harness.send_message("bob", tea, "m1", "hi");
+    harness.send_message("bob", group, "m1", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
     // An unknown event between two messages.
-    harness.change("ann", tea, &["eve"], &[]);
-    harness.send_message("bob", tea, "m2", "hi");
+    harness.change_members("ann", group, &["eve"], &[]);
+    harness.send_message("bob", group, "m2", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 2);
-    ann.send_message(tea, "m3", "hi").await;
+    ann.send_message(group, "m3", "hi").await;
     assert_eq!(seq(&ann.next_of("message.ack").await), 3);
     assert_eq!(seq(&ann.next_of("message.new").await), 3);
     // After the stream breaks, the edge resumes watching after the unknown event.
     harness.owner.homes().end_streams();
-    harness.send_message("bob", tea, "m4", "hi");
+    harness.send_message("bob", group, "m4", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 4);
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 use wire::signal::Signal;
 
-use crate::harness::{Harness, until};
+use crate::harness::{Harness, wait_until};
 use crate::socket::{Client, http};
 
 /// Number of tasks that are always ready, and how long each runs per poll. Every other task has to
@@ -25,16 +25,16 @@ fn runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(1).event_interval(8).enable_all().build().unwrap()
 }
 
-fn keep_busy(runtime: &Runtime, is_over: &Arc<AtomicBool>) {
+fn keep_busy(runtime: &Runtime, stop: &Arc<AtomicBool>) {
     for _ in 0..BUSY_TASKS {
-        let is_over = is_over.clone();
+        let stop = stop.clone();
         runtime.spawn(poll_fn(move |cx| {
             let until = Instant::now() + BUSY_FOR;
             while Instant::now() < until {
                 std::hint::spin_loop();
             }
             cx.waker().wake_by_ref();
-            if is_over.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }
+            if stop.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }
         }));
     }
 }
@@ -42,31 +42,31 @@ fn keep_busy(runtime: &Runtime, is_over: &Arc<AtomicBool>) {
 #[test]
 fn an_overloaded_edge_accepts_messages_and_sheds_other_work_until_it_recovers() {
     // The clients and the other nodes use a separate runtime that is not overloaded.
-    let (others, late) = (runtime(), runtime());
-    let harness = others.block_on(Harness::start());
-    let (edge, _mesh) = late.block_on(harness.another_edge());
-    let is_over = Arc::default();
-    others.block_on(async {
+    let (normal, overloaded) = (runtime(), runtime());
+    let harness = normal.block_on(Harness::start());
+    let (edge, _mesh) = overloaded.block_on(harness.another_edge());
+    let stop = Arc::default();
+    normal.block_on(async {
         let mut ann = Client::open(edge.local_addr(), &harness.token("ann")).await.unwrap();
         ann.next_of("hello").await;
-        keep_busy(&late, &is_over);
-        chat(&harness, &edge, ann, &is_over).await;
+        keep_busy(&overloaded, &stop);
+        chat(&harness, &edge, ann, &stop).await;
     });
 }
 
-async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicBool) {
-    let tea = harness.group("ann", &["bob"]);
+async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, stop: &AtomicBool) {
+    let group = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
     let typing =
-        json!({"type": "typing.send", "conversation_id": tea, "payload": {"state": "start"}});
-    let read = json!({"type": "receipt.send", "conversation_id": tea, "payload": {"kind": "read", "seq": 1}});
+        json!({"type": "typing.send", "conversation_id": group, "payload": {"state": "start"}});
+    let read = json!({"type": "receipt.send", "conversation_id": group, "payload": {"kind": "read", "seq": 1}});
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ["bob"]}});
-    let path = format!("/v1/conversations/{tea}/messages");
+    let path = format!("/v1/conversations/{group}/messages");
     let history =
         async || http(edge.local_addr(), "GET", &path, Some(&harness.token("ann")), "").await;
-    until("the edge sheds reads", || edge.status().shed.contains(&Work::Reads)).await;
+    wait_until("the edge sheds reads", || edge.status().shed.contains(&Work::Reads)).await;
 
-    ann.send_message(tea, "m1", "still here").await;
+    ann.send_message(group, "m1", "still here").await;
     assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], 1);
     assert_eq!(bob.next_of("message.new").await["payload"]["body"], "still here");
     let ping = json!({"type": "ping", "id": "p"});
@@ -77,9 +77,9 @@ async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicB
     assert!(refused.head.contains("retry-after"));
     assert_eq!(harness.owner.homes().signals, [], "typing is dropped and the receipt is deferred");
 
-    is_over.store(true, Ordering::Relaxed);
-    until("the edge has stopped shedding", || edge.status().shed.is_empty()).await;
-    until("the receipt has arrived", || !harness.owner.homes().signals.is_empty()).await;
+    stop.store(true, Ordering::Relaxed);
+    wait_until("the edge has stopped shedding", || edge.status().shed.is_empty()).await;
+    wait_until("the receipt has arrived", || !harness.owner.homes().signals.is_empty()).await;
     let is_receipt = |signal: &Signal| matches!(signal, Signal::Receipt { read: true, seq: 1, .. });
     assert!(harness.owner.homes().signals.iter().all(is_receipt));
     assert_eq!(history().await.status, 200);
@@ -90,6 +90,8 @@ async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicB
     );
     ann.send(typing).await;
     let is_typing = |signal: &Signal| matches!(signal, Signal::Typing { active: true });
-    until("the typing signal has arrived", || harness.owner.homes().signals.iter().any(is_typing))
-        .await;
+    wait_until("the typing signal has arrived", || {
+        harness.owner.homes().signals.iter().any(is_typing)
+    })
+    .await;
 }

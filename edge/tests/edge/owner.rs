@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use conversation::inbox::search::{Last, Search};
+use conversation::inbox::search::{LastMessage, Search};
 use conversation::moving::DecisionContext;
 use conversation::receipts::{self, ReportedReceipt};
 use conversation::sequencer::{Conversation, Decision, Outcome};
@@ -34,17 +34,17 @@ pub(crate) struct Homes {
     conversations: HashMap<ConversationId, Home>,
     streams: HashMap<u64, mpsc::Sender<FromOwner>>,
     /// Number of terms that ended through the loss of their region.
-    lost: u64,
+    lost_terms: u64,
     /// If set, commands are received but neither executed nor answered.
-    pub(crate) deaf: bool,
+    pub(crate) ignore_commands: bool,
     /// If set, commands are executed but not answered.
-    pub(crate) mute: bool,
+    pub(crate) drop_replies: bool,
     /// If set, changes are omitted from the feed.
-    pub(crate) forgetful: bool,
+    pub(crate) drop_feed: bool,
     /// If set, frames are encoded as in the next minor version.
     pub(crate) newer: bool,
     /// If set, edges are redirected to this node as the owner.
-    pub(crate) elsewhere: Option<wire::NodeId>,
+    pub(crate) redirect_to: Option<wire::NodeId>,
     /// Commands received, with their request IDs.
     pub(crate) commands: Vec<(u64, Command)>,
     /// Queries received.
@@ -54,7 +54,7 @@ pub(crate) struct Homes {
 }
 
 struct Home {
-    rules: Conversation,
+    state: Conversation,
     changes: Vec<Change>,
     receipts: Vec<Receipt>,
     watchers: Vec<u64>,
@@ -82,14 +82,14 @@ impl Owner {
         }
     }
 
-    async fn serve(self, me: wire::NodeId, channel: Channel) {
+    async fn serve(self, node: wire::NodeId, channel: Channel) {
         static STREAMS: AtomicU64 = AtomicU64::new(0);
         let stream = STREAMS.fetch_add(1, Ordering::Relaxed);
         let (mut sender, mut receiver) = channel.split();
-        let elsewhere = self.homes().elsewhere.clone().filter(|owner| *owner != me);
-        if elsewhere.is_some() {
+        let redirect_to = self.homes().redirect_to.clone().filter(|owner| *owner != node);
+        if redirect_to.is_some() {
             let _ = sender
-                .send(FromOwner::End(StreamEnd::NotOwner { owner: elsewhere }).to_bytes())
+                .send(FromOwner::End(StreamEnd::NotOwner { owner: redirect_to }).to_bytes())
                 .await;
             return;
         }
@@ -112,24 +112,24 @@ impl Owner {
             }
         });
         while let Ok(Some(bytes)) = receiver.recv().await {
-            let answer = self.answer(stream, ToOwner::from_bytes(&bytes).unwrap());
-            if let Some(answer) = answer {
-                let _ = out.send(answer).await;
+            let reply = self.handle(stream, ToOwner::from_bytes(&bytes).unwrap());
+            if let Some(reply) = reply {
+                let _ = out.send(reply).await;
             }
         }
         self.homes().streams.remove(&stream);
     }
 
-    fn answer(&self, stream: u64, frame: ToOwner) -> Option<FromOwner> {
+    fn handle(&self, stream: u64, frame: ToOwner) -> Option<FromOwner> {
         let mut homes = self.homes();
         match frame {
             ToOwner::Command { rid, actor, conversation, command } => {
                 homes.commands.push((rid, command.clone()));
-                if homes.deaf {
+                if homes.ignore_commands {
                     return None;
                 }
                 let result = homes.command(&self.world, &actor, conversation, command);
-                (!homes.mute).then_some(FromOwner::Reply { rid, result })
+                (!homes.drop_replies).then_some(FromOwner::Reply { rid, result })
             }
             ToOwner::Query { rid, actor, conversation, query } => {
                 homes.queries.push(query.clone());
@@ -159,7 +159,7 @@ impl Owner {
 impl Homes {
     fn home(&mut self, id: ConversationId) -> &mut Home {
         let new = || Home {
-            rules: Conversation::empty(id),
+            state: Conversation::empty(id),
             changes: vec![],
             receipts: vec![],
             watchers: vec![],
@@ -176,19 +176,19 @@ impl Homes {
     }
 
     fn epoch(&self) -> Epoch {
-        Epoch(1 + self.lost)
+        Epoch(1 + self.lost_terms)
     }
 
     /// Simulates the loss of the owner's region. Changes after `after_ver` are discarded, and a new
     /// term continues from there.
-    pub(crate) fn lose(&mut self, id: ConversationId, after_ver: u64) {
+    pub(crate) fn lose_region(&mut self, id: ConversationId, after_ver: u64) {
         self.end_streams();
-        self.lost += 1;
+        self.lost_terms += 1;
         let home = self.home(id);
         home.changes.retain(|change| change.ver <= after_ver);
-        home.rules = Conversation::empty(id);
+        home.state = Conversation::empty(id);
         for change in &home.changes {
-            home.rules
+            home.state
                 .apply(change, Position { epoch: change.epoch, slot: Slot(change.ver) })
                 .unwrap();
         }
@@ -209,32 +209,32 @@ impl Homes {
     ) -> Result<Answer, Refusal> {
         let epoch = self.epoch();
         let home = self.home(id);
-        let moment = DecisionContext {
+        let context = DecisionContext {
             now_ms: now_ms(),
             shard: id.shard,
             epoch,
             starts: &Starts::default(),
             edit_window_ms: None,
         };
-        let outcome = match home.rules.decide(moment, actor, command, None) {
-            Decision::Refuse(refusal) => return Err(refusal),
+        let outcome = match home.state.decide(context, actor, command, None) {
+            Decision::Reject(refusal) => return Err(refusal),
             Decision::Moved(_) | Decision::NeedsReload => {
                 unreachable!("conversations never move in these tests")
             }
-            Decision::Already(outcome) => {
-                return Ok(home.rules.answer(outcome, REGION, Some(&actor.user)));
+            Decision::AlreadyApplied(outcome) => {
+                return Ok(home.state.answer(outcome, REGION, Some(&actor.user)));
             }
             Decision::Commit(changes) => {
-                let outcome = Outcome::of(changes.last().unwrap());
+                let outcome = Outcome::from_change(changes.last().unwrap());
                 for change in changes {
-                    let at = Position { epoch, slot: Slot(change.ver) };
-                    self.home(id).rules.apply(&change, at).unwrap();
+                    let position = Position { epoch, slot: Slot(change.ver) };
+                    self.home(id).state.apply(&change, position).unwrap();
                     self.commit(world, &actor.tenant, change);
                 }
                 outcome
             }
         };
-        Ok(self.home(id).rules.answer(outcome, REGION, Some(&actor.user)))
+        Ok(self.home(id).state.answer(outcome, REGION, Some(&actor.user)))
     }
 
     fn commit(&mut self, world: &World, tenant: &TenantId, change: Change) {
@@ -243,7 +243,7 @@ impl Homes {
         home.changes.push(change.clone());
         let delivery = home.delivery(change.clone());
         let watchers = home.watchers.clone();
-        if !self.forgetful {
+        if !self.drop_feed {
             for watcher in watchers {
                 self.send(watcher, FromOwner::Feed { deliveries: vec![delivery.clone()] });
             }
@@ -271,9 +271,9 @@ impl Homes {
             _ => Vec::new(),
         };
         for (user, note) in notes {
-            let own = world.user_stream_id(tenant, &user).unwrap();
+            let user_stream = world.user_stream_id(tenant, &user).unwrap();
             let actor = Actor { tenant: tenant.clone(), user, device: None };
-            self.command(world, &actor, own, note).unwrap();
+            self.command(world, &actor, user_stream, note).unwrap();
         }
     }
 
@@ -286,13 +286,13 @@ impl Homes {
     fn signal(&mut self, actor: &Actor, id: ConversationId, signal: Signal) {
         let Signal::Receipt { read, seq, private } = signal else { return };
         let home = self.home(id);
-        let (said, head_seq) = (ReportedReceipt { read, seq, private }, home.rules.head_seq());
-        let Some(news) = home.rules.receive_receipt(actor, said, head_seq) else { return };
-        home.receipts.extend(news.receipts);
+        let (reported, head_seq) = (ReportedReceipt { read, seq, private }, home.state.head_seq());
+        let Some(update) = home.state.receive_receipt(actor, reported, head_seq) else { return };
+        home.receipts.extend(update.receipts);
         let watchers = home.watchers.clone();
-        for (stream, signalled) in watchers.into_iter().zip(std::iter::repeat(news.signalled)) {
-            if let Some(signalled) = signalled {
-                self.send(stream, FromOwner::Signal(signalled));
+        for (stream, delivery) in watchers.into_iter().zip(std::iter::repeat(update.delivery)) {
+            if let Some(delivery) = delivery {
+                self.send(stream, FromOwner::Signal(delivery));
             }
         }
     }
@@ -306,24 +306,24 @@ impl Homes {
         users: &[UserId],
     ) {
         let home = self.home(id);
-        let (head_ver, head_seq) = (home.rules.head_ver(), home.rules.head_seq());
+        let (head_ver, head_seq) = (home.state.head_ver(), home.state.head_seq());
         let members =
-            users.iter().filter(|user| home.rules.members().contains_key(*user)).cloned().collect();
+            users.iter().filter(|user| home.state.members().contains_key(*user)).cloned().collect();
         let is_direct = id.kind == ConversationKind::Direct;
-        let pair = home.rules.members().keys().filter(|_| is_direct).cloned().collect();
+        let pair = home.state.members().keys().filter(|_| is_direct).cloned().collect();
         if !home.watchers.contains(&stream) {
             home.watchers.push(stream);
         }
         let (after, epoch) = after.unwrap_or((head_ver, None));
-        let has = |change: &&Change| {
+        let is_received = |change: &&Change| {
             change.ver <= after && epoch.is_none_or(|epoch| change.epoch <= epoch)
         };
-        let after = home.changes.iter().rfind(has).map_or(0, |change| change.ver);
+        let after = home.changes.iter().rfind(is_received).map_or(0, |change| change.ver);
         let missed: Vec<_> =
             home.changes.iter().filter(|change| change.ver > after).cloned().collect();
         let missed: Vec<_> = missed.into_iter().map(|change| home.delivery(change)).collect();
-        let head_epoch = Some(home.rules.last_epoch());
-        let head_ts_ms = Some(home.rules.last_ts_ms());
+        let head_epoch = Some(home.state.last_epoch());
+        let head_ts_ms = Some(home.state.last_ts_ms());
         self.send(
             stream,
             FromOwner::Reply {
@@ -355,15 +355,15 @@ impl Homes {
         let home = self.home(id);
         if let Query::Person { user } = &query {
             let is_own = actor.is_some_and(|actor| actor.user == *user);
-            return Ok(Answer::Person(Box::new(home.rules.person().view(is_own))));
+            return Ok(Answer::Person(Box::new(home.state.person().view(is_own))));
         }
         if let Query::People { begins, limit } = &query {
-            return Ok(Answer::People(home.rules.directory().find(begins, (*limit).into())));
+            return Ok(Answer::People(home.state.directory().find(begins, (*limit).into())));
         }
         if let Some(actor) = actor {
-            home.rules.readable_by(&actor.tenant, &actor.user)?;
+            home.state.readable_by(&actor.tenant, &actor.user)?;
         }
-        let (head_seq, head_ver) = (home.rules.head_seq(), home.rules.head_ver());
+        let (head_seq, head_ver) = (home.state.head_seq(), home.state.head_ver());
         Ok(match query {
             Query::History { before, after, limit, notes: _ } => {
                 let is_message = |change: &&Change| matches!(change.event, Event::Message(_));
@@ -376,12 +376,12 @@ impl Homes {
                 messages.retain(|c| {
                     before.is_none_or(|b| seq(c) < b) && after.is_none_or(|a| seq(c) > a)
                 });
-                let most = usize::from(limit).min(FRAME_CHANGES);
-                let has_more = messages.len() > most;
+                let max = usize::from(limit).min(FRAME_CHANGES);
+                let has_more = messages.len() > max;
                 if after.is_some() {
-                    messages.truncate(most);
+                    messages.truncate(max);
                 } else {
-                    messages.drain(..messages.len().saturating_sub(most));
+                    messages.drain(..messages.len().saturating_sub(max));
                 }
                 let messages = messages.into_iter().map(Into::into).collect();
                 Answer::History { messages, head_seq, head_ver, has_more, notes: Vec::new() }
@@ -394,22 +394,23 @@ impl Homes {
                 Answer::Changes { changes, head_ver }
             }
             Query::View { members_after } => Answer::View {
-                view: Box::new(home.rules.view(REGION, None, members_after.as_ref())),
+                view: Box::new(home.state.view(REGION, None, members_after.as_ref())),
                 created: false,
             },
             Query::Inbox { after, limit } => {
-                let (lines, _) = home.rules.inbox_lines(after.as_ref(), usize::from(limit));
+                let (lines, _) = home.state.inbox_items(after.as_ref(), usize::from(limit));
                 Answer::Inbox { lines, next: None, head_ver }
             }
             Query::ConversationCount => {
-                Answer::ConversationCount(u32::try_from(home.rules.inbox().count()).unwrap())
+                Answer::ConversationCount(u32::try_from(home.state.inbox().count()).unwrap())
             }
             Query::Receipts { seq: _ } => {
                 let Some(actor) = actor else {
                     panic!("an edge always queries on behalf of a user")
                 };
-                let told = home.receipts.clone();
-                let members = receipts::of_members(home.rules.members().keys(), told, &actor.user);
+                let stored = home.receipts.clone();
+                let members =
+                    receipts::member_receipts(home.state.members().keys(), stored, &actor.user);
                 Answer::Receipts { members, read_count: None }
             }
             Query::Recent { .. }
@@ -426,17 +427,22 @@ impl Homes {
 
 impl Homes {
     /// Returns a page of an inbox, using the current heads.
-    fn recent(&mut self, own: ConversationId, after: Option<InboxCursor>, limit: usize) -> Answer {
-        let mut search = Search::new(self.home(own).rules.inbox().clone(), after, limit);
+    fn recent(
+        &mut self,
+        user_stream: ConversationId,
+        after: Option<InboxCursor>,
+        limit: usize,
+    ) -> Answer {
+        let mut search = Search::new(self.home(user_stream).state.inbox().clone(), after, limit);
         loop {
-            let wanted = search.wanted();
+            let wanted = search.heads_to_read();
             if wanted.is_empty() {
                 break;
             }
             for id in wanted {
-                let rules = &self.home(id).rules;
-                let last = Last { seq: rules.head_seq(), ts_ms: rules.last_ts_ms() };
-                search.found(id, Some(last), last.ts_ms, 0);
+                let rules = &self.home(id).state;
+                let last = LastMessage { seq: rules.head_seq(), ts_ms: rules.last_ts_ms() };
+                search.record_head(id, Some(last), last.ts_ms, 0);
             }
         }
         let (lines, next) = search.page(0);
@@ -446,8 +452,8 @@ impl Homes {
 
 impl Home {
     fn delivery(&self, change: Change) -> Delivery {
-        let turn = matches!(change.event, Event::Created(_) | Event::MembersChanged(_));
-        let view = turn.then(|| Box::new(self.rules.outline(REGION)));
+        let needs_view = matches!(change.event, Event::Created(_) | Event::MembersChanged(_));
+        let view = needs_view.then(|| Box::new(self.state.outline(REGION)));
         Delivery { change: change.into(), view }
     }
 }

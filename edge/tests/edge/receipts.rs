@@ -13,7 +13,7 @@ async fn send_receipt(client: &mut Client, conversation: ConversationId, kind: &
         .await;
 }
 
-fn told(frame: &Value) -> (&str, &str, u64) {
+fn parse_receipt(frame: &Value) -> (&str, &str, u64) {
     let payload = &frame["payload"];
     let text = |field: &str| payload[field].as_str().unwrap();
     (text("user_id"), text("kind"), payload["seq"].as_u64().unwrap())
@@ -22,25 +22,25 @@ fn told(frame: &Value) -> (&str, &str, u64) {
 #[tokio::test]
 async fn receipts_reach_other_members_and_the_users_other_sessions() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let mut ann = harness.session("ann").await;
-    let (mut phone, mut desk) = (harness.session("bob").await, harness.session("bob").await);
+    let (mut phone, mut desktop) = (harness.session("bob").await, harness.session("bob").await);
     for n in 1..=9 {
-        ann.send_message(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(group, &format!("m{n}"), "hi").await;
         ann.next_of("message.ack").await;
     }
-    send_receipt(&mut phone, tea, "delivered", 9).await;
-    for client in [&mut ann, &mut desk] {
-        assert_eq!(told(&client.next_of("receipt").await), ("bob", "delivered", 9));
+    send_receipt(&mut phone, group, "delivered", 9).await;
+    for client in [&mut ann, &mut desktop] {
+        assert_eq!(parse_receipt(&client.next_of("receipt").await), ("bob", "delivered", 9));
     }
     // The edge forwards the latest of these receipts, and drops the stale one from the other
     // session.
     for seq in 1..=7 {
-        send_receipt(&mut phone, tea, "read", seq).await;
+        send_receipt(&mut phone, group, "read", seq).await;
     }
-    send_receipt(&mut desk, tea, "read", 2).await;
-    for client in [&mut ann, &mut desk] {
-        while told(&client.next_of("receipt").await) != ("bob", "read", 7) {}
+    send_receipt(&mut desktop, group, "read", 2).await;
+    for client in [&mut ann, &mut desktop] {
+        while parse_receipt(&client.next_of("receipt").await) != ("bob", "read", 7) {}
     }
     phone.send(json!({"id": "p", "type": "ping"})).await;
     let mut next = phone.next().await.unwrap();
@@ -48,52 +48,52 @@ async fn receipts_reach_other_members_and_the_users_other_sessions() {
         assert_ne!(next["type"], "receipt", "a session does not receive its own receipt: {next}");
         next = phone.next().await.unwrap();
     }
-    let path = format!("/v1/conversations/{tea}/receipts");
-    let answer =
+    let path = format!("/v1/conversations/{group}/receipts");
+    let response =
         http(harness.edge.local_addr(), "GET", &path, Some(&harness.token("ann")), "").await;
-    assert_eq!((answer.status, &answer.body["members"][1]["read_seq"]), (200, &json!(7)));
+    assert_eq!((response.status, &response.body["members"][1]["read_seq"]), (200, &json!(7)));
 }
 
 #[tokio::test]
 async fn an_invalid_receipt_is_rejected() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &[]);
+    let group = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
-    send_receipt(&mut ann, tea, "smelled", 1).await;
+    send_receipt(&mut ann, group, "smelled", 1).await;
     assert_eq!(ann.next_of("error").await["payload"]["code"], "bad_frame");
-    let mut elsewhere = tea;
-    elsewhere.shard.zone.0 += 1;
-    send_receipt(&mut ann, elsewhere, "read", 1).await;
+    let mut other_zone = group;
+    other_zone.shard.zone.0 += 1;
+    send_receipt(&mut ann, other_zone, "read", 1).await;
     let error = ann.next_of("error").await;
     assert_eq!(error["payload"]["code"], "not_found");
-    assert_eq!(error["conversation_id"], json!(elsewhere));
+    assert_eq!(error["conversation_id"], json!(other_zone));
 }
 
 #[tokio::test]
 async fn a_user_who_hides_read_receipts_does_not_see_those_of_others() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let group = harness.group("ann", &["bob"]);
     let edge = harness.edge.local_addr();
     let hide = r#"{"settings":{"read_receipts":false}}"#;
     let hidden = http(edge, "PATCH", "/v1/users/me", Some(&harness.token("bob")), hide).await;
     assert_eq!(hidden.status, 200, "{hidden:?}");
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
-    let mut desk = harness.session("bob").await;
+    let mut desktop = harness.session("bob").await;
     for n in 1..=3 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", group, &format!("m{n}"), "hi");
     }
-    send_receipt(&mut bob, tea, "read", 2).await;
-    assert_eq!(told(&ann.next_of("receipt").await), ("bob", "delivered", 2));
-    while told(&desk.next_of("receipt").await) != ("bob", "read", 2) {}
-    send_receipt(&mut ann, tea, "read", 3).await;
-    assert_eq!(told(&bob.next_of("receipt").await), ("ann", "delivered", 3));
+    send_receipt(&mut bob, group, "read", 2).await;
+    assert_eq!(parse_receipt(&ann.next_of("receipt").await), ("bob", "delivered", 2));
+    while parse_receipt(&desktop.next_of("receipt").await) != ("bob", "read", 2) {}
+    send_receipt(&mut ann, group, "read", 3).await;
+    assert_eq!(parse_receipt(&bob.next_of("receipt").await), ("ann", "delivered", 3));
 
-    let path = format!("/v1/conversations/{tea}/receipts?seq=1");
-    for (who, shown) in [("ann", [true, false]), ("bob", [false, true])] {
-        let page = http(edge, "GET", &path, Some(&harness.token(who)), "").await;
+    let path = format!("/v1/conversations/{group}/receipts?seq=1");
+    for (user, shown) in [("ann", [true, false]), ("bob", [false, true])] {
+        let page = http(edge, "GET", &path, Some(&harness.token(user)), "").await;
         let members = page.body["members"].as_array().unwrap();
         let read: Vec<_> = members.iter().map(|member| member.get("read_seq").is_some()).collect();
-        assert_eq!(read, shown, "{who}: {}", page.body);
+        assert_eq!(read, shown, "{user}: {}", page.body);
         assert!(members.iter().all(|member| member["delivered_seq"].as_u64() >= Some(2)));
     }
     // Enabling receipts again takes effect from the user's next receipt.
@@ -101,6 +101,6 @@ async fn a_user_who_hides_read_receipts_does_not_see_those_of_others() {
     http(edge, "PATCH", "/v1/users/me", Some(&harness.token("bob")), show).await;
     bob.next_of("user.updated").await;
     let mut again = harness.session("bob").await;
-    send_receipt(&mut again, tea, "read", 3).await;
-    while told(&ann.next_of("receipt").await) != ("bob", "read", 3) {}
+    send_receipt(&mut again, group, "read", 3).await;
+    while parse_receipt(&ann.next_of("receipt").await) != ("bob", "read", 3) {}
 }

@@ -7,7 +7,7 @@ use hearth_edge::Limits;
 use serde_json::{Value, json};
 use wire::command::Query;
 
-use crate::harness::{Harness, TIMEOUT, until};
+use crate::harness::{Harness, TIMEOUT, wait_until};
 use crate::socket::{Client, HttpResponse, http};
 
 async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, HttpResponse> {
@@ -20,16 +20,16 @@ async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, HttpRespo
 async fn a_user_can_list_devices_and_end_a_devices_sessions_on_all_edges() {
     let harness = Harness::start().await;
     let (other, _mesh) = harness.another_edge().await;
-    let (phone, web) = (harness.token_for("ann", "phone"), harness.token_for("ann", "web"));
-    let mut here = open(&harness.edge, &phone).await.unwrap();
-    let _later = open(&harness.edge, &harness.token_for("ann", "tablet")).await.unwrap();
-    let mut there = open(&other, &phone).await.unwrap();
-    let mut stays = open(&other, &web).await.unwrap();
-    let mut of_bob = open(&other, &harness.token_for("bob", "phone")).await.unwrap();
+    let (phone, web) = (harness.device_token("ann", "phone"), harness.device_token("ann", "web"));
+    let mut phone_at_first = open(&harness.edge, &phone).await.unwrap();
+    let _tablet = open(&harness.edge, &harness.device_token("ann", "tablet")).await.unwrap();
+    let mut phone_at_second = open(&other, &phone).await.unwrap();
+    let mut web_session = open(&other, &web).await.unwrap();
+    let mut bob = open(&other, &harness.device_token("bob", "phone")).await.unwrap();
     let devices = || async {
-        let answer = http(other.local_addr(), "GET", "/v1/devices", Some(&web), "").await;
-        assert_eq!(answer.status, 200, "{answer:?}");
-        let names = answer.body["devices"].as_array().unwrap().iter().map(|device| {
+        let response = http(other.local_addr(), "GET", "/v1/devices", Some(&web), "").await;
+        assert_eq!(response.status, 200, "{response:?}");
+        let names = response.body["devices"].as_array().unwrap().iter().map(|device| {
             assert_eq!(device["region"], "here");
             assert!(device["last_seen_ms"].as_u64().unwrap() > 0);
             device["device_id"].as_str().unwrap().to_owned()
@@ -48,10 +48,13 @@ async fn a_user_can_list_devices_and_end_a_devices_sessions_on_all_edges() {
         .expect("both edges register their sessions");
     let remove = |path: &'static str| http(other.local_addr(), "DELETE", path, Some(&web), "");
     assert_eq!(remove("/v1/devices/phone").await.status, 204);
-    assert_eq!((there.closed().await, here.closed().await), (Some(4003), Some(4003)));
+    assert_eq!(
+        (phone_at_second.closed().await, phone_at_first.closed().await),
+        (Some(4003), Some(4003))
+    );
     assert_eq!(devices().await, ["tablet", "web"]);
     assert_eq!(remove("/v1/devices/phone").await.status, 204, "the device is already removed");
-    for session in [&mut stays, &mut of_bob] {
+    for session in [&mut web_session, &mut bob] {
         session.send(json!({"type": "ping"})).await;
         assert_eq!(session.next_of("pong").await["type"], "pong");
     }
@@ -61,11 +64,11 @@ async fn a_user_can_list_devices_and_end_a_devices_sessions_on_all_edges() {
 async fn the_session_limit_applies_across_the_edges_of_a_region() {
     let harness = Harness::start().await;
     let (other, _mesh) = harness.another_edge().await;
-    until("both edges know each other", || {
+    wait_until("both edges know each other", || {
         harness.edge.status().edges.min(other.status().edges) == 2
     })
     .await;
-    let token = harness.token_for("ann", "phone");
+    let token = harness.device_token("ann", "phone");
     let mut sessions = Vec::new();
     for n in 0..10 {
         let edge = if n % 2 == 0 { &harness.edge } else { &other };
@@ -76,7 +79,9 @@ async fn the_session_limit_applies_across_the_edges_of_a_region() {
             open(edge, &token).await.err().expect("an eleventh phone session is rejected");
         assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
     }
-    open(&other, &harness.token_for("ann", "web")).await.expect("another device type is accepted");
+    open(&other, &harness.device_token("ann", "web"))
+        .await
+        .expect("another device type is accepted");
     // Ending a session frees capacity, even at the other edge.
     drop(sessions.remove(0));
     let again = async {
@@ -92,7 +97,7 @@ async fn the_session_limit_applies_across_the_edges_of_a_region() {
 async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() {
     const USERS: usize = 200;
     // All clients connect from the same address.
-    let harness = Harness::with(Limits {
+    let harness = Harness::with_limits(Limits {
         strangers_per_minute: 10_000,
         connections_per_address: 10_000,
         ..Limits::default()
@@ -100,26 +105,26 @@ async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() 
     .await;
     let names: Vec<String> = (0..USERS).map(|n| format!("u{n}")).collect();
     let members: Vec<&str> = names.iter().map(String::as_str).collect();
-    let tea = harness.group("ann", &members);
+    let group = harness.group("ann", &members);
     for n in 1..=30 {
-        harness.send_message("ann", tea, &format!("m{n}"), "missed by all");
+        harness.send_message("ann", group, &format!("m{n}"), "missed by all");
     }
-    let come_back = |n: usize| {
+    let reconnect = |n: usize| {
         let token = harness.token(&names[n % USERS]);
         let edge = harness.edge.clone();
         async move {
             let mut client = open(&edge, &token).await.unwrap();
             // Each client resumes from a slightly different position.
-            client.sync(tea, (n % 7) as u64).await;
+            client.sync(group, (n % 7) as u64).await;
             let (seqs, done) = client.synced().await;
             assert_eq!(seqs, ((n as u64 % 7) + 1..=30).collect::<Vec<_>>(), "session {n}");
-            assert_eq!(done["payload"]["heads"][tea.to_string()], 30);
+            assert_eq!(done["payload"]["heads"][group.to_string()], 30);
             client
         }
     };
     let mut sessions = Vec::new();
     for wave in 0..10 {
-        sessions.extend(join_all((wave * 200..(wave + 1) * 200).map(come_back)).await);
+        sessions.extend(join_all((wave * 200..(wave + 1) * 200).map(reconnect)).await);
     }
     assert_eq!(sessions.len(), 2_000);
     let pages = |query: &&Query| matches!(query, Query::History { .. } | Query::Changes { .. });
@@ -131,25 +136,25 @@ async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() 
 #[tokio::test]
 async fn an_edge_keeps_serving_when_redis_is_unreachable() {
     let harness = Harness::start().await;
-    let nobody = std::collections::BTreeMap::from([(
+    let unreachable = std::collections::BTreeMap::from([(
         wire::ZoneId(1),
         region_cache::RedisOptions { servers: vec!["127.0.0.1:1".into()], ..Default::default() },
     )]);
-    let away =
-        region_cache::RegionCache::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
-    let (edge, _mesh) = harness.another_edge_with(&away).await;
-    let tea = harness.group("ann", &["bob"]);
-    let (ann, bob) = (harness.token_for("ann", "phone"), harness.token("bob"));
+    let cache =
+        region_cache::RegionCache::in_process().with_redis(wire::RegionId(1), unreachable).unwrap();
+    let (edge, _mesh) = harness.another_edge_with(&cache).await;
+    let group = harness.group("ann", &["bob"]);
+    let (ann, bob) = (harness.device_token("ann", "phone"), harness.token("bob"));
     let (mut ann, mut bob) = (open(&edge, &ann).await.unwrap(), open(&edge, &bob).await.unwrap());
     for n in 1..=20 {
-        ann.send_message(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(group, &format!("m{n}"), "hi").await;
         assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], n);
         assert_eq!(bob.next_of("message.new").await["payload"]["seq"], n);
     }
-    bob.sync(tea, 5).await;
+    bob.sync(group, 5).await;
     assert_eq!(bob.synced().await.0, (6..=20).collect::<Vec<_>>());
     let token = harness.token("ann");
     let devices = http(edge.local_addr(), "GET", "/v1/devices", Some(&token), "").await;
-    let why: &Value = &devices.body["code"];
-    assert_eq!((devices.status, why), (503, &json!("overloaded")));
+    let code: &Value = &devices.body["code"];
+    assert_eq!((devices.status, code), (503, &json!("overloaded")));
 }

@@ -35,7 +35,7 @@ async fn rejection_code(client: &mut Client) -> Value {
 #[tokio::test]
 async fn resuming_at_another_edge_ends_the_old_session() {
     let harness = Harness::start().await;
-    let other = harness.edge_elsewhere().await;
+    let other = harness.remote_edge().await;
     let conversation = harness.group("ann", &["bob"]);
     let (mut old, ticket) = open(&harness, &harness.edge, "bob").await;
     for n in 1..=3 {
@@ -66,17 +66,17 @@ async fn resuming_at_another_edge_ends_the_old_session() {
         again.send(resume(&ticket, conversation, 4)).await;
         assert_eq!(rejection_code(&mut again).await, "resume_invalid");
     }
-    let (mut back, _) = open(&harness, &harness.edge, "bob").await;
-    back.send(resume(&new_ticket, conversation, 42)).await;
+    let (mut resumed, _) = open(&harness, &harness.edge, "bob").await;
+    resumed.send(resume(&new_ticket, conversation, 42)).await;
     assert_eq!(new.closed().await, Some(4003));
-    assert_eq!(back.synced().await.0, Vec::<u64>::new());
+    assert_eq!(resumed.synced().await.0, Vec::<u64>::new());
 }
 
 #[tokio::test]
 async fn a_ticket_from_a_crashed_edge_is_accepted_once_by_another_edge() {
     let harness = Harness::start().await;
     let conversation = harness.group("ann", &["bob"]);
-    let other = harness.edge_elsewhere().await;
+    let other = harness.remote_edge().await;
     let (_old, ticket) = open(&harness, &other.edge, "bob").await;
     harness.send_message("ann", conversation, "m1", "hi");
     other.crash();
@@ -114,9 +114,9 @@ async fn an_invalid_or_foreign_ticket_leaves_the_session_usable_as_a_new_one() {
 
 #[tokio::test]
 async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
-    let harness = Harness::with(Limits::default()).await;
+    let harness = Harness::with_limits(Limits::default()).await;
     let edge = harness.edge.local_addr();
-    let short_lived_token = || harness.token_of("demo", "ann", 3);
+    let short_lived_token = || harness.tenant_token("demo", "ann", 3);
     let ends_ms = now_ms() + 3_000;
     let mut renewed = Client::open(edge, &short_lived_token()).await.unwrap();
     let mut not_renewed = Client::open(edge, &short_lived_token()).await.unwrap();
@@ -127,8 +127,8 @@ async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
         assert_eq!(renewed.next_of("error").await["payload"]["code"], "unauthenticated");
     }
     renewed.send(renew(harness.token("ann"))).await;
-    let answer = renewed.next_of("token.renewed").await;
-    assert!(answer["payload"]["expires_at_ms"].as_u64().unwrap() > ends_ms + 60_000);
+    let response = renewed.next_of("token.renewed").await;
+    assert!(response["payload"]["expires_at_ms"].as_u64().unwrap() > ends_ms + 60_000);
     assert_eq!(not_renewed.closed().await, Some(4001));
     // Session expiry is checked once per second.
     tokio::time::sleep(Duration::from_millis(2_000)).await;
@@ -139,7 +139,7 @@ async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
 #[tokio::test]
 async fn presence_and_watches_survive_a_resume_with_or_without_the_old_session() {
     let harness = Harness::start().await;
-    let other = harness.edge_elsewhere().await;
+    let other = harness.remote_edge().await;
     let conversation = harness.group("ann", &["bob"]);
     let (mut phone, mut ticket) = open(&harness, &harness.edge, "bob").await;
     let set = |state: &str| json!({"type": "presence.set", "payload": {"state": state}});
@@ -172,18 +172,18 @@ async fn a_resume_delivers_a_removal_and_readd_that_happened_while_offline() {
     let (_, ticket) = open(&harness, &harness.edge, "bob").await;
     let bob = || vec![wire::UserId::new("bob").unwrap()];
     for (add, remove) in [(vec![], bob()), (bob(), vec![])] {
-        harness.elsewhere(
+        harness.execute(
             "ann",
             conversation,
             UserCommand::ChangeMembers { add, remove, roles: vec![] },
         );
     }
     harness.send_message("ann", conversation, "m1", "welcome back");
-    let (mut back, _) = open(&harness, &harness.edge, "bob").await;
-    back.send(resume(&ticket, conversation, 1)).await;
+    let (mut resumed, _) = open(&harness, &harness.edge, "bob").await;
+    resumed.send(resume(&ticket, conversation, 1)).await;
     for kind in ["conversation.left", "conversation.joined", "message.new", "sync.done"] {
-        assert_eq!(back.next().await.unwrap()["type"], kind);
+        assert_eq!(resumed.next().await.unwrap()["type"], kind);
     }
     harness.send_message("ann", conversation, "m2", "live");
-    assert_eq!(back.next_of("message.new").await["payload"]["seq"], 2);
+    assert_eq!(resumed.next_of("message.new").await["payload"]["seq"], 2);
 }

@@ -191,13 +191,13 @@ pub(crate) async fn http(
 pub(crate) async fn raw(edge: SocketAddr, bytes: &[u8]) -> HttpResponse {
     let mut tcp = OsNet.connect(edge).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
-    let mut answer = Vec::new();
-    tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut answer))
+    let mut response = Vec::new();
+    tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut response))
         .await
         .expect("a response arrives in time")
         .unwrap();
-    let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let response = String::from_utf8(response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
     let (head, text) = (head.to_owned(), body.to_owned());
     HttpResponse { status, head, body: serde_json::from_str(&text).unwrap_or_default(), text }

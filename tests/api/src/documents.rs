@@ -12,7 +12,7 @@ use serde_json::Value;
 pub type Schemas = BTreeMap<String, Value>;
 
 /// The prefix of a reference to a schema in the same YAML document.
-pub(crate) const LOCAL: &str = "#/components/schemas/";
+pub(crate) const LOCAL_REF_PREFIX: &str = "#/components/schemas/";
 const DEFINITIONS: &str = "#/definitions/";
 
 const YAML_MARKER: &str =
@@ -20,25 +20,29 @@ const YAML_MARKER: &str =
 const JSON_MARKER: &str = "  \"definitions\": {\n";
 
 /// Keywords that are written first, in this order. The rest are sorted.
-const FIRST: [&str; 5] = ["$ref", "type", "description", "required", "additionalProperties"];
+const LEADING_KEYWORDS: [&str; 5] =
+    ["$ref", "type", "description", "required", "additionalProperties"];
 
 /// Returns `openapi.yaml` with current schemas.
 pub fn openapi(current: &str, schemas: &Schemas) -> String {
     let head = head(current, YAML_MARKER);
-    let names = reachable(head, LOCAL, schemas);
+    let names = reachable(head, LOCAL_REF_PREFIX, schemas);
     names.iter().fold(head.to_owned(), |out, name| out + &yaml(name, &schemas[*name]))
 }
 
 /// Returns `asyncapi.yaml` with current schemas. It refers to `openapi.yaml` for those they share.
 pub fn asyncapi(current: &str, openapi: &str, schemas: &Schemas) -> String {
-    let shared = reachable(head(openapi, YAML_MARKER), LOCAL, schemas);
+    let shared = reachable(head(openapi, YAML_MARKER), LOCAL_REF_PREFIX, schemas);
     let head = head(current, YAML_MARKER);
-    let names = reachable(head, LOCAL, schemas);
-    let own = names.difference(&shared).map(|name| yaml(name, &schemas[*name])).collect();
-    let own = shared.iter().fold(own, |own: String, name| {
-        own.replace(&format!("\"{LOCAL}{name}\""), &format!("\"./openapi.yaml{LOCAL}{name}\""))
+    let names = reachable(head, LOCAL_REF_PREFIX, schemas);
+    let generated = names.difference(&shared).map(|name| yaml(name, &schemas[*name])).collect();
+    let generated = shared.iter().fold(generated, |generated: String, name| {
+        generated.replace(
+            &format!("\"{LOCAL_REF_PREFIX}{name}\""),
+            &format!("\"./openapi.yaml{LOCAL_REF_PREFIX}{name}\""),
+        )
     });
-    head.to_owned() + &own
+    head.to_owned() + &generated
 }
 
 /// Returns `export.schema.json` with current definitions.
@@ -57,7 +61,7 @@ pub fn export_schema(current: &str, schemas: &Schemas) -> String {
         format!("    \"{name}\": {{\n{}\n    }}", fields.collect::<Vec<_>>().join(",\n"))
     };
     let all: Vec<_> = reachable(head, DEFINITIONS, schemas).iter().map(definition).collect();
-    format!("{head}{}\n  }}\n}}\n", all.join(",\n").replace(LOCAL, DEFINITIONS))
+    format!("{head}{}\n  }}\n}}\n", all.join(",\n").replace(LOCAL_REF_PREFIX, DEFINITIONS))
 }
 
 fn head<'a>(document: &'a str, marker: &str) -> &'a str {
@@ -75,7 +79,7 @@ fn reachable<'a>(text: &str, prefix: &str, schemas: &'a Schemas) -> BTreeSet<&'a
     let mut pending = references(text, prefix);
     while let Some(name) = pending.pop() {
         if found.insert(name) {
-            pending.extend(references(&schemas[name].to_string(), LOCAL));
+            pending.extend(references(&schemas[name].to_string(), LOCAL_REF_PREFIX));
         }
     }
     found
@@ -127,7 +131,9 @@ fn inline(value: &Value) -> String {
 fn keywords(schema: &Value) -> Vec<(&str, &Value)> {
     let entries = schema.as_object().into_iter().flatten();
     let mut entries: Vec<_> = entries.map(|(key, value)| (key.as_str(), value)).collect();
-    let rank = |key| FIRST.iter().position(|first| *first == key).unwrap_or(FIRST.len());
+    let rank = |key| {
+        LEADING_KEYWORDS.iter().position(|first| *first == key).unwrap_or(LEADING_KEYWORDS.len())
+    };
     entries.sort_by_key(|(key, _)| (*key == "examples", rank(*key)));
     entries
 }

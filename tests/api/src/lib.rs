@@ -1,7 +1,8 @@
 //! Generates the API reference in `docs/reference` from the Rust types: the schemas of the OpenAPI,
 //! AsyncAPI and export documents, and the table of error codes.
 //!
-//! The tests fail if a committed file is stale. To rewrite the files, and then the TypeScript types:
+//! The tests fail if a committed file is stale. To rewrite the files, and then the TypeScript
+//! types:
 //!
 //! ```sh
 //! HEARTH_BLESS=1 cargo test --workspace --lib api_reference

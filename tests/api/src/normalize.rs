@@ -4,7 +4,7 @@ use schemars::Schema;
 use schemars::transform::{RecursiveTransform, Transform};
 use serde_json::{Map, Value, json};
 
-use crate::documents::{LOCAL, Schemas};
+use crate::documents::{LOCAL_REF_PREFIX, Schemas};
 
 /// Normalizes the definitions of one generator.
 pub(crate) fn normalize(definitions: Map<String, Value>, is_request: bool) -> Schemas {
@@ -29,7 +29,7 @@ pub(crate) fn normalize(definitions: Map<String, Value>, is_request: bool) -> Sc
             if let Some(Value::String(title)) =
                 variant.as_object_mut().and_then(|it| it.remove("title"))
             {
-                let reference = json!({"$ref": format!("{LOCAL}{title}")});
+                let reference = json!({"$ref": format!("{LOCAL_REF_PREFIX}{title}")});
                 schemas.insert(title, std::mem::replace(variant, reference));
             }
         }
@@ -86,8 +86,8 @@ fn replace_format(schema: &mut Map<String, Value>, is_request: bool) {
     }
 }
 
-/// Removes `null` from optional fields, which the server omits instead of sending null. HTTP request
-/// bodies, recognized by rejecting unknown fields, keep it: clients may send null there.
+/// Removes `null` from optional fields, which the server omits instead of sending null. HTTP
+/// request bodies, recognized by rejecting unknown fields, keep it: clients may send null there.
 fn remove_nulls(schema: &mut Map<String, Value>) {
     if schema.get("additionalProperties") == Some(&Value::Bool(false)) {
         return;

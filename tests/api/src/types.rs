@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::client::{Envelope, Request, content, event, http, media, person, request};
 
-use crate::documents::{LOCAL, Schemas};
+use crate::documents::{LOCAL_REF_PREFIX, Schemas};
 use crate::normalize::normalize;
 
 /// A type of `wire::client`.
@@ -17,7 +17,7 @@ struct Type {
     reserialize: fn(Value) -> serde_json::Result<Value>,
 }
 
-fn of<T: JsonSchema + Serialize + DeserializeOwned>() -> Type {
+fn api_type<T: JsonSchema + Serialize + DeserializeOwned>() -> Type {
     Type {
         name: T::schema_name().into(),
         add_schema: |generator| drop(generator.subschema_for::<T>()),
@@ -26,7 +26,7 @@ fn of<T: JsonSchema + Serialize + DeserializeOwned>() -> Type {
 }
 
 macro_rules! types {
-    ($($module:ident: $($name:ident)+;)+) => { vec![$($(of::<$module::$name>()),+),+] };
+    ($($module:ident: $($name:ident)+;)+) => { vec![$($(api_type::<$module::$name>()),+),+] };
 }
 
 /// Types that clients send. A field is required if the server cannot parse the type without it.
@@ -58,13 +58,14 @@ fn responses() -> Vec<Type> {
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
     };
-    types.push(of::<Envelope<Value>>());
+    types.push(api_type::<Envelope<Value>>());
     types
 }
 
 /// Returns the schema of every API type by name, with its examples.
 pub fn schemas() -> Schemas {
-    let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = LOCAL.into());
+    let settings =
+        SchemaSettings::draft2020_12().with(|it| it.definitions_path = LOCAL_REF_PREFIX.into());
     let mut sent = settings.clone().for_deserialize().into_generator();
     let mut received = settings.for_serialize().into_generator();
     requests().iter().for_each(|it| (it.add_schema)(&mut sent));

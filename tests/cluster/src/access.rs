@@ -18,7 +18,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Environment variable that specifies the credentials directory.
-pub(crate) const VARIABLE: &str = "HEARTH_CQL_ACCESS";
+pub(crate) const ACCESS_ENV: &str = "HEARTH_CQL_ACCESS";
 
 /// A directory that contains credentials.
 #[derive(Clone, Debug)]
@@ -27,19 +27,19 @@ pub struct Access(PathBuf);
 impl Access {
     /// Returns the credentials of an existing cluster, or `None` if it uses neither authentication
     /// nor TLS.
-    pub(crate) fn given() -> Option<Self> {
-        std::env::var_os(VARIABLE).map(|folder| Self(folder.into()))
+    pub(crate) fn from_env() -> Option<Self> {
+        std::env::var_os(ACCESS_ENV).map(|dir| Self(dir.into()))
     }
 
     /// Generates credentials for new servers at these addresses.
     #[must_use]
-    pub fn make(folder: &Path, servers: &[IpAddr]) -> Self {
-        fs::create_dir_all(folder).expect("the target directory is writable");
-        let access = Self(folder.to_owned());
+    pub fn generate(dir: &Path, servers: &[IpAddr]) -> Self {
+        fs::create_dir_all(dir).expect("the target directory is writable");
+        let access = Self(dir.to_owned());
         access.write("user", "hearth");
         access.write("password", "not the one that every cluster has");
         let key = KeyPair::generate().expect("failed to generate or parse a key");
-        let mut ca = named("the authority of the test cluster");
+        let mut ca = cert_params("the authority of the test cluster");
         ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         access.write(
@@ -47,12 +47,13 @@ impl Access {
             &ca.self_signed(&key).expect("failed to create or parse a certificate").pem(),
         );
         let issuer = Issuer::new(ca, key);
-        let mut server = named("a server of the test cluster");
+        let mut server = cert_params("a server of the test cluster");
         server.subject_alt_names =
             servers.iter().map(|address| rcgen::SanType::IpAddress(*address)).collect();
         let (cert, key) = issue(server, ExtendedKeyUsagePurpose::ServerAuth, &issuer);
         access.write("server.pem", &(key + &cert));
-        let (cert, key) = issue(named("hearth"), ExtendedKeyUsagePurpose::ClientAuth, &issuer);
+        let (cert, key) =
+            issue(cert_params("hearth"), ExtendedKeyUsagePurpose::ClientAuth, &issuer);
         access.write("client.pem", &cert);
         access.write("client.key.pem", &key);
         access
@@ -60,7 +61,7 @@ impl Access {
 
     /// Returns the path of the directory.
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         &self.0
     }
 
@@ -73,7 +74,7 @@ impl Access {
 
     /// Returns the trimmed content of a file in the directory.
     #[must_use]
-    pub fn text(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         let file = self.file(name);
         let text = fs::read_to_string(&file);
         text.unwrap_or_else(|error| panic!("{}: {error}", file.display())).trim().to_owned()
@@ -82,19 +83,19 @@ impl Access {
     /// Returns the user name.
     #[must_use]
     pub fn user(&self) -> String {
-        self.text("user")
+        self.read("user")
     }
 
     /// Returns a TLS configuration that uses the client certificate.
     #[must_use]
     pub fn tls(&self) -> Arc<ClientConfig> {
         let certificate = |name: &str| {
-            CertificateDer::from_pem_slice(self.text(name).as_bytes())
+            CertificateDer::from_pem_slice(self.read(name).as_bytes())
                 .expect("failed to create or parse a certificate")
         };
         let mut roots = RootCertStore::empty();
         roots.add(certificate("ca.pem")).expect("the CA certificate is valid");
-        let key = PrivateKeyDer::from_pem_slice(self.text("client.key.pem").as_bytes());
+        let key = PrivateKeyDer::from_pem_slice(self.read("client.key.pem").as_bytes());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -116,7 +117,7 @@ impl Access {
     }
 }
 
-fn named(name: &str) -> CertificateParams {
+fn cert_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params

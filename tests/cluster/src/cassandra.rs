@@ -73,9 +73,9 @@ impl Cluster {
     /// Panics if the cluster fails to start. With `HEARTH_CI` set, also panics if this machine
     /// cannot run a cluster.
     #[must_use]
-    pub fn take(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Option<Self> {
+    pub fn connect_or_start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Option<Self> {
         if let Ok(hosts) = std::env::var("HEARTH_CQL") {
-            return Some(Self::running(&hosts));
+            return Some(Self::connect(&hosts));
         }
         for program in ["java", "mvn"] {
             if !is_installed(program) {
@@ -95,8 +95,8 @@ impl Cluster {
     /// # Panics
     /// Panics if a host is unreachable.
     #[must_use]
-    pub fn running(hosts: &str) -> Self {
-        let access = Access::given();
+    pub fn connect(hosts: &str) -> Self {
+        let access = Access::from_env();
         let nodes = hosts.split(',').map(|host| {
             let host = host.trim();
             let with_port =
@@ -106,7 +106,7 @@ impl Cluster {
                 .and_then(|mut found| found.next())
                 .unwrap_or_else(|| panic!("cannot resolve {host}"));
             let datacenter = Cql::connect(address, access.as_ref())
-                .and_then(|mut cql| cql.text("SELECT data_center FROM system.local"))
+                .and_then(|mut cql| cql.query_text("SELECT data_center FROM system.local"))
                 .unwrap_or_else(|error| panic!("{host}: {error}"));
             Node { address, datacenter, managed: None }
         });
@@ -118,13 +118,13 @@ impl Cluster {
     fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Self {
         let cache = cache();
         let jars = crate::maven::jars(&template_dir().join("pom.xml"), &cache);
-        let folder = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
-        reaper.folder(&folder);
+        let dir = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
+        reaper.add_dir(&dir);
         let addresses: Vec<IpAddr> = (1..=TOKENS.len()).map(|region| hosts.store(region)).collect();
-        let access = Access::make(&folder.join("access"), &addresses);
+        let access = Access::generate(&dir.join("access"), &addresses);
         let seeds = addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
         let nodes = TOKENS.iter().enumerate().map(|(n, token)| {
-            let home = folder.join(format!("node-{}", n + 1));
+            let home = dir.join(format!("node-{}", n + 1));
             let datacenter = format!("dc{}", n + 1);
             configure(
                 &home,
@@ -133,7 +133,7 @@ impl Cluster {
                     ("ADDRESS", &addresses[n].to_string()),
                     ("SEEDS", &seeds),
                     ("TOKEN", token),
-                    ("ACCESS", &access.folder().display().to_string()),
+                    ("ACCESS", &access.dir().display().to_string()),
                 ],
             );
             let managed = ManagedNode {
@@ -154,7 +154,7 @@ impl Cluster {
         });
         let cluster = Self { nodes: nodes.collect(), access: Some(access) };
         cluster.retry_on_each_node("creating the test user", |node| cluster.create_test_user(node));
-        cluster.wait();
+        cluster.wait_ready();
         cluster
     }
 
@@ -162,13 +162,13 @@ impl Cluster {
     fn create_test_user(&self, node: &Node) -> io::Result<()> {
         let access = self.access.as_ref().expect("a new cluster has credentials");
         let mut cql = Cql::log_in(node.address, Some(access), Some(("cassandra", "cassandra")))?;
-        let (user, password) = (access.user(), access.text("password"));
-        let copies: String =
+        let (user, password) = (access.user(), access.read("password"));
+        let replicas: String =
             self.nodes.iter().map(|node| format!(", '{}': 1", node.datacenter)).collect();
         for statement in [
             // Passwords are read at a quorum of the local datacenter.
             format!(
-                "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{copies}}}"
+                "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{replicas}}}"
             ),
             format!(
                 "CREATE ROLE IF NOT EXISTS {user} WITH PASSWORD = '{password}' AND LOGIN = true"
@@ -176,7 +176,7 @@ impl Cluster {
             // The permissions that Hearth requires (docs/guides/database.md).
             format!("GRANT CREATE ON ALL KEYSPACES TO {user}"),
             format!("GRANT SELECT ON KEYSPACE system_views TO {user}"),
-            // Needed by `wait`.
+            // Needed by `wait_ready`.
             format!("GRANT SELECT ON KEYSPACE system_distributed TO {user}"),
         ] {
             cql.query(&statement, Cql::ONE)?;
@@ -189,7 +189,7 @@ impl Cluster {
     ///
     /// # Panics
     /// Panics if a node exits or does not become ready in time.
-    pub fn wait(&self) {
+    pub fn wait_ready(&self) {
         // This table has three replicas, one in each datacenter.
         const ON_ALL: &str = "SELECT parent_id FROM system_distributed.parent_repair_history \
                               WHERE parent_id = 00000000-0000-1000-8000-000000000000";
@@ -199,15 +199,15 @@ impl Cluster {
         });
     }
 
-    fn retry_on_each_node(&self, what: &str, attempt: impl Fn(&Node) -> io::Result<()>) {
+    fn retry_on_each_node(&self, action: &str, attempt: impl Fn(&Node) -> io::Result<()>) {
         let started = Instant::now();
         for node in &self.nodes {
             while let Err(error) = attempt(node) {
                 assert!(
                     node.is_alive() && started.elapsed() < START_TIMEOUT,
-                    "{what}: {} is not responding ({error}). End of its log:\n{}",
+                    "{action}: {} is not responding ({error}). End of its log:\n{}",
                     node.datacenter,
-                    node.end_of_log()
+                    node.log_tail()
                 );
                 sleep(Duration::from_millis(200));
             }
@@ -218,7 +218,7 @@ impl Cluster {
 impl Node {
     /// Returns the node's plaintext address, or `None` if it belongs to an existing cluster.
     #[must_use]
-    pub fn plain(&self) -> Option<SocketAddr> {
+    pub fn plaintext_address(&self) -> Option<SocketAddr> {
         self.is_managed().then(|| SocketAddr::new(self.address.ip(), CQL_PORT))
     }
 
@@ -230,7 +230,7 @@ impl Node {
 
     /// Returns the node's data directory, or `None` if it belongs to an existing cluster.
     #[must_use]
-    pub fn folder(&self) -> Option<&Path> {
+    pub fn dir(&self) -> Option<&Path> {
         self.managed.as_ref().map(|managed| managed.home.as_path())
     }
 
@@ -253,7 +253,7 @@ impl Node {
     ///
     /// # Panics
     /// Panics if the node belongs to an existing cluster.
-    pub fn wake(&self) {
+    pub fn resume(&self) {
         self.signal("CONT");
     }
 
@@ -266,17 +266,17 @@ impl Node {
         let mut process = managed.process().take().expect("the process is running");
         process.kill().expect("failed to kill the process");
         process.wait().expect("failed to wait for the process");
-        managed.reaper.gone(process.id());
+        managed.reaper.remove_process(process.id());
     }
 
-    /// Starts the node on its existing data. See [`Cluster::wait`].
+    /// Starts the node on its existing data. See [`Cluster::wait_ready`].
     ///
     /// # Panics
     /// Panics if the node is already running or belongs to an existing cluster.
     pub fn start(&self) {
         let managed = self.managed();
         let process = managed.launch();
-        managed.reaper.process(process.id());
+        managed.reaper.add_process(process.id());
         assert!(managed.process().replace(process).is_none(), "the node is already running");
     }
 
@@ -298,7 +298,7 @@ impl Node {
         assert!(status.is_ok_and(|status| status.success()), "failed to send SIG{name} to {pid}");
     }
 
-    fn end_of_log(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = self.managed.as_ref().map(|managed| managed.home.join("stdout.log"));
         let log = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         // A clean shutdown logs a flush of every table, which would hide the cause of the shutdown.
@@ -386,7 +386,7 @@ impl Drop for Cluster {
         for managed in managed() {
             if let Some(mut process) = managed.process().take() {
                 _ = process.wait();
-                managed.reaper.gone(process.id());
+                managed.reaper.remove_process(process.id());
             }
         }
     }

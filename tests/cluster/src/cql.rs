@@ -20,7 +20,7 @@ impl Cql {
 
     /// Connects as the user in `access`.
     pub(crate) fn connect(address: SocketAddr, access: Option<&Access>) -> io::Result<Self> {
-        let login = access.map(|access| (access.user(), access.text("password")));
+        let login = access.map(|access| (access.user(), access.read("password")));
         let login = login.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
         Self::log_in(address, access, login)
     }
@@ -34,7 +34,7 @@ impl Cql {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
         stream.set_read_timeout(Some(Duration::from_secs(10)))?;
         let mut cql = Self(match access {
-            Some(access) => Box::new(secure(stream, address, access)?),
+            Some(access) => Box::new(wrap_tls(stream, address, access)?),
             None => Box::new(stream),
         });
         let mut startup = vec![0, 1];
@@ -46,9 +46,9 @@ impl Cql {
         if cql.call(1, &startup)?.0 == AUTHENTICATE {
             let (user, password) =
                 login.ok_or_else(|| io::Error::other("the server requires a password"))?;
-            let proof = format!("\0{user}\0{password}");
-            let mut body = i32::try_from(proof.len()).expect("short").to_be_bytes().to_vec();
-            body.extend_from_slice(proof.as_bytes());
+            let credentials = format!("\0{user}\0{password}");
+            let mut body = i32::try_from(credentials.len()).expect("short").to_be_bytes().to_vec();
+            body.extend_from_slice(credentials.as_bytes());
             cql.call(15, &body)?;
         }
         Ok(cql)
@@ -63,13 +63,13 @@ impl Cql {
     }
 
     /// Returns the value of a result with one row and one column.
-    pub(crate) fn text(&mut self, query: &str) -> io::Result<String> {
+    pub(crate) fn query_text(&mut self, query: &str) -> io::Result<String> {
         let result = self.query(query, Self::ONE)?;
         // The value is at the end of the result, preceded by its length.
-        let found = (0..result.len().saturating_sub(4)).rev().find_map(|at| {
-            let length = u32::from_be_bytes(*result.get(at..)?.first_chunk()?) as usize;
-            (length > 0 && length == result.len() - at - 4)
-                .then(|| String::from_utf8_lossy(&result[at + 4..]).into())
+        let found = (0..result.len().saturating_sub(4)).rev().find_map(|offset| {
+            let length = u32::from_be_bytes(*result.get(offset..)?.first_chunk()?) as usize;
+            (length > 0 && length == result.len() - offset - 4)
+                .then(|| String::from_utf8_lossy(&result[offset + 4..]).into())
         });
         found.ok_or_else(|| io::Error::other("no row"))
     }
@@ -85,16 +85,17 @@ impl Cql {
         self.0.flush()?;
         let mut head = [0; 9];
         self.0.read_exact(&mut head)?;
-        let mut answer = vec![0; u32::from_be_bytes([head[5], head[6], head[7], head[8]]) as usize];
-        self.0.read_exact(&mut answer)?;
+        let mut response =
+            vec![0; u32::from_be_bytes([head[5], head[6], head[7], head[8]]) as usize];
+        self.0.read_exact(&mut response)?;
         if head[4] == ERROR {
-            return Err(io::Error::other(String::from_utf8_lossy(&answer[4..]).into_owned()));
+            return Err(io::Error::other(String::from_utf8_lossy(&response[4..]).into_owned()));
         }
-        Ok((head[4], answer))
+        Ok((head[4], response))
     }
 }
 
-fn secure(
+fn wrap_tls(
     stream: TcpStream,
     address: SocketAddr,
     access: &Access,

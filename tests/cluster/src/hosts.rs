@@ -41,7 +41,7 @@ pub enum Network {
 pub struct Hosts {
     regions: usize,
     slot: u8,
-    apart: bool,
+    has_namespaces: bool,
     /// Deletes the namespaces when dropped.
     reaper: Arc<Reaper>,
 }
@@ -49,19 +49,19 @@ pub struct Hosts {
 impl Hosts {
     /// Creates network namespaces if possible, and falls back to loopback addresses.
     #[must_use]
-    pub fn take(regions: usize, reaper: &Arc<Reaper>) -> Self {
+    pub fn allocate(regions: usize, reaper: &Arc<Reaper>) -> Self {
         assert!((1..=REGIONS_MAX).contains(&regions), "1 to {REGIONS_MAX} regions");
         let reaper = Arc::clone(reaper);
         for slot in 0..SLOTS {
             // The process that succeeds in creating the bridge owns the slot.
             if try_ip(&format!("link add hearth{slot} type bridge")) {
-                let hosts = Self { regions, slot, apart: true, reaper };
+                let hosts = Self { regions, slot, has_namespaces: true, reaper };
                 hosts.build();
                 return hosts;
             }
         }
         let slot = u8::try_from(std::process::id() % u32::from(SLOTS)).unwrap_or_default();
-        Self { regions, slot, apart: false, reaper }
+        Self { regions, slot, has_namespaces: false, reaper }
     }
 
     /// Returns the number of regions.
@@ -73,16 +73,16 @@ impl Hosts {
     /// Returns whether each region has its own network namespace.
     #[must_use]
     pub fn has_namespaces(&self) -> bool {
-        self.apart
+        self.has_namespaces
     }
 
     /// Returns whether routes can be cut. Reports a skipped test if not.
     #[must_use]
     pub fn can_partition(&self) -> bool {
-        if !self.apart {
+        if !self.has_namespaces {
             crate::skip("network partitions require root and `ip` (iproute2)");
         }
-        self.apart
+        self.has_namespaces
     }
 
     /// Returns the address of a region's n-th node, starting at 1.
@@ -101,7 +101,7 @@ impl Hosts {
     fn address(&self, region: usize, last: u8) -> IpAddr {
         let third =
             self.slot * 16 + u8::try_from(region).expect("the region number fits in a byte");
-        IpAddr::V4(if self.apart {
+        IpAddr::V4(if self.has_namespaces {
             Ipv4Addr::new(198, 18, third, last)
         } else {
             Ipv4Addr::new(127, 18, third, last)
@@ -112,7 +112,7 @@ impl Hosts {
     /// program itself.
     #[must_use]
     pub fn command(&self, region: usize, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        if !self.apart {
+        if !self.has_namespaces {
             return Command::new(program);
         }
         let mut command = Command::new("ip");
@@ -122,9 +122,9 @@ impl Hosts {
 
     /// Silently drops all traffic between the two regions on `network`.
     pub fn cut(&self, a: usize, b: usize, network: Network) {
-        let way = format!("via 198.18.{}.9", self.slot * 16);
-        self.set_route(a, b, network, &way);
-        self.set_route(b, a, network, &way);
+        let via = format!("via 198.18.{}.9", self.slot * 16);
+        self.set_route(a, b, network, &via);
+        self.set_route(b, a, network, &via);
     }
 
     /// Restores traffic between the two regions on `network`.
@@ -133,8 +133,8 @@ impl Hosts {
         self.set_route(b, a, network, "");
     }
 
-    fn set_route(&self, from: usize, to: usize, network: Network, way: &str) {
-        assert!(self.apart, "cutting a route requires network namespaces");
+    fn set_route(&self, from: usize, to: usize, network: Network, via: &str) {
+        assert!(self.has_namespaces, "cutting a route requires network namespaces");
         // The source address determines which network the replies use.
         let (first, source) = match network {
             Network::Mesh => (0, self.address(from, 1)),
@@ -143,7 +143,7 @@ impl Hosts {
         let target = self.slot * 16 + u8::try_from(to).expect("the region number fits in a byte");
         let namespace = self.namespace(from);
         ip(&format!(
-            "-n {namespace} route replace 198.18.{target}.{first}/25 {way} dev eth0 src {source}"
+            "-n {namespace} route replace 198.18.{target}.{first}/25 {via} dev eth0 src {source}"
         ));
     }
 
@@ -154,17 +154,17 @@ impl Hosts {
     fn build(&self) {
         let slot = self.slot;
         let bridge = format!("hearth{slot}");
-        self.reaper.link(&bridge);
+        self.reaper.add_link(&bridge);
         let network = slot * 16;
         ip(&format!("addr add 198.18.{network}.1/20 dev {bridge}"));
         ip(&format!("link set {bridge} up"));
         for region in 1..=self.regions {
             let name = self.namespace(region);
             ip(&format!("netns add {name}"));
-            self.reaper.namespace(&name);
+            self.reaper.add_namespace(&name);
             ip(&format!("link add {name} type veth peer name eth0 netns {name}"));
             // A namespace and its link persist until the last process in it exits.
-            self.reaper.link(&name);
+            self.reaper.add_link(&name);
             ip(&format!("link set {name} master {bridge} up"));
             for n in 1..8 {
                 ip(&format!("-n {name} addr add {}/20 dev eth0", self.node(region, n)));
@@ -186,15 +186,16 @@ impl Hosts {
 }
 
 fn try_ip(args: &str) -> bool {
-    let run = Command::new("ip")
+    let result = Command::new("ip")
         .args(args.split_whitespace())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    run.is_ok_and(|status| status.success())
+    result.is_ok_and(|status| status.success())
 }
 
 fn ip(args: &str) {
-    let run = Command::new("ip").args(args.split_whitespace()).output().expect("failed to run ip");
-    assert!(run.status.success(), "ip {args}: {}", String::from_utf8_lossy(&run.stderr));
+    let result =
+        Command::new("ip").args(args.split_whitespace()).output().expect("failed to run ip");
+    assert!(result.status.success(), "ip {args}: {}", String::from_utf8_lossy(&result.stderr));
 }

@@ -44,16 +44,16 @@ pub use redis::Redis;
 ///
 /// # Panics
 /// Panics if `HEARTH_CI` is set.
-pub fn skip(why: &str) {
+pub fn skip(reason: &str) {
     static REPORTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    assert!(env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: {why}");
-    if REPORTED.lock().insert(why.to_owned()) {
+    assert!(env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: {reason}");
+    if REPORTED.lock().insert(reason.to_owned()) {
         // Avoid `eprintln!`, because the test harness discards its output when the test passes.
-        _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+        _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
         // nextest hides stderr too, so the test scripts collect the reasons in a file.
         if let Some(log) = env::var_os("HEARTH_SKIP_LOG") {
             let log = File::options().create(true).append(true).open(log);
-            _ = log.and_then(|mut log| log.write_all(format!("{why}\n").as_bytes()));
+            _ = log.and_then(|mut log| log.write_all(format!("{reason}\n").as_bytes()));
         }
     }
 }

@@ -22,10 +22,10 @@ struct Options {
 fn main() {
     let options = Options::parse();
     let reaper = Arc::new(Reaper::start());
-    let hosts = Arc::new(Hosts::take(3, &reaper));
+    let hosts = Arc::new(Hosts::allocate(3, &reaper));
     let cluster = match &options.cql {
-        Some(running) => Some(Cluster::running(running)),
-        None => Cluster::take(&hosts, &reaper),
+        Some(running) => Some(Cluster::connect(running)),
+        None => Cluster::connect_or_start(&hosts, &reaper),
     };
     let Some(cluster) = cluster else { std::process::exit(1) };
     let mut all = Vec::new();
@@ -34,8 +34,8 @@ fn main() {
         all.push(node.address.to_string());
     }
     let access = cluster.access.as_ref().map(|access| {
-        println!("user, password and certificates: {}", access.folder().display());
-        format!("HEARTH_CQL_ACCESS={} ", access.folder().display())
+        println!("user, password and certificates: {}", access.dir().display());
+        format!("HEARTH_CQL_ACCESS={} ", access.dir().display())
     });
     println!(
         "to run tests: HEARTH_CQL={} {}cargo test --workspace --test deployed",

@@ -54,34 +54,34 @@ impl Reaper {
     }
 
     /// Registers a process to kill.
-    pub fn process(&self, pid: u32) {
-        self.order("process", pid);
+    pub fn add_process(&self, pid: u32) {
+        self.send("process", pid);
     }
 
     /// Unregisters a process that has exited and been waited for, because its id may be reused.
-    pub fn gone(&self, pid: u32) {
-        self.order("gone", pid);
+    pub fn remove_process(&self, pid: u32) {
+        self.send("gone", pid);
     }
 
     /// Registers a network namespace to delete.
-    pub fn namespace(&self, name: &str) {
-        self.order("namespace", name);
+    pub fn add_namespace(&self, name: &str) {
+        self.send("namespace", name);
     }
 
     /// Registers a network link to delete.
-    pub fn link(&self, name: &str) {
-        self.order("link", name);
+    pub fn add_link(&self, name: &str) {
+        self.send("link", name);
     }
 
     /// Registers a directory to delete.
-    pub fn folder(&self, path: &Path) {
-        self.order("folder", path.display());
+    pub fn add_dir(&self, path: &Path) {
+        self.send("folder", path.display());
     }
 
-    fn order(&self, order: &str, name: impl std::fmt::Display) {
+    fn send(&self, command: &str, name: impl std::fmt::Display) {
         let mut shell = self.0.lock();
         let pipe = shell.stdin.as_mut().expect("stdin stays open until the reaper is dropped");
-        writeln!(pipe, "{order} {name}").expect("the reaper reads until its pipe is closed");
+        writeln!(pipe, "{command} {name}").expect("the reaper reads until its pipe is closed");
     }
 }
 
@@ -105,20 +105,20 @@ mod tests {
 
     #[test]
     fn dropping_the_reaper_removes_registered_resources_and_spares_unregistered_processes() {
-        let folder = std::env::temp_dir().join(format!("hearth-reaper-{}", std::process::id()));
-        std::fs::create_dir_all(folder.join("deep")).expect("a folder");
+        let dir = std::env::temp_dir().join(format!("hearth-reaper-{}", std::process::id()));
+        std::fs::create_dir_all(dir.join("deep")).expect("failed to create the directory");
         let (mut first, mut spared, mut last) = (sleeper(), sleeper(), sleeper());
         let reaper = Reaper::start();
-        reaper.folder(&folder);
+        reaper.add_dir(&dir);
         for child in [&first, &spared, &last] {
-            reaper.process(child.id());
+            reaper.add_process(child.id());
         }
-        reaper.gone(spared.id());
+        reaper.remove_process(spared.id());
         drop(reaper);
         for child in [&mut first, &mut last] {
             assert!(!child.wait().expect("failed to wait for the process").success());
         }
-        assert!(!folder.exists());
+        assert!(!dir.exists());
         std::thread::sleep(Duration::from_millis(50));
         assert!(
             spared.try_wait().expect("failed to query the process status").is_none(),

@@ -18,7 +18,7 @@ const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 #[derive(Debug)]
 pub struct Redis {
     port: u16,
-    folder: PathBuf,
+    dir: PathBuf,
     is_cluster: bool,
     access: Option<Access>,
     process: Option<Child>,
@@ -45,7 +45,7 @@ impl Redis {
 
     /// Starts a server that requires mutual TLS, a user name and a password. See [`Redis::access`].
     #[must_use]
-    pub fn start_locked() -> Option<Self> {
+    pub fn start_secured() -> Option<Self> {
         is_installed().then(|| Self::run(false, true))
     }
 
@@ -65,29 +65,29 @@ impl Redis {
             .expect("redis-cli comes with the server");
         assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stdout));
         for server in &servers {
-            server.until("the cluster state is ok", |server| {
+            server.wait_until("the cluster state is ok", |server| {
                 server.cli(&["cluster", "info"]).contains("cluster_state:ok")
             });
         }
         Some(servers)
     }
 
-    fn run(is_cluster: bool, is_locked: bool) -> Self {
+    fn run(is_cluster: bool, is_secured: bool) -> Self {
         static STARTED: AtomicU32 = AtomicU32::new(0);
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let name = format!("hearth-redis-{}-{number}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).expect("a temporary folder");
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir).expect("a temporary directory");
         let reaper = Reaper::start();
-        reaper.folder(&folder);
-        let access = is_locked.then(|| Access::make(&folder.join("access"), &[LOOPBACK.into()]));
+        reaper.add_dir(&dir);
+        let access = is_secured.then(|| Access::generate(&dir.join("access"), &[LOOPBACK.into()]));
         if let Some(access) = &access {
             // The password must be a single word, because it is part of an ACL rule.
             access.write("password", "another-than-the-default");
         }
         let port = free_port(is_cluster);
-        let mut server = Self { port, folder, is_cluster, access, process: None, reaper };
-        server.start_again();
+        let mut server = Self { port, dir, is_cluster, access, process: None, reaper };
+        server.restart();
         server
     }
 
@@ -97,7 +97,7 @@ impl Redis {
         format!("{LOOPBACK}:{}", self.port)
     }
 
-    /// Returns the credentials of a server started with [`Redis::start_locked`].
+    /// Returns the credentials of a server started with [`Redis::start_secured`].
     #[must_use]
     pub fn access(&self) -> &Access {
         self.access.as_ref().expect("the server requires credentials")
@@ -108,25 +108,25 @@ impl Redis {
         if let Some(mut process) = self.process.take() {
             process.kill().expect("it is owned by this process");
             process.wait().expect("it is owned by this process");
-            self.reaper.gone(process.id());
+            self.reaper.remove_process(process.id());
         }
     }
 
     /// Restarts the server on the same port without any data, and waits until it responds.
-    pub fn start_again(&mut self) {
+    pub fn restart(&mut self) {
         self.kill();
         let mut command = Command::new("redis-server");
         let port = self.port.to_string();
         command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
-        command.arg("--dir").arg(&self.folder);
+        command.arg("--dir").arg(&self.dir);
         if let Some(access) = &self.access {
             let file = |name: &str| access.file(name).display().to_string();
             command.args(["--port", "0", "--tls-port", &port, "--tls-auth-clients", "yes"]);
             command.args(["--tls-cert-file", &file("server.pem")]);
             command.args(["--tls-key-file", &file("server.pem")]);
             command.args(["--tls-ca-cert-file", &file("ca.pem")]);
-            let users = self.folder.join("users.acl");
-            let (user, password) = (access.user(), access.text("password"));
+            let users = self.dir.join("users.acl");
+            let (user, password) = (access.user(), access.read("password"));
             let rules = format!("user default off\nuser {user} on >{password} ~* &* +@all\n");
             std::fs::write(&users, rules).expect("the server's directory is writable");
             command.arg("--aclfile").arg(users);
@@ -138,9 +138,9 @@ impl Redis {
         }
         let process = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
         let process = process.expect("redis-server runs");
-        self.reaper.process(process.id());
+        self.reaper.add_process(process.id());
         self.process = Some(process);
-        self.until("it responds to PING", |server| server.cli(&["ping"]).trim() == "PONG");
+        self.wait_until("it responds to PING", |server| server.cli(&["ping"]).trim() == "PONG");
     }
 
     /// Runs a command with `redis-cli` and returns its output.
@@ -152,18 +152,18 @@ impl Redis {
             let file = |name: &str| access.file(name).display().to_string();
             cli.args(["--tls", "--cacert", &file("ca.pem"), "--cert", &file("client.pem")]);
             cli.args(["--key", &file("client.key.pem"), "--no-auth-warning"]);
-            cli.args(["--user", &access.user(), "--pass", &access.text("password")]);
+            cli.args(["--user", &access.user(), "--pass", &access.read("password")]);
         }
         let output = cli.args(command).output().expect("redis-cli comes with the server");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    fn until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
-        let begun = Instant::now();
-        while !is_so(self) {
+    fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
+        let started = Instant::now();
+        while !condition(self) {
             assert!(
-                begun.elapsed() < START_TIMEOUT,
-                "redis-server: timed out waiting until {what}"
+                started.elapsed() < START_TIMEOUT,
+                "redis-server: timed out waiting until {description}"
             );
             std::thread::sleep(Duration::from_millis(20));
         }

@@ -1,7 +1,7 @@
-//! Adapts the Rust SDK to the driver protocol: `conformance-driver FOLDER`.
+//! Adapts the Rust SDK to the driver protocol: `conformance-driver DIR`.
 //!
 //! This SDK has no persistent outbox. As an application would, the driver journals its sends in
-//! FOLDER and queues them again with the same ids after a restart.
+//! DIR and queues them again with the same ids after a restart.
 
 #![allow(clippy::unwrap_used, reason = "a driver error should fail the scenario")]
 
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
-    let folder = PathBuf::from(std::env::args_os().nth(1).expect("a folder"));
+    let dir = PathBuf::from(std::env::args_os().nth(1).expect("a directory argument"));
     let (token, tokens) = watch::channel(String::new());
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     let (mut client, mut journal) = (None, None);
@@ -34,7 +34,7 @@ async fn main() {
             "token" => token.send(field(&command, "token")).unwrap(),
             "connect" => {
                 let client = client.insert(connect(&command, tokens.clone()));
-                let path = folder.join(text(&command, "user"));
+                let path = dir.join(text(&command, "user"));
                 journal = std::fs::File::options().create(true).append(true).open(&path).ok();
                 for line in std::fs::read_to_string(path).unwrap().lines() {
                     send(client, &serde_json::from_str(line).unwrap());

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::folder;
+use crate::conformance_dir;
 use crate::scenario::Mutant;
 use crate::trace::Trace;
 
@@ -34,8 +34,8 @@ impl Runtime {
             }
             path
         };
-        let named = std::env::var_os("HEARTH_CHROMIUM").map(PathBuf::from);
-        let chromium = named.filter(|path| path.is_file()).or_else(|| find("chromium"));
+        let from_env = std::env::var_os("HEARTH_CHROMIUM").map(PathBuf::from);
+        let chromium = from_env.filter(|path| path.is_file()).or_else(|| find("chromium"));
         let page = chromium.map(|chromium| Self::Page { chromium });
         let runtimes = [Self::Deno, Self::Bun].into_iter();
         runtimes.filter(|runtime| find(runtime.name()).is_some()).chain(page).collect()
@@ -74,7 +74,7 @@ impl Runtime {
                 command.arg(SCRIPT).arg(scratch).arg(scratch.join(format!("{name}.mjs")))
             }
         };
-        command.current_dir(folder()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.current_dir(conformance_dir()).stdin(Stdio::piped()).stdout(Stdio::piped());
         command.kill_on_drop(true);
         command
     }
@@ -92,11 +92,11 @@ impl Driver {
     pub(crate) async fn start(runtime: Runtime, scratch: &Path) -> Self {
         let (trace, mut command) = (Trace::default(), runtime.command(scratch));
         let driver = Self { process: spawn(&mut command, trace.clone()), runtime, trace, command };
-        driver.until("started").await;
+        driver.wait_for("started").await;
         driver
     }
 
-    pub(crate) async fn tell(&mut self, command: &Value) {
+    pub(crate) async fn send(&mut self, command: &Value) {
         let stdin = self.process.stdin.as_mut().expect("the stream is piped");
         let written = stdin.write_all(format!("{command}\n").as_bytes()).await;
         written
@@ -105,17 +105,17 @@ impl Driver {
 
     pub(crate) async fn reload(&mut self) {
         if matches!(self.runtime, Runtime::Page { .. }) {
-            self.tell(&json!({"do": "reload"})).await;
+            self.send(&json!({"do": "reload"})).await;
         } else {
             self.stop().await;
             self.process = spawn(&mut self.command, self.trace.clone());
         }
-        self.until("started").await;
+        self.wait_for("started").await;
     }
 
     pub(crate) async fn close_client(&mut self) {
-        self.tell(&json!({"do": "close"})).await;
-        self.until("closed").await;
+        self.send(&json!({"do": "close"})).await;
+        self.wait_for("closed").await;
     }
 
     /// Closes the driver's stdin, which makes it exit, and waits for it.
@@ -125,9 +125,9 @@ impl Driver {
         assert!(ended.unwrap().unwrap().success(), "the driver {} failed", self.runtime.name());
     }
 
-    async fn until(&self, event: &str) {
-        let came = self.trace.expect(1, &json!({"event": event})).await;
-        came.unwrap_or_else(|why| panic!("the driver {}: {why}", self.runtime.name()));
+    async fn wait_for(&self, event: &str) {
+        let result = self.trace.expect(1, &json!({"event": event})).await;
+        result.unwrap_or_else(|error| panic!("the driver {}: {error}", self.runtime.name()));
     }
 }
 

@@ -14,7 +14,7 @@ use crate::ledger::{Ledger, Sent};
 use crate::proxy::Proxy;
 use crate::scenario::{LaneStep, MAIN, Messages, PEER_REGION, Scenario};
 use crate::trace::fits;
-use crate::{Verdict, must};
+use crate::{Verdict, run_ok};
 
 const TOKEN_TTL_S: u64 = 3_600;
 /// Maximum number of concurrent requests when a step repeats a request.
@@ -88,8 +88,8 @@ impl<'a> Lane<'a> {
             LaneStep::Fault(fault) => self.proxy.add(fault.clone()),
             LaneStep::Reload => self.driver.reload().await,
             LaneStep::Expect(count, pattern) => self.driver.trace.expect(*count, pattern).await?,
-            LaneStep::Count(count, pattern) => self.count(*count, pattern)?,
-            LaneStep::Shown(changes) => self.shown(changes).await?,
+            LaneStep::Count(count, pattern) => self.expect_count(*count, pattern)?,
+            LaneStep::Shown(changes) => self.expect_changes(changes).await?,
             LaneStep::Check => self.check().await?,
         }
         Ok(())
@@ -110,7 +110,7 @@ impl<'a> Lane<'a> {
     async fn call(&mut self, mut command: Value) {
         command["conversation"] = json!(self.groups[MAIN]);
         command["peer"] = json!(self.peer.user);
-        self.driver.tell(&command).await;
+        self.driver.send(&command).await;
     }
 
     async fn send(&mut self, messages: &Messages) -> Verdict {
@@ -118,7 +118,7 @@ impl<'a> Lane<'a> {
             let sent = self.next_message(messages, &self.user);
             let Sent { conversation, id, body, .. } = &sent;
             let send = json!({"do": "send", "conversation": conversation, "id": id, "body": body});
-            self.driver.tell(&send).await;
+            self.driver.send(&send).await;
             let event = if messages.fails.is_some() { "failed" } else { "queued" };
             let outcome = json!({"event": event, "id": id, "code": messages.fails});
             self.driver.trace.expect(1, &outcome).await?;
@@ -151,22 +151,22 @@ impl<'a> Lane<'a> {
         }
     }
 
-    fn count(&self, wanted: usize, pattern: &Value) -> Verdict {
+    fn expect_count(&self, expected: usize, pattern: &Value) -> Verdict {
         let found = self.driver.trace.find(pattern).len();
-        if found == wanted {
+        if found == expected {
             Ok(())
         } else {
-            Err(format!("found {found} records matching {pattern}, expected {wanted}"))
+            Err(format!("found {found} records matching {pattern}, expected {expected}"))
         }
     }
 
-    async fn shown(&self, wanted: &[Value]) -> Verdict {
+    async fn expect_changes(&self, expected: &[Value]) -> Verdict {
         let change = json!({"event": ["message", "edited", "deleted", "reaction", "updated"]});
-        self.driver.trace.expect(wanted.len(), &change).await?;
-        let shown = self.driver.trace.find(&change);
-        match shown.iter().zip(wanted).find(|(shown, wanted)| !fits(shown, wanted)) {
-            Some((shown, wanted)) => Err(format!("got {shown}, expected {wanted}")),
-            None => self.count(wanted.len(), &change),
+        self.driver.trace.expect(expected.len(), &change).await?;
+        let emitted = self.driver.trace.find(&change);
+        match emitted.iter().zip(expected).find(|(emitted, expected)| !fits(emitted, expected)) {
+            Some((emitted, expected)) => Err(format!("got {emitted}, expected {expected}")),
+            None => self.expect_count(expected.len(), &change),
         }
     }
 
@@ -181,25 +181,28 @@ impl<'a> Lane<'a> {
             trace.expect(1, &last).await?;
             self.ledger.check(*conversation, &history, trace)?;
         }
-        self.count(0, &json!([{"event": ["error", "closed"]}, {"state": {"storeFailed": true}}]))
+        self.expect_count(
+            0,
+            &json!([{"event": ["error", "closed"]}, {"state": {"storeFailed": true}}]),
+        )
     }
 }
 
 impl Peer {
     /// Sends a request, and retries while the response is 429 or 503.
     async fn request(&self, method: &str, path: &str, body: &str) -> Value {
-        let answer = eventually(path, || async {
-            let answer =
+        let response = eventually(path, || async {
+            let response =
                 http::request(method, &self.edge, path, Some(&self.token), body.to_owned());
-            answer.await.ok().filter(|answer| !matches!(answer.status, 429 | 503))
+            response.await.ok().filter(|response| !matches!(response.status, 429 | 503))
         })
         .await;
-        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
-        answer.body
+        assert!(response.status < 300, "{method} {path}: {}", response.body);
+        response.body
     }
 }
 
 async fn token(mesh: &Mesh, tenant: &str, user: &str, ttl_s: u64) -> String {
     let args = ["token", "--tenant", tenant, "--user", user, "--ttl", &ttl_s.to_string()];
-    must(&mut mesh.command(&args).into()).await.trim().to_owned()
+    run_ok(&mut mesh.command(&args).into()).await.trim().to_owned()
 }

@@ -54,14 +54,18 @@ impl Ledger {
             checker.may_fork(conversation);
         }
         for sent in self.0.iter().filter(|sent| sent.conversation == conversation) {
-            sent.tell(&mut checker, trace);
+            sent.report_to(&mut checker, trace);
         }
-        let shown = payloads(trace, &json!({"event": "message", "conversation": conversation}));
-        for (observer, messages) in [("history", history), ("client", &shown)] {
+        let emitted = payloads(trace, &json!({"event": "message", "conversation": conversation}));
+        for (observer, messages) in [("history", history), ("client", &emitted)] {
             checker.complete(observer, conversation, 1);
             for message in messages {
                 let message = serde_json::from_value(message.clone()).unwrap();
-                checker.observed(observer, conversation, &Observed::of_payload(&message).unwrap());
+                checker.observed(
+                    observer,
+                    conversation,
+                    &Observed::from_payload(&message).unwrap(),
+                );
             }
         }
         let report = checker.report();
@@ -73,7 +77,7 @@ impl Ledger {
 }
 
 impl Sent {
-    fn tell(&self, checker: &mut Checker, trace: &Trace) {
+    fn report_to(&self, checker: &mut Checker, trace: &Trace) {
         let id = ClientMsgId::new(&self.id).unwrap();
         let is_peer = self.ack.is_some();
         checker.sent(is_peer.into(), self.conversation, &self.sender, &id, &self.body);

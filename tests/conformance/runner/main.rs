@@ -45,48 +45,48 @@ sends_burst = 1
 /// stalled for long.
 const LIMITS: &str = "[edge]\nstall_seconds = 120\nheartbeat_seconds = 60\n";
 
-fn folder() -> PathBuf {
+fn conformance_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_sdk_passes_every_scenario_and_every_mutant_is_caught() {
-    play_all(vec![Runtime::Rust, Runtime::Node]).await;
+    run_all(vec![Runtime::Rust, Runtime::Node]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: runtimes"]
 async fn the_typescript_sdk_passes_every_scenario_in_deno_bun_and_chromium() {
-    play_all(Runtime::others()).await;
+    run_all(Runtime::others()).await;
 }
 
 /// Runs every scenario against `runtimes`, and against the mutants that it must catch.
-async fn play_all(runtimes: Vec<Runtime>) {
+async fn run_all(runtimes: Vec<Runtime>) {
     if !has_node() {
         return;
     }
     let scratch = tempfile::tempdir().unwrap();
     let mut mesh = start_mesh(scratch.path());
-    must(Command::new("node").arg(folder().join("mutate.js")).arg(scratch.path())).await;
+    run_ok(Command::new("node").arg(conformance_dir().join("mutate.js")).arg(scratch.path())).await;
     let start = |runtime| Driver::start(runtime, scratch.path());
     let mut drivers = join_all(runtimes.into_iter().map(start)).await;
-    for (name, scenario) in Scenario::chosen() {
-        let began = Instant::now();
+    for (name, scenario) in Scenario::selected() {
+        let started = Instant::now();
         for attempt in 1.. {
             let mutants = Mutant::caught_by(&name).into_iter().map(Runtime::Mutant);
             let mut mutants = join_all(mutants.map(start)).await;
             let (all, name) = (drivers.iter_mut().chain(&mut mutants), format!("{name}.{attempt}"));
             let lanes = join_all(all.map(|it| Lane::new(&mesh, &name, &scenario, it))).await;
-            let is_played = play(&mesh, &name, &scenario, lanes).await;
+            let completed = run_scenario(&mesh, &name, &scenario, lanes).await;
             join_all(mutants.iter_mut().map(Driver::stop)).await;
             join_all(drivers.iter_mut().map(Driver::close_client)).await;
-            if is_played {
+            if completed {
                 break;
             }
             assert!(attempt < ATTEMPTS_MAX, "{name}: the premise never held");
             mesh = start_mesh(scratch.path());
         }
-        println!("{name}: {} drivers pass, {:.1?}", drivers.len(), began.elapsed());
+        println!("{name}: {} drivers pass, {:.1?}", drivers.len(), started.elapsed());
     }
     join_all(drivers.iter_mut().map(Driver::stop)).await;
 }
@@ -97,15 +97,16 @@ async fn the_examples_in_the_readme_run_successfully() {
         return;
     }
     let mesh = Mesh::up_with(&["--world", "one-region"]);
-    let readme = std::fs::read_to_string(folder().join("../../sdk/typescript/README.md")).unwrap();
+    let readme =
+        std::fs::read_to_string(conformance_dir().join("../../sdk/typescript/README.md")).unwrap();
     let blocks = readme.split("```js\n").skip(1).filter_map(|rest| rest.split("```").next());
     let program: String = blocks.collect();
     let mut node = Command::new("node");
-    node.args(["--input-type=module", "--eval", &program]).current_dir(folder());
+    node.args(["--input-type=module", "--eval", &program]).current_dir(conformance_dir());
     node.env("EDGE", mesh.edge(&mesh.regions()[0])).env("TOKEN", mesh.token("alice"));
-    let promised: Vec<_> = program.lines().filter_map(|line| line.split("// > ").nth(1)).collect();
-    assert!(!promised.is_empty(), "the examples must document their output");
-    assert_eq!(must(&mut node).await.lines().collect::<Vec<_>>(), promised);
+    let expected: Vec<_> = program.lines().filter_map(|line| line.split("// > ").nth(1)).collect();
+    assert!(!expected.is_empty(), "the examples must document their output");
+    assert_eq!(run_ok(&mut node).await.lines().collect::<Vec<_>>(), expected);
 }
 
 fn start_mesh(scratch: &Path) -> Mesh {
@@ -117,7 +118,12 @@ fn start_mesh(scratch: &Path) -> Mesh {
 
 /// Runs one scenario. Returns false if a premise did not hold. Panics if a real SDK fails, or if a
 /// mutant does not fail as expected.
-async fn play(mesh: &Mesh, name: &str, scenario: &Scenario, mut lanes: Vec<Lane<'_>>) -> bool {
+async fn run_scenario(
+    mesh: &Mesh,
+    name: &str,
+    scenario: &Scenario,
+    mut lanes: Vec<Lane<'_>>,
+) -> bool {
     for (number, step) in (1..).zip(&scenario.steps) {
         let step = match step {
             Step::Lane(step) => step,
@@ -136,12 +142,12 @@ async fn play(mesh: &Mesh, name: &str, scenario: &Scenario, mut lanes: Vec<Lane<
         };
         let mut verdicts = join_all(lanes.iter_mut().map(|lane| lane.run(step))).await.into_iter();
         lanes.retain(|lane| {
-            let Some(Err(why)) = verdicts.next() else { return true };
+            let Some(Err(error)) = verdicts.next() else { return true };
             let Driver { runtime, trace, .. } = &*lane.driver;
-            let place = format!("{name}, step {number}, {}", runtime.name());
-            let is_caught = matches!(runtime, Runtime::Mutant(it) if why.contains(&it.finding));
-            assert!(is_caught, "{}\n{place}: {why}\n{}", scenario.about, trace.tail());
-            println!("{place}: caught: {}", why.lines().next().unwrap_or_default());
+            let context = format!("{name}, step {number}, {}", runtime.name());
+            let is_caught = matches!(runtime, Runtime::Mutant(it) if error.contains(&it.finding));
+            assert!(is_caught, "{}\n{context}: {error}\n{}", scenario.about, trace.tail());
+            println!("{context}: caught: {}", error.lines().next().unwrap_or_default());
             false
         });
     }
@@ -165,7 +171,7 @@ async fn run_admin_command(mesh: &Mesh, line: &str) {
 }
 
 /// Runs a program that must succeed, and returns its output.
-async fn must(command: &mut Command) -> String {
+async fn run_ok(command: &mut Command) -> String {
     let ended = tokio::time::timeout(HANG_TIMEOUT, command.kill_on_drop(true).output()).await;
     let output = ended.expect("timed out waiting for the program to exit").unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

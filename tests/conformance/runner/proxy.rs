@@ -28,7 +28,7 @@ type Socket = WebSocketStream<Stream>;
 /// The state of the network between the client and all edges.
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Line {
+pub(crate) enum NetworkState {
     #[default]
     Whole,
     /// Existing and new connections are closed.
@@ -71,7 +71,7 @@ struct Shared {
     trace: Trace,
     /// The edge's URL and the proxy's URL, by region.
     urls: BTreeMap<String, (String, String)>,
-    line: watch::Sender<Line>,
+    line: watch::Sender<NetworkState>,
     faults: Mutex<Vec<Fault>>,
 }
 
@@ -80,9 +80,9 @@ impl Proxy {
         let (mut urls, mut listeners) = (BTreeMap::new(), Vec::new());
         for region in mesh.regions() {
             let listener = OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
-            let own = format!("http://{}", listener.local_addr().unwrap());
+            let proxy_url = format!("http://{}", listener.local_addr().unwrap());
             listeners.push((listener, mesh.edge(&region)));
-            urls.insert(region.clone(), (mesh.edge(&region), own));
+            urls.insert(region.clone(), (mesh.edge(&region), proxy_url));
         }
         let shared = Arc::new(Shared {
             trace,
@@ -106,10 +106,10 @@ impl Proxy {
         &self.shared.urls[region].1
     }
 
-    /// Sets the network state. For [`Line::Cut`], waits until every connection is closed.
-    pub(crate) async fn set(&self, line: Line) {
+    /// Sets the network state. For [`NetworkState::Cut`], waits until every connection is closed.
+    pub(crate) async fn set(&self, line: NetworkState) {
         self.shared.line.send_replace(line);
-        if line == Line::Cut {
+        if line == NetworkState::Cut {
             self.shared.line.closed().await;
         }
     }
@@ -127,7 +127,7 @@ impl Shared {
         let mut line = self.line.subscribe();
         tokio::select! {
             biased;
-            _ = line.wait_for(|line| *line == Line::Cut) => {}
+            _ = line.wait_for(|line| *line == NetworkState::Cut) => {}
             _ = self.exchange(client, request, &edge) => {}
         }
     }
@@ -146,7 +146,7 @@ impl Shared {
                 "type": "about:blank", "title": "Rate limited", "status": 429,
                 "code": "rate_limited", "detail": "injected", "retry_after_ms": RETRY_AFTER_MS,
             });
-            return answer(client, head, &problem.to_string()).await;
+            return respond(client, head, &problem.to_string()).await;
         }
         let address = edge.trim_start_matches("http://").parse().unwrap();
         let mut edge = BufReader::new(OsNet.connect(address).await.ok()?);
@@ -155,7 +155,7 @@ impl Shared {
         let status: u16 = head.split(' ').nth(1)?.parse().ok()?;
         self.record(json!({"status": status}));
         if status != 101 {
-            return answer(client, &head, &self.rewritten(&body)).await;
+            return respond(client, &head, &self.rewrite_urls(&body)).await;
         }
         client.write_all(format!("{head}\r\n").as_bytes()).await.ok()?;
         let client = Socket::from_raw_socket(client, Role::Server, None).await;
@@ -165,28 +165,29 @@ impl Shared {
     async fn relay(&self, mut client: Socket, mut edge: Socket) -> Option<()> {
         let mut line = self.line.subscribe();
         loop {
-            let is_slow = *line.borrow_and_update() == Line::Slow;
+            let is_slow = *line.borrow_and_update() == NetworkState::Slow;
             tokio::select! {
-                message = client.next() => self.pass("up", message?.ok()?, &mut client, &mut edge).await?,
+                message = client.next() => self.forward("up", message?.ok()?, &mut client, &mut edge).await?,
                 message = edge.next(), if !is_slow => {
-                    self.pass("down", message?.ok()?, &mut edge, &mut client).await?;
+                    self.forward("down", message?.ok()?, &mut edge, &mut client).await?;
                 }
                 _ = line.changed() => {}
             }
         }
     }
 
-    async fn pass(
+    async fn forward(
         &self,
-        way: &str,
+        direction: &str,
         message: Message,
         from: &mut Socket,
         to: &mut Socket,
     ) -> Option<()> {
         let Message::Text(text) = &message else { return to.send(message).await.ok() };
         let frame: Value = serde_json::from_str(text).expect("frames are JSON");
-        let message = if frame["type"] == "goaway" { self.rewritten(text).into() } else { message };
-        match self.record(json!({way: frame})) {
+        let message =
+            if frame["type"] == "goaway" { self.rewrite_urls(text).into() } else { message };
+        match self.record(json!({direction: frame})) {
             None => to.send(message).await.ok(),
             Some(Action::Drop) => Some(()),
             Some(Action::Duplicate) => {
@@ -217,8 +218,10 @@ impl Shared {
         action
     }
 
-    fn rewritten(&self, text: &str) -> String {
-        self.urls.values().fold(text.to_owned(), |text, (edge, own)| text.replace(edge, own))
+    fn rewrite_urls(&self, text: &str) -> String {
+        self.urls
+            .values()
+            .fold(text.to_owned(), |text, (edge, proxy_url)| text.replace(edge, proxy_url))
     }
 }
 
@@ -236,7 +239,7 @@ async fn read_http(stream: &mut Stream) -> Option<(String, String)> {
 
 /// Writes a response and closes the connection. Replaces the `content-length` in `head` with the
 /// length of `body`.
-async fn answer(mut client: Stream, head: &str, body: &str) -> Option<()> {
+async fn respond(mut client: Stream, head: &str, body: &str) -> Option<()> {
     let head: String =
         head.split_inclusive('\n').filter(|it| content_length(it).is_none()).collect();
     let text = format!("{head}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len());

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::folder;
-use crate::proxy::{Fault, Line};
+use crate::conformance_dir;
+use crate::proxy::{Fault, NetworkState};
 
 /// The conversation used by steps that do not specify one.
 pub(crate) const MAIN: &str = "main";
@@ -73,7 +73,7 @@ pub(crate) enum LaneStep {
     },
     /// Sends any other command to the driver, for the main group.
     Call(Value),
-    Line(Line),
+    Line(NetworkState),
     Fault(Fault),
     /// Restarts the driver's process, or reloads its page, without closing the client.
     Reload,
@@ -104,9 +104,9 @@ pub(crate) struct Messages {
 impl Scenario {
     /// Loads the scenarios, sorted by name. If `HEARTH_SCENARIO` is set, keeps only those whose
     /// name contains it.
-    pub(crate) fn chosen() -> BTreeMap<String, Self> {
-        let wanted = std::env::var("HEARTH_SCENARIO").unwrap_or_default();
-        let files = std::fs::read_dir(folder().join("scenarios")).unwrap();
+    pub(crate) fn selected() -> BTreeMap<String, Self> {
+        let filter = std::env::var("HEARTH_SCENARIO").unwrap_or_default();
+        let files = std::fs::read_dir(conformance_dir().join("scenarios")).unwrap();
         let mut all: BTreeMap<String, Self> = files
             .map(|file| file.unwrap().path())
             .map(|path| (path.file_stem().unwrap().to_string_lossy().into(), read(&path)))
@@ -114,8 +114,8 @@ impl Scenario {
         for mutant in Mutant::all() {
             assert!(all.contains_key(&mutant.caught_by), "no scenario for {}", mutant.name);
         }
-        all.retain(|name, _| name.contains(&wanted));
-        assert!(!all.is_empty(), "no scenario has {wanted} in its name");
+        all.retain(|name, _| name.contains(&filter));
+        assert!(!all.is_empty(), "no scenario has {filter} in its name");
         all
     }
 }
@@ -137,7 +137,7 @@ impl Mutant {
     }
 
     fn all() -> Vec<Self> {
-        read(&folder().join("mutants.json"))
+        read(&conformance_dir().join("mutants.json"))
     }
 }
 

@@ -37,8 +37,9 @@ impl Trace {
         let mut records = self.0.subscribe();
         let enough =
             records.wait_for(|all| all.iter().filter(|it| fits(it, pattern)).count() >= count);
-        let came = tokio::time::timeout(HANG_TIMEOUT, enough).await;
-        came.map(drop)
+        let result = tokio::time::timeout(HANG_TIMEOUT, enough).await;
+        result
+            .map(drop)
             .map_err(|_| format!("timed out waiting for {count} records matching {pattern}"))
     }
 

@@ -72,9 +72,9 @@ pub fn within_bounds(input: &[u8], parse: impl FnOnce(&[u8])) {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
     parse(input);
-    let taken = MEMORY.peak_usage().saturating_sub(before);
-    let most = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
-    assert!(taken <= most, "{taken} bytes of memory for {} bytes of input", input.len());
+    let used = MEMORY.peak_usage().saturating_sub(before);
+    let max = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
+    assert!(used <= max, "{used} bytes of memory for {} bytes of input", input.len());
 }
 
 /// Decodes the samples in a `tests/golden` file. The last word of each line is a sample in hex.
@@ -87,7 +87,7 @@ pub fn golden(file: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns the single-line JSON examples in `docs/reference/protocol.md`.
-pub fn documented() -> impl Iterator<Item = &'static str> {
+pub fn documented_frames() -> impl Iterator<Item = &'static str> {
     include_str!("../../../docs/reference/protocol.md").lines().filter(|line| line.starts_with('{'))
 }
 
@@ -104,7 +104,7 @@ pub fn parts(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The inverse of [`parts`].
 #[must_use]
-pub fn joined<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Vec<u8> {
+pub fn join_parts<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Vec<u8> {
     let mut whole = Vec::new();
     for part in parts {
         let part = part.as_ref();

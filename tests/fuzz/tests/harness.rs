@@ -3,7 +3,7 @@
 use std::panic::catch_unwind;
 use std::sync::Mutex;
 
-use hearth_fuzz::{TARGETS, documented, golden, joined, parts, within_bounds};
+use hearth_fuzz::{TARGETS, documented_frames, golden, join_parts, parts, within_bounds};
 // When built with coverage instrumentation, the crate has to link libFuzzer, which reads the
 // counters.
 use libfuzzer_sys as _;
@@ -35,8 +35,8 @@ fn a_parser_that_allocates_too_much_memory_is_caught() {
 #[test]
 fn samples_are_decoded_and_parts_survive_a_round_trip() {
     assert_eq!(golden("hello 00ff\nlong name 10\n"), [vec![0, 0xff], vec![0x10]]);
-    assert!(documented().count() > 10);
-    let whole = joined(["one", "", "three"]);
+    assert!(documented_frames().count() > 10);
+    let whole = join_parts(["one", "", "three"]);
     assert_eq!(parts(&whole).collect::<Vec<_>>(), [&b"one"[..], b"", b"three"]);
     assert_eq!(parts(&whole[..whole.len() - 1]).last(), Some(&b"thre"[..]));
 }

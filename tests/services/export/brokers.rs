@@ -33,14 +33,14 @@ impl Process {
     }
 
     pub(super) fn start(&mut self) {
-        self.reaper.process(self.child.insert(self.command.spawn().unwrap()).id());
+        self.reaper.add_process(self.child.insert(self.command.spawn().unwrap()).id());
     }
 
     pub(super) fn kill_9(&mut self) {
         if let Some(mut child) = self.child.take() {
             _ = child.kill();
             _ = child.wait();
-            self.reaper.gone(child.id());
+            self.reaper.remove_process(child.id());
         }
     }
 
@@ -73,30 +73,30 @@ pub(super) struct Brokers {
 impl Brokers {
     /// Starts both brokers. Returns `None` if a required program is not installed.
     pub(super) fn start(dir: &Path) -> Option<Self> {
-        let runs = |program: &&str| Command::new(program).arg("--version").output().is_ok();
-        let nats = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(runs);
-        let Some(nats) = nats.filter(|_| runs(&"mvn")) else {
+        let is_installed = |program: &&str| Command::new(program).arg("--version").output().is_ok();
+        let nats = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(is_installed);
+        let Some(nats) = nats.filter(|_| is_installed(&"mvn")) else {
             skip("the export to real brokers: install nats-server, JDK 17 and Maven");
             return None;
         };
         let host = Ipv4Addr::new(127, 92, rand::random(), rand::random_range(1..255));
-        let access = Access::make(&dir.join("access"), &[host.into()]);
+        let access = Access::generate(&dir.join("access"), &[host.into()]);
         let (mut nats, pem) = (Command::new(nats), access.file("server.pem"));
         nats.args(["--addr", &host.to_string(), "--port", "14222", "--jetstream", "--store_dir"]);
         nats.arg(dir.join("nats")).args(["--tls", "--tlscert"]).arg(&pem).arg("--tlskey").arg(&pem);
-        nats.args(["--user", &access.user(), "--pass", &access.text("password")]);
+        nats.args(["--user", &access.user(), "--pass", &access.read("password")]);
         let kafka = Process::run(kafka(dir, host, &access), dir.join("kafka.log"));
         Some(Self { kafka, nats: Process::run(nats, dir.join("nats.log")), host, access })
     }
 
-    pub(super) fn address(&self, of: &str) -> String {
-        format!("{}:{}", self.host, if of == "kafka" { 19092 } else { 14222 })
+    pub(super) fn address(&self, broker: &str) -> String {
+        format!("{}:{}", self.host, if broker == "kafka" { 19092 } else { 14222 })
     }
 
     /// Returns all records in the topic, which the first call creates. Returns `None` while Kafka
     /// is unavailable.
-    pub(super) async fn in_kafka(&self) -> Option<Vec<Value>> {
-        let login = Credentials::new(self.access.user(), self.access.text("password"));
+    pub(super) async fn kafka_records(&self) -> Option<Vec<Value>> {
+        let login = Credentials::new(self.access.user(), self.access.read("password"));
         let deadline = Some(Duration::from_secs(1));
         let builder = ClientBuilder::new(vec![self.address("kafka")])
             .backoff_config(BackoffConfig { deadline, ..BackoffConfig::default() })
@@ -111,12 +111,12 @@ impl Brokers {
         for n in 0..PARTITIONS {
             let partition = client.partition_client("hearth", n, UnknownTopicHandling::Error);
             let (found, _) = partition.await.ok()?.fetch_records(0, 1..1 << 25, 0).await.ok()?;
-            let elsewhere = all.len();
+            let partition_start = all.len();
             for found in found {
                 let record: Value = serde_json::from_slice(&found.record.value.unwrap()).unwrap();
                 let key = String::from_utf8(found.record.key.unwrap()).unwrap();
                 assert_eq!(record["conversation_id"], key);
-                assert!(all[..elsewhere].iter().all(|other| other["conversation_id"] != key));
+                assert!(all[..partition_start].iter().all(|other| other["conversation_id"] != key));
                 all.push(record);
             }
         }
@@ -125,10 +125,10 @@ impl Brokers {
 
     /// Returns all records in the stream, which the first call creates. Returns `None` while NATS
     /// is unavailable.
-    pub(super) async fn in_nats(&self) -> Option<Vec<Value>> {
+    pub(super) async fn nats_records(&self) -> Option<Vec<Value>> {
         let options = async_nats::ConnectOptions::new()
             .tls_client_config((*self.access.tls()).clone())
-            .user_and_password(self.access.user(), self.access.text("password"));
+            .user_and_password(self.access.user(), self.access.read("password"));
         let context = jetstream::new(options.connect(self.address("nats")).await.ok()?);
         let (name, subjects) = ("chats".to_owned(), vec!["hearth.>".to_owned()]);
         let config = stream::Config { name, subjects, ..stream::Config::default() };
@@ -153,7 +153,7 @@ fn kafka(dir: &Path, host: Ipv4Addr, access: &Access) -> Command {
     let jars = maven::jars(&root.join("services/export/pom.xml"), &root.join("../target/kafka"));
     let properties = include_str!("kafka.properties")
         .replace("@HOST@", &host.to_string())
-        .replace("@PASSWORD@", &access.text("password"));
+        .replace("@PASSWORD@", &access.read("password"));
     fs::write(dir.join("kafka.properties"), properties).unwrap();
     let java = |arguments: &str| {
         let mut java = Command::new("java");

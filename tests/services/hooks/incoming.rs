@@ -10,14 +10,14 @@ use super::{User, text};
 /// Creates a hook, and returns the path of its URL.
 pub(super) async fn hook(admin: &User, conversation: &str, name: &str) -> String {
     let hooks = format!("/v1/conversations/{conversation}/hooks");
-    let made = admin.must("POST", &hooks, json!({"name": name})).await;
-    text(&made["url"]).strip_prefix(&admin.edge).expect("the URL points to this edge").to_owned()
+    let created = admin.request_ok("POST", &hooks, json!({"name": name})).await;
+    text(&created["url"]).strip_prefix(&admin.edge).expect("the URL points to this edge").to_owned()
 }
 
 pub(super) async fn post(edge: &str, path: &str, body: &str) -> HttpResponse {
     eventually("a response to a hook request", || async {
-        let answer = http::request("POST", edge, path, None, body.to_owned()).await;
-        answer.ok().filter(|answer| answer.status != 503)
+        let response = http::request("POST", edge, path, None, body.to_owned()).await;
+        response.ok().filter(|response| response.status != 503)
     })
     .await
 }
@@ -29,19 +29,19 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
     let foreign = User::new(mesh, "demo-eu", "ann", &["tenant_admin"]);
     for (user, code) in [(&bob, "forbidden"), (&eve, "not_a_member"), (&foreign, "not_found")] {
         for method in ["POST", "GET"] {
-            assert_eq!(user.ask(method, &hooks, Value::Null).await.code(), code);
+            assert_eq!(user.request(method, &hooks, Value::Null).await.code(), code);
         }
     }
-    let (path, far) = (hook(&ann, &group, "CI").await, mesh.edge("ap-south"));
+    let (path, remote) = (hook(&ann, &group, "CI").await, mesh.edge("ap-south"));
 
     let native = r#"{"body":"built","client_msg_id":"run-7","username":"Builder"}"#;
     assert_eq!(post(&ann.edge, &path, native).await.body["seq"], 1);
-    assert_eq!(post(&far, &path, native).await.body["duplicate"], true);
-    let slack = post(&far, &path, r#"{"text":"<https://a.example|log>","icon_url":"x"}"#).await;
+    assert_eq!(post(&remote, &path, native).await.body["duplicate"], true);
+    let slack = post(&remote, &path, r#"{"text":"<https://a.example|log>","icon_url":"x"}"#).await;
     assert_eq!((slack.status, slack.body), (200, json!("ok")));
     let form = "payload=%7B%22text%22%3A%22by+form%22%7D";
-    assert_eq!(post(&far, &format!("{path}/slack"), form).await.status, 200);
-    bob.say(&group, "thanks").await;
+    assert_eq!(post(&remote, &format!("{path}/slack"), form).await.status, 200);
+    bob.send(&group, "thanks").await;
     let history = bob.history(&group, 5).await;
     let shown = history.iter().map(|it| json!([it["body"], it["bot"], it["username"]]));
     let expected = json!([
@@ -54,26 +54,26 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
 
     let long = json!({"body": "x".repeat(16_385)}).to_string();
     for (body, status) in [("", 400), ("{", 400), ("[1]", 400), (&long, 413)] {
-        assert_eq!(post(&far, &path, body).await.status, status, "{body:.20}");
+        assert_eq!(post(&remote, &path, body).await.status, status, "{body:.20}");
     }
-    let elsewhere = path.replace(&group, &ann.group(&[]).await);
-    let of_another_tenant = path.replace("/demo.", "/demo-eu.");
-    for wrong in [format!("{path}0"), elsewhere, of_another_tenant, "/v1/hooks/x".into()] {
+    let other_group = path.replace(&group, &ann.group(&[]).await);
+    let other_tenant = path.replace("/demo.", "/demo-eu.");
+    for wrong in [format!("{path}0"), other_group, other_tenant, "/v1/hooks/x".into()] {
         assert_eq!(post(&ann.edge, &wrong, native).await.status, 404);
     }
 
     let listed = &ann.get(&hooks).await["hooks"][0];
     assert_eq!((&listed["user_id"], &listed["url"]), (&history[0]["sender"], &Value::Null));
-    ann.must("DELETE", &format!("{hooks}/{}", text(&listed["hook_id"])), Value::Null).await;
-    assert_eq!(post(&far, &path, native).await.status, 404);
+    ann.request_ok("DELETE", &format!("{hooks}/{}", text(&listed["hook_id"])), Value::Null).await;
+    assert_eq!(post(&remote, &path, native).await.status, 404);
 }
 
 pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
     let ann = User::new(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
-    let (loud, quiet) = (hook(&ann, &group, "loud").await, hook(&ann, &group, "quiet").await);
+    let (flooded, quiet) = (hook(&ann, &group, "loud").await, hook(&ann, &group, "quiet").await);
     let send = |path| post(&ann.edge, path, r#"{"body":"x"}"#);
-    eventually("429", || async { (send(&loud).await.code() == "rate_limited").then_some(()) })
+    eventually("429", || async { (send(&flooded).await.code() == "rate_limited").then_some(()) })
         .await;
     assert_eq!(send(&quiet).await.status, 200);
 }

@@ -20,14 +20,14 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
     let group = ann.group(&[]).await;
     let subscribe = || receiver.subscribe(&ann, Some(&group));
     let (healthy, down) = tokio::join!(subscribe(), subscribe());
-    down.answer(DOWN).await;
-    let said: Vec<String> = (0..BACKLOG + 3).map(|n| n.to_string()).collect();
-    for body in &said[..BACKLOG] {
-        ann.say(&group, body).await;
+    down.set_status(DOWN).await;
+    let bodies: Vec<String> = (0..BACKLOG + 3).map(|n| n.to_string()).collect();
+    for body in &bodies[..BACKLOG] {
+        ann.send(&group, body).await;
     }
     assert_eq!(
         healthy.bodies(BACKLOG).await,
-        said[..BACKLOG],
+        bodies[..BACKLOG],
         "a failing receiver must not block other receivers"
     );
     let attempts =
@@ -44,21 +44,21 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
     })
     .await;
     mesh.kill_9();
-    down.answer(204).await;
+    down.set_status(204).await;
     mesh.start();
-    assert_eq!(down.bodies(BACKLOG).await, said[..BACKLOG]);
+    assert_eq!(down.bodies(BACKLOG).await, bodies[..BACKLOG]);
 
-    let ann = ann.at(&mesh, "ap-south");
-    down.answer(503).await;
-    ann.say(&group, &said[BACKLOG]).await;
+    let ann = ann.in_region(&mesh, "ap-south");
+    down.set_status(503).await;
+    ann.send(&group, &bodies[BACKLOG]).await;
     let relocate = ["conversation", "move", &group, "--to", "us-east"];
     eventually("a move", || async { mesh.run(&relocate).status.success().then_some(()) }).await;
-    ann.say(&group, &said[BACKLOG + 1]).await;
-    mesh.must(&["region", "kill", "us-east"]);
-    ann.say(&group, &said[BACKLOG + 2]).await;
-    down.answer(204).await;
-    assert_eq!(down.bodies(said.len()).await, said);
-    assert_eq!(healthy.bodies(said.len()).await, said);
+    ann.send(&group, &bodies[BACKLOG + 1]).await;
+    mesh.run_ok(&["region", "kill", "us-east"]);
+    ann.send(&group, &bodies[BACKLOG + 2]).await;
+    down.set_status(204).await;
+    assert_eq!(down.bodies(bodies.len()).await, bodies);
+    assert_eq!(healthy.bodies(bodies.len()).await, bodies);
 }
 
 async fn has_no_lag(mesh: &Mesh) -> bool {
@@ -74,19 +74,19 @@ pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, rec
     let ann = User::new(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let subscriber = receiver.subscribe(&ann, Some(&group)).await;
-    subscriber.answer(500).await;
-    ann.say(&group, "lost").await;
+    subscriber.set_status(500).await;
+    ann.send(&group, "lost").await;
     let path = format!("{}/dead-letters", subscriber.resource);
     let first = || async { ann.get(&path).await["dead_letters"].get(0).cloned() };
     let letter = eventually("a dead letter", first).await;
     let listed = ["conversation_id", "from_ver", "to_ver", "status"].map(|field| &letter[field]);
     assert_eq!(json!(listed), json!([group, 2, 2, 500]));
 
-    subscriber.answer(204).await;
-    ann.say(&group, "next").await;
+    subscriber.set_status(204).await;
+    ann.send(&group, "next").await;
     let has_next = || async { subscriber.bodies(1).await.pop().filter(|last| last == "next") };
     eventually("the next event", has_next).await;
-    subscriber.answer(410).await;
-    ann.say(&group, "last").await;
+    subscriber.set_status(410).await;
+    ann.send(&group, "last").await;
     subscriber.until_state(&ann, "gone").await;
 }

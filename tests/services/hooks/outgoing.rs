@@ -14,21 +14,21 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
     let ann = User::new(mesh, "demo", "ann", &[]);
     let mut session = Socket::session(&ann.edge, &ann.token).await;
     let group = ann.group(&[]).await;
-    ann.say(&group, "before").await;
+    ann.send(&group, "before").await;
     session.next_where("a message", |frame| frame["payload"]["body"] == "before").await;
-    let far = ann.at(mesh, "ap-south");
+    let remote = ann.in_region(mesh, "ap-south");
     let (all, reactions) = tokio::join!(
-        receiver.subscribe_to(&far, Some(&group), &EVENTS),
+        receiver.subscribe_to(&remote, Some(&group), &EVENTS),
         receiver.subscribe_to(&ann, Some(&group), &["reaction"]),
     );
 
-    ann.say(&group, "helo").await;
+    ann.send(&group, "helo").await;
     let message = format!("/v1/conversations/{group}/messages/2");
-    ann.must("PATCH", &message, json!({"client_msg_id": "e", "body": "hello"})).await;
-    ann.must("PUT", &format!("{message}/reactions/x"), Value::Null).await;
+    ann.request_ok("PATCH", &message, json!({"client_msg_id": "e", "body": "hello"})).await;
+    ann.request_ok("PUT", &format!("{message}/reactions/x"), Value::Null).await;
     all.events(3).await;
-    ann.must("DELETE", &format!("{message}?client_msg_id=d"), Value::Null).await;
-    ann.must("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["bob"]})).await;
+    ann.request_ok("DELETE", &format!("{message}?client_msg_id=d"), Value::Null).await;
+    ann.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["bob"]})).await;
     let events = all.events(5).await;
     for (event, kind) in events.iter().zip(EVENTS) {
         assert_eq!(*event, session.next_of(kind).await);
@@ -36,10 +36,10 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
     assert_eq!(reactions.events(1).await, events[2..3]);
 
     let test = format!("{}/test", all.resource);
-    assert_eq!(ann.must("POST", &test, Value::Null).await["delivered"], true);
+    assert_eq!(ann.request_ok("POST", &test, Value::Null).await["delivered"], true);
     assert_eq!(all.events(6).await[5]["type"], "subscription.test");
-    all.answer(307).await;
-    let redirected = ann.must("POST", &test, Value::Null).await;
+    all.set_status(307).await;
+    let redirected = ann.request_ok("POST", &test, Value::Null).await;
     assert_eq!(redirected, json!({"delivered": false, "status": 307, "error": "status"}));
 }
 
@@ -48,35 +48,36 @@ pub(super) async fn subscribers_receive_only_authorized_events(mesh: &Mesh, rece
     let [admin, foreign] =
         ["demo", "demo-eu"].map(|it| User::new(mesh, it, "root", &["tenant_admin"]));
     let group = ann.group(&["bob"]).await;
-    for (user, of, code) in [
+    for (user, conversation, code) in [
         (&ann, None, "forbidden"),
         (&eve, Some(&group), "not_a_member"),
         (&foreign, Some(&group), "not_found"),
     ] {
-        let request = json!({"url": receiver.url, "events": EVENTS, "conversation_id": of});
-        assert_eq!(user.ask("POST", "/v1/subscriptions", request).await.code(), code);
+        let request =
+            json!({"url": receiver.url, "events": EVENTS, "conversation_id": conversation});
+        assert_eq!(user.request("POST", "/v1/subscriptions", request).await.code(), code);
     }
-    let (of_ann, of_bob, of_tenant, of_foreign) = tokio::join!(
+    let (ann_sub, bob_sub, tenant_sub, foreign_sub) = tokio::join!(
         receiver.subscribe(&ann, Some(&group)),
         receiver.subscribe(&bob, Some(&group)),
         receiver.subscribe(&admin, None),
         receiver.subscribe(&foreign, None),
     );
     for user in [&bob, &foreign] {
-        assert_eq!(of_ann.state(user).await, None);
-        assert_eq!(user.ask("DELETE", &of_ann.resource, Value::Null).await.status, 404);
+        assert_eq!(ann_sub.state(user).await, None);
+        assert_eq!(user.request("DELETE", &ann_sub.resource, Value::Null).await.status, 404);
     }
-    ann.say(&group, "one").await;
-    tokio::join!(of_ann.events(1), of_bob.events(1));
+    ann.send(&group, "one").await;
+    tokio::join!(ann_sub.events(1), bob_sub.events(1));
 
-    ann.must("DELETE", &of_ann.resource, Value::Null).await;
-    bob.must("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
-    ann.say(&group, "two").await;
-    foreign.say(&foreign.group(&[]).await, "theirs").await;
-    of_bob.until_state(&bob, "left").await;
-    assert_eq!(of_foreign.bodies(1).await, ["theirs"]);
-    assert_eq!(of_tenant.bodies(2).await, ["one", "two"]);
-    assert_eq!([of_ann.bodies(1).await, of_bob.bodies(1).await], [["one"], ["one"]]);
+    ann.request_ok("DELETE", &ann_sub.resource, Value::Null).await;
+    bob.request_ok("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
+    ann.send(&group, "two").await;
+    foreign.send(&foreign.group(&[]).await, "theirs").await;
+    bob_sub.until_state(&bob, "left").await;
+    assert_eq!(foreign_sub.bodies(1).await, ["theirs"]);
+    assert_eq!(tenant_sub.bodies(2).await, ["one", "two"]);
+    assert_eq!([ann_sub.bodies(1).await, bob_sub.bodies(1).await], [["one"], ["one"]]);
 }
 
 /// Must be the first use of hooks on this mesh, so that no node has cached the suspensions.
@@ -93,12 +94,12 @@ pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
         receiver.subscribe(&moderator, Some(&group)),
     );
     let suspension = "/v1/moderation/suspensions/sam";
-    moderator.must("PUT", suspension, json!({"reason": "spam"})).await;
-    moderator.say(&group, "meanwhile").await;
+    moderator.request_ok("PUT", suspension, json!({"reason": "spam"})).await;
+    moderator.send(&group, "meanwhile").await;
     control.events(1).await;
     assert_eq!(incoming::post(&sam.edge, &hook, r#"{"body":"x"}"#).await.code(), "forbidden");
     assert!(paused.attempts().await.is_empty());
-    moderator.must("DELETE", suspension, Value::Null).await;
+    moderator.request_ok("DELETE", suspension, Value::Null).await;
     assert_eq!(paused.bodies(1).await, ["meanwhile"]);
 }
 
@@ -117,8 +118,8 @@ pub(super) async fn private_addresses_and_invalid_input_are_rejected(mesh: &Mesh
     let events = [json!([]), json!(["typing"]), json!(7)];
     let events = events.map(|events| json!({"url": "http://127.0.0.1:1/", "events": events}));
     for request in urls.into_iter().chain(events) {
-        let answer = admin.ask("POST", "/v1/subscriptions", request.clone()).await;
-        assert_eq!(answer.code(), "bad_request", "{request}");
+        let response = admin.request("POST", "/v1/subscriptions", request.clone()).await;
+        assert_eq!(response.code(), "bad_request", "{request}");
     }
 }
 
@@ -129,23 +130,27 @@ pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
 ) {
     let ann = User::new(mesh, "demo-eu", "ann", &[]);
     let group = ann.group(&[]).await;
-    let abroad = json!({"url": "http://127.0.0.2:1/", "events": EVENTS, "conversation_id": group});
-    assert_eq!(ann.ask("POST", "/v1/subscriptions", abroad).await.code(), "residency_denied");
+    let outside_zone =
+        json!({"url": "http://127.0.0.2:1/", "events": EVENTS, "conversation_id": group});
+    assert_eq!(
+        ann.request("POST", "/v1/subscriptions", outside_zone).await.code(),
+        "residency_denied"
+    );
 
     let subscriber = receiver.subscribe(&ann, Some(&group)).await;
-    let (name, said) = ("Pförtner-51d2", "Kronjuwelen-7c3f9a");
+    let (name, secret) = ("Pförtner-51d2", "Kronjuwelen-7c3f9a");
     let (path, body) =
-        (incoming::hook(&ann, &group, name).await, json!({"body": said}).to_string());
+        (incoming::hook(&ann, &group, name).await, json!({"body": secret}).to_string());
     assert_eq!(incoming::post(&mesh.edge("us-east"), &path, &body).await.code(), "wrong_zone");
     assert_eq!(incoming::post(&ann.edge, &path, &body).await.status, 200);
-    assert_eq!(subscriber.bodies(1).await, [said]);
+    assert_eq!(subscriber.bodies(1).await, [secret]);
 
-    mesh.end();
-    for needle in [name, said, &subscriber.path] {
-        assert_eq!(mesh.regions_holding(needle), ["eu-west"], "{needle}");
+    mesh.stop();
+    for needle in [name, secret, &subscriber.path] {
+        assert_eq!(mesh.regions_containing(needle), ["eu-west"], "{needle}");
     }
     assert!(
-        mesh.regions_holding(path.rsplit('.').next().unwrap()).is_empty(),
+        mesh.regions_containing(path.rsplit('.').next().unwrap()).is_empty(),
         "only its hash is stored"
     );
 }

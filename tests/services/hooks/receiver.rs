@@ -54,10 +54,10 @@ impl Receiver {
         let path = format!("/{:032x}", rand::random::<u128>());
         let url = format!("{}{path}", self.url);
         let request = json!({"url": url, "events": events, "conversation_id": conversation});
-        let made = user.must("POST", "/v1/subscriptions", request).await;
-        let resource = format!("/v1/subscriptions/{}", text(&made["subscription_id"]));
+        let created = user.request_ok("POST", "/v1/subscriptions", request).await;
+        let resource = format!("/v1/subscriptions/{}", text(&created["subscription_id"]));
         let subscriber = Subscriber { receiver: self.url.clone(), path, resource };
-        subscriber.set(json!({"secret": made["secret"]})).await;
+        subscriber.set(json!({"secret": created["secret"]})).await;
         subscriber
     }
 }
@@ -67,7 +67,7 @@ impl Subscriber {
         http::request("PUT", &self.receiver, &self.path, None, settings.to_string()).await.unwrap();
     }
 
-    pub(super) async fn answer(&self, status: u16) {
+    pub(super) async fn set_status(&self, status: u16) {
         self.set(json!({"status": status})).await;
     }
 
@@ -97,12 +97,13 @@ impl Subscriber {
     pub(super) async fn state(&self, user: &User) -> Option<String> {
         let listed = user.get("/v1/subscriptions").await;
         let mut listed = listed["subscriptions"].as_array().unwrap().iter();
-        let own = listed.find(|it| self.resource.ends_with(&text(&it["subscription_id"])))?;
-        assert!(own["secret"].is_null(), "the secret is only returned on creation");
-        Some(text(&own["state"]))
+        let entry = listed.find(|it| self.resource.ends_with(&text(&it["subscription_id"])))?;
+        assert!(entry["secret"].is_null(), "the secret is only returned on creation");
+        Some(text(&entry["state"]))
     }
 
     pub(super) async fn until_state(&self, user: &User, state: &str) {
-        eventually(state, || async { self.state(user).await.filter(|now| now == state) }).await;
+        eventually(state, || async { self.state(user).await.filter(|current| current == state) })
+            .await;
     }
 }

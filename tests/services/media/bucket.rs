@@ -1,7 +1,7 @@
 //! Tests with a real S3 server and a real clamd.
 
 use hearth_stories::media::servers::{Server, VIRUS};
-use hearth_stories::media::{declared, fetch, filler};
+use hearth_stories::media::{announcement, fetch, filler};
 use hearth_stories::mesh::Mesh;
 
 use super::*;
@@ -30,23 +30,23 @@ async fn a_bucket_serves_only_scanned_files_of_its_own_zone() {
     each_zone_keeps_to_its_hosts_and_buckets(&mesh, &s3, &ann).await;
 
     let content = filler((64 << 20) + 1);
-    let (large, upload) = ann.announce("", declared(content.len())).await;
-    cut_in_half(&upload, &content).await;
+    let (large, upload) = ann.announce("", announcement(content.len())).await;
+    upload_half(&upload, &content).await;
     resume(&ann, &large, &content).await;
 
     drop(clamd);
     let id = ann.put(b"nobody scans this").await;
-    let media = ann.must("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
+    let media = ann.request_ok("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
     assert_eq!((&media["state"], media.get("url")), (&json!("scanning"), None));
 }
 
 async fn presigned_urls_allow_only_one_operation(s3: &Server, ann: &User) {
     let id = ann.upload(&photo()).await;
-    let (url, full) = (&ann.show(&id).await.body["url"], ann.download(&id).await);
+    let (url, full) = (&ann.metadata(&id).await.body["url"], ann.download(&id).await);
     let text = url.as_str().unwrap();
     assert!(text.starts_with(&format!("http://127.0.0.1:{}/pinned/", s3.port)));
     assert!(full.body().starts_with(&[0xff, 0xd8]) && !contains(full.body(), EXIF_LOCATION));
-    let proxied = &ann.show(&format!("{id}?proxy=true")).await.body["url"];
+    let proxied = &ann.metadata(&format!("{id}?proxy=true")).await.body["url"];
     assert!(proxied.as_str().unwrap().starts_with(&ann.edge));
     for url in [url, proxied] {
         let range = fetch("GET", url, &[("range", "bytes=2-9")], b"").await;
@@ -62,18 +62,18 @@ async fn presigned_urls_allow_only_one_operation(s3: &Server, ann: &User) {
 
 async fn a_bad_file_is_never_served(s3: &Server, ann: &User) {
     let infected = [&filler(300_000), VIRUS].concat();
-    let (id, upload) = ann.announce("?proxy=true", declared(infected.len())).await;
+    let (id, upload) = ann.announce("?proxy=true", announcement(infected.len())).await;
     put(&upload["url"], &infected).await;
-    assert!(holds(&s3.bucket_dir("pinned"), VIRUS));
-    is_rejected(ann, &id, "scanner").await;
+    assert!(dir_contains(&s3.bucket_dir("pinned"), VIRUS));
+    assert_rejected(ann, &id, "scanner").await;
     until_erased(&s3.bucket_dir("pinned"), VIRUS).await;
 
     // A presigned URL does not limit the size, and remains valid after the file has been checked.
-    let (id, upload) = ann.announce("", declared(5)).await;
+    let (id, upload) = ann.announce("", announcement(5)).await;
     put(&upload["url"], b"more than five").await;
-    is_rejected(ann, &id, "size_mismatch").await;
+    assert_rejected(ann, &id, "size_mismatch").await;
     let harmless = filler(VIRUS.len());
-    let (id, upload) = ann.announce("", declared(harmless.len())).await;
+    let (id, upload) = ann.announce("", announcement(harmless.len())).await;
     put(&upload["url"], &harmless).await;
     ann.complete(&id).await;
     put(&upload["url"], VIRUS).await;
@@ -86,13 +86,16 @@ async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann:
     let id = ann.upload(secret).await;
     let open_id = User::new(mesh, EU, "demo", "ann").upload(open).await;
     let dirs = [s3.bucket_dir("pinned"), s3.bucket_dir("open"), mesh.dir().to_owned()];
-    assert_eq!(dirs.each_ref().map(|dir| holds(dir, secret)), [true, false, false]);
-    assert_eq!(dirs.each_ref().map(|dir| holds(dir, open)), [false, true, false]);
-    let abroad = User::new(mesh, US, "demo", "ann");
-    assert_eq!(abroad.download(&open_id).await.body(), &open[..]);
+    assert_eq!(dirs.each_ref().map(|dir| dir_contains(dir, secret)), [true, false, false]);
+    assert_eq!(dirs.each_ref().map(|dir| dir_contains(dir, open)), [false, true, false]);
+    let remote = User::new(mesh, US, "demo", "ann");
+    assert_eq!(remote.download(&open_id).await.body(), &open[..]);
     // The host of this region's bucket is not on the zone's egress allowlist.
-    assert_eq!(abroad.ask("POST", "/v1/media", declared(5)).await.code(), "residency_denied");
+    assert_eq!(
+        remote.request("POST", "/v1/media", announcement(5)).await.code(),
+        "residency_denied"
+    );
 
-    delete(ann, &posted(ann, &group(ann, &[]).await, &id).await).await;
+    delete(ann, &send_file(ann, &group(ann, &[]).await, &id).await).await;
     until_erased(&dirs[0], secret).await;
 }

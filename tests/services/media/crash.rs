@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hearth_stories::media::servers::VIRUS;
-use hearth_stories::media::{declared, filler};
+use hearth_stories::media::{announcement, filler};
 use hearth_stories::mesh::Mesh;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
@@ -32,14 +32,14 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     let album = group(&ann, &["bob"]).await;
 
     let content = filler(6_000_000);
-    let mut in_parts = declared(content.len());
+    let mut in_parts = announcement(content.len());
     in_parts["part_bytes"] = json!(1 << 20);
     let (large, upload) = ann.announce("", in_parts.clone()).await;
-    assert_eq!(ann.ask("POST", "/v1/media", in_parts.clone()).await.code(), "quota_exceeded");
-    User::new(&mesh, EU, "demo", "ann").announce("", declared(2 * QUOTA_BYTES)).await;
-    cut_in_half(&upload, &content).await;
+    assert_eq!(ann.request("POST", "/v1/media", in_parts.clone()).await.code(), "quota_exceeded");
+    User::new(&mesh, EU, "demo", "ann").announce("", announcement(2 * QUOTA_BYTES)).await;
+    upload_half(&upload, &content).await;
     let waiting = ann.put(b"waits for the scanner").await;
-    let media = ann.must("POST", &format!("/v1/media/{waiting}/complete"), Value::Null).await;
+    let media = ann.request_ok("POST", &format!("/v1/media/{waiting}/complete"), Value::Null).await;
     assert_eq!((&media["state"], media.get("url")), (&json!("scanning"), None));
     assert_eq!(post(&ann, &album, &waiting).await.status, 400);
 
@@ -49,20 +49,20 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     let [ann, bob] = users(&mesh);
     resume(&ann, &large, &content).await;
     eventually("the sweeper to repeat the scan", || async {
-        (ann.show(&waiting).await.body["state"] == "ready").then_some(())
+        (ann.metadata(&waiting).await.body["state"] == "ready").then_some(())
     })
     .await;
-    is_rejected(&ann, &ann.put(VIRUS).await, "scanner").await;
-    is_rejected(&ann, &ann.put(b"%PDF-1.7 denied").await, "type_denied").await;
+    assert_rejected(&ann, &ann.put(VIRUS).await, "scanner").await;
+    assert_rejected(&ann, &ann.put(b"%PDF-1.7 denied").await, "type_denied").await;
 
-    posted(&ann, &album, &waiting).await;
-    let (face, logo) = (ann.upload(b"a face").await, ann.upload(b"a logo").await);
-    ann.must("PATCH", "/v1/users/me", json!({"avatar_media_id": face})).await;
-    ann.must("PATCH", &format!("/v1/groups/{album}"), json!({"avatar_media_id": logo})).await;
+    send_file(&ann, &album, &waiting).await;
+    let (avatar, logo) = (ann.upload(b"a face").await, ann.upload(b"a logo").await);
+    ann.request_ok("PATCH", "/v1/users/me", json!({"avatar_media_id": avatar})).await;
+    ann.request_ok("PATCH", &format!("/v1/groups/{album}"), json!({"avatar_media_id": logo})).await;
     until_status(&bob, &logo, 200).await;
     let orphans =
         [ann.upload(b"orphan-70c2, ready").await, ann.put(b"orphan-70c2, open").await, large];
-    assert!(holds(mesh.dir(), b"orphan-70c2"));
+    assert!(dir_contains(mesh.dir(), b"orphan-70c2"));
 
     // Shorten the grace period only now, so that none of the steps above races with the sweeper.
     mesh.kill_9();
@@ -74,12 +74,12 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     }
     until_erased(mesh.dir(), b"orphan-70c2").await;
     eventually("the quota to be released", || async {
-        (ann.ask("POST", "/v1/media", in_parts.clone()).await.status == 201).then_some(())
+        (ann.request("POST", "/v1/media", in_parts.clone()).await.status == 201).then_some(())
     })
     .await;
-    bob.download(&face).await;
-    ann.must("PATCH", "/v1/users/me", json!({"avatar_media_id": ""})).await;
-    until_status(&ann, &face, 404).await;
+    bob.download(&avatar).await;
+    ann.request_ok("PATCH", "/v1/users/me", json!({"avatar_media_id": ""})).await;
+    until_status(&ann, &avatar, 404).await;
     bob.download(&logo).await;
     bob.download(&waiting).await;
 }
@@ -91,7 +91,7 @@ async fn scanner() -> (String, Arc<AtomicBool>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/scan", listener.local_addr().unwrap());
     let is_up = Arc::new(AtomicBool::new(false));
-    let switch = is_up.clone();
+    let flag = is_up.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let status = if is_up.load(Ordering::Relaxed) { 200 } else { 503 };
@@ -109,5 +109,5 @@ async fn scanner() -> (String, Arc<AtomicBool>) {
             });
         }
     });
-    (url, switch)
+    (url, flag)
 }

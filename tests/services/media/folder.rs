@@ -1,6 +1,6 @@
 //! Tests the default of `hearth up`, where the edge streams files from the region's directory.
 
-use hearth_stories::media::{declared, fetch};
+use hearth_stories::media::{announcement, fetch};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 
@@ -22,9 +22,9 @@ async fn a_file_is_accessible_only_to_users_who_can_see_its_message() {
     a_pinned_file_stays_in_its_zone(&mesh, &pinned).await;
 }
 
-async fn a_picture_arrives_in_order(ann: &User, bob: &User, strangers: [&User; 2]) {
+async fn a_picture_arrives_in_order(ann: &User, bob: &User, outsiders: [&User; 2]) {
     let (album, id) = (group(ann, &["bob"]).await, ann.upload(&photo()).await);
-    assert_eq!(bob.show(&id).await.status, 404);
+    assert_eq!(bob.metadata(&id).await.status, 404);
     let mut reader = Socket::session(&bob.edge, &bob.token).await;
     reader.send(json!({"type": "sync", "payload": {"after": {&album: 0}}})).await.unwrap();
     reader.next_of("sync.done").await;
@@ -45,62 +45,66 @@ async fn a_picture_arrives_in_order(ann: &User, bob: &User, strangers: [&User; 2
     assert_eq!(reader.next_where("the text", is_new).await["payload"]["body"], "do you like it?");
     assert_eq!(full.headers()["content-type"], "image/jpeg");
     assert!(!contains(full.body(), EXIF_LOCATION));
-    let thumbnail = fetch("GET", &bob.show(&id).await.body["thumbnail_url"], &[], b"").await;
+    let thumbnail = fetch("GET", &bob.metadata(&id).await.body["thumbnail_url"], &[], b"").await;
     assert_eq!(image::load_from_memory(thumbnail.body()).unwrap().width(), 480);
-    for stranger in strangers {
-        assert_eq!(stranger.show(&id).await.status, 404);
+    for outsider in outsiders {
+        assert_eq!(outsider.metadata(&id).await.status, 404);
     }
 
     assert_eq!(post(ann, &album, &id).await.body["duplicate"], true);
     let messages = format!("/v1/conversations/{album}/messages");
-    ann.must("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "a lamp"}))
-        .await;
-    let edited = &ann.must("GET", &messages, Value::Null).await["messages"][0];
+    ann.request_ok(
+        "PATCH",
+        &format!("{messages}/1"),
+        json!({"client_msg_id": "e", "body": "a lamp"}),
+    )
+    .await;
+    let edited = &ann.request_ok("GET", &messages, Value::Null).await["messages"][0];
     assert_eq!((&edited["body"], &edited["attachments"]), (&json!("a lamp"), &attachments));
-    bob.must("POST", &format!("/v1/groups/{album}/leave"), Value::Null).await;
-    assert_eq!(bob.show(&id).await.status, 404);
+    bob.request_ok("POST", &format!("/v1/groups/{album}/leave"), Value::Null).await;
+    assert_eq!(bob.metadata(&id).await.status, 404);
 }
 
 async fn a_failed_send_grants_nothing(ann: &User, bob: &User, eve: &User) {
     let (album, id) = (group(ann, &["bob"]).await, ann.upload(b"never sent").await);
     let mut refused_at_home = message(&album, &id);
     refused_at_home["reply_to"] = json!(99);
-    assert_eq!(ann.ask("POST", "/v1/messages", refused_at_home).await.status, 400);
+    assert_eq!(ann.request("POST", "/v1/messages", refused_at_home).await.status, 400);
     // The same `client_msg_id`, and therefore the same message id, but without the file.
     let text = json!({"conversation_id": album, "client_msg_id": id, "body": "no file"});
-    ann.must("POST", "/v1/messages", text).await;
+    ann.request_ok("POST", "/v1/messages", text).await;
     assert_eq!(post(ann, &album, &id).await.code(), "client_msg_id_reused");
-    assert_eq!(bob.show(&id).await.status, 404);
+    assert_eq!(bob.metadata(&id).await.status, 404);
 
     let own = group(eve, &[]).await;
     assert_eq!(post(eve, &own, &id).await.status, 404);
-    eve.must("PATCH", "/v1/users/me", json!({"avatar_media_id": id})).await;
-    eve.must("PATCH", &format!("/v1/groups/{own}"), json!({"avatar_media_id": id})).await;
+    eve.request_ok("PATCH", "/v1/users/me", json!({"avatar_media_id": id})).await;
+    eve.request_ok("PATCH", &format!("/v1/groups/{own}"), json!({"avatar_media_id": id})).await;
     // Once the consumer has removed a later file of the same conversation, it has also processed
     // the avatar.
     let later = eve.upload(b"later").await;
-    delete(eve, &posted(eve, &own, &later).await).await;
+    delete(eve, &send_file(eve, &own, &later).await).await;
     until_status(eve, &later, 404).await;
-    assert_eq!(eve.show(&id).await.status, 404);
+    assert_eq!(eve.metadata(&id).await.status, 404);
 }
 
 async fn the_last_deletion_removes_the_file(mesh: &Mesh, ann: &User, eve: &User) {
     let content = b"forwarded-once-91ab";
     let (album, id) = (group(ann, &["eve"]).await, ann.upload(content).await);
-    let first = posted(ann, &album, &id).await;
-    let second = posted(eve, &group(eve, &[]).await, &id).await;
+    let first = send_file(ann, &album, &id).await;
+    let second = send_file(eve, &group(eve, &[]).await, &id).await;
     delete(ann, &first).await;
     let history =
-        ann.must("GET", &format!("/v1/conversations/{album}/messages"), Value::Null).await;
+        ann.request_ok("GET", &format!("/v1/conversations/{album}/messages"), Value::Null).await;
     assert_eq!(history["messages"][0].get("attachments"), None);
     let later = ann.upload(b"later").await;
-    delete(ann, &posted(ann, &album, &later).await).await;
+    delete(ann, &send_file(ann, &album, &later).await).await;
     until_status(ann, &later, 404).await;
     assert_eq!(eve.download(&id).await.body(), &content[..]);
 
-    let url = &eve.show(&id).await.body["url"];
+    let url = &eve.metadata(&id).await.body["url"];
     delete(eve, &second).await;
-    assert_eq!(eve.show(&id).await.status, 404);
+    assert_eq!(eve.metadata(&id).await.status, 404);
     until_status(ann, &id, 404).await;
     assert_eq!(fetch("GET", url, &[], b"").await.status(), 404);
     until_erased(mesh.dir(), content).await;
@@ -108,7 +112,7 @@ async fn the_last_deletion_removes_the_file(mesh: &Mesh, ann: &User, eve: &User)
 
 async fn a_url_allows_only_one_operation(user: &User) {
     let page = b"<html><script>alert(1)</script>";
-    let (id, upload) = user.announce("", declared(page.len())).await;
+    let (id, upload) = user.announce("", announcement(page.len())).await;
     let preflight = [("origin", user.edge.as_str()), ("access-control-request-method", "PUT")];
     let allowed = fetch("OPTIONS", &upload["url"], &preflight, b"").await;
     assert_eq!(allowed.headers()["access-control-allow-origin"], user.edge);
@@ -120,8 +124,8 @@ async fn a_url_allows_only_one_operation(user: &User) {
     let url = &user.complete(&id).await["url"];
     assert_eq!(fetch("PUT", &upload["url"], &[], page).await.status(), 409);
     assert_eq!(fetch("PUT", url, &[], page).await.status(), 403);
-    let prolonged = json!(url.as_str().unwrap().replace("-full-", "-full-9"));
-    assert_eq!(fetch("GET", &prolonged, &[], b"").await.status(), 403);
+    let extended = json!(url.as_str().unwrap().replace("-full-", "-full-9"));
+    assert_eq!(fetch("GET", &extended, &[], b"").await.status(), 403);
 
     let whole = user.download(&id).await;
     assert!(whole.headers()["content-disposition"].as_bytes().starts_with(b"attachment"));
@@ -139,45 +143,51 @@ async fn a_url_allows_only_one_operation(user: &User) {
 }
 
 async fn invalid_input_is_rejected(user: &User) {
-    let with = |field: &str, value| {
-        let mut declared = declared(5);
+    let with_field = |field: &str, value| {
+        let mut declared = announcement(5);
         declared[field] = value;
         declared
     };
     for (body, status) in [
-        (with("bytes", json!(0)), 400),
-        (with("bytes", json!(u64::MAX)), 413),
-        (with("name", json!("a\r\nb")), 400),
-        (with("sha256", json!("xyz")), 400),
-        (with("part_bytes", json!(0)), 400),
+        (with_field("bytes", json!(0)), 400),
+        (with_field("bytes", json!(u64::MAX)), 413),
+        (with_field("name", json!("a\r\nb")), 400),
+        (with_field("sha256", json!("xyz")), 400),
+        (with_field("part_bytes", json!(0)), 400),
     ] {
-        assert_eq!(user.ask("POST", "/v1/media", body.clone()).await.status, status, "{body}");
+        assert_eq!(user.request("POST", "/v1/media", body.clone()).await.status, status, "{body}");
     }
-    assert_eq!(user.show("..%2F..%2Fkey").await.status, 404);
+    assert_eq!(user.metadata("..%2F..%2Fkey").await.status, 404);
     let mut eleven = message(&group(user, &[]).await, "x");
     eleven["attachments"] = vec![json!({"media_id": "x"}); 11].into();
-    assert_eq!(user.ask("POST", "/v1/messages", eleven).await.status, 413);
+    assert_eq!(user.request("POST", "/v1/messages", eleven).await.status, 413);
 
-    let (id, upload) = user.announce("", with("sha256", json!("0".repeat(64)))).await;
+    let (id, upload) = user.announce("", with_field("sha256", json!("0".repeat(64)))).await;
     put(&upload["url"], b"other").await;
-    is_rejected(user, &id, "sha256_mismatch").await;
+    assert_rejected(user, &id, "sha256_mismatch").await;
     // Make the JPEG frame header claim 30,000 by 30,000 pixels.
     let mut bomb = photo();
     let frame = bomb.windows(2).position(|marker| marker == [0xff, 0xc0]).unwrap();
     bomb[frame + 5..frame + 9].copy_from_slice(&[0x75, 0x30, 0x75, 0x30]);
-    is_rejected(user, &user.put(&bomb).await, "image_too_large").await;
+    assert_rejected(user, &user.put(&bomb).await, "image_too_large").await;
 }
 
 async fn a_pinned_file_stays_in_its_zone(mesh: &Mesh, pinned: &User) {
     let content = b"Kronjuwelen-im-Anhang-4e7d";
     let id = pinned.upload(content).await;
-    posted(pinned, &group(pinned, &[]).await, &id).await;
-    let url =
-        pinned.show(&id).await.body["url"].as_str().unwrap().replace(&pinned.edge, &mesh.edge(US));
+    send_file(pinned, &group(pinned, &[]).await, &id).await;
+    let url = pinned.metadata(&id).await.body["url"]
+        .as_str()
+        .unwrap()
+        .replace(&pinned.edge, &mesh.edge(US));
     assert_eq!(fetch("GET", &json!(url), &[], b"").await.status(), 421);
     for region in mesh.regions() {
         for needle in [content, id.as_bytes()] {
-            assert_eq!(holds(&mesh.dir().join(&region), needle), region == EU, "in {region}");
+            assert_eq!(
+                dir_contains(&mesh.dir().join(&region), needle),
+                region == EU,
+                "in {region}"
+            );
         }
     }
 }

@@ -31,7 +31,7 @@ impl Classifier {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let served = served.clone();
-                let service = service_fn(move |request| served.clone().answer(request));
+                let service = service_fn(move |request| served.clone().handle(request));
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
             }
         });
@@ -47,7 +47,7 @@ impl Classifier {
         self.seen.lock().unwrap().iter().any(|seen| seen == body)
     }
 
-    async fn answer(
+    async fn handle(
         self: Arc<Self>,
         request: Request<Incoming>,
     ) -> hyper::Result<Response<String>> {

@@ -23,9 +23,9 @@ async fn a_report_keeps_its_evidence_and_only_the_tenants_moderators_can_read_it
     let foreign = User::new(&mesh, "demo", "ann", &["tenant_admin"]);
     let group = ann.group(&["mal"]).await;
     for n in 1..=6 {
-        ann.say(&group, &n.to_string()).await;
+        ann.send(&group, &n.to_string()).await;
     }
-    let seq = mal.say(&group, THREAT).await;
+    let seq = mal.send(&group, THREAT).await;
 
     let filed = ann.report(&group, seq).await;
     assert_eq!(filed.status, 201, "{}", filed.body);
@@ -40,39 +40,39 @@ async fn a_report_keeps_its_evidence_and_only_the_tenants_moderators_can_read_it
 
     assert_eq!(eve.report(&group, seq).await.code(), "not_a_member");
     assert_eq!(foreign.report(&group, seq).await.code(), "not_found");
-    assert_eq!(foreign.act(report, "delete_message").await.code(), "not_found");
+    assert_eq!(foreign.resolve(report, "delete_message").await.code(), "not_found");
     assert!(foreign.reports("").await.is_empty());
     roles_are_checked(&ann, &moderator, report).await;
     invalid_input_is_rejected(&ann, &moderator, &group).await;
 
-    assert_eq!(moderator.act(report, "release").await.code(), "conflict");
+    assert_eq!(moderator.resolve(report, "release").await.code(), "conflict");
     for _ in 0..2 {
-        let resolved = moderator.act(report, "delete_message").await.body;
+        let resolved = moderator.resolve(report, "delete_message").await.body;
         assert_eq!([&resolved["state"], &resolved["message"]["body"]], ["resolved", THREAT]);
         assert_eq!(resolved["actions"].as_array().unwrap().len(), 1);
     }
     assert_eq!(ann.until_deleted(&group, seq).await["deleted_by"], "mod");
     assert!(moderator.reports("state=open").await.is_empty());
     let evidence = format!("{REPORTS}/{}/evidence", text(&report["report_id"]));
-    admin.must("DELETE", &evidence, Value::Null).await;
+    admin.request_ok("DELETE", &evidence, Value::Null).await;
     assert_eq!(moderator.reports("").await[0].get("message"), None);
     let actions = ["report.create", "report.delete_message", "report.erase_evidence"];
     assert!(!json!(moderator.until_audited(&actions).await).to_string().contains(THREAT));
 
     the_largest_messages_fill_no_table(&eve, &moderator).await;
 
-    moderator.must("PUT", "/v1/moderation/suspensions/mal", json!({"reason": REASON})).await;
-    mesh.end();
+    moderator.request_ok("PUT", "/v1/moderation/suspensions/mal", json!({"reason": REASON})).await;
+    mesh.stop();
     for region in mesh.regions() {
         let dir = mesh.dir().join(&region);
-        assert_eq!(holds(&dir, REASON), region == "eu-west", "{region}");
-        assert!(region == "eu-west" || !holds(&dir, THREAT), "{region}");
+        assert_eq!(dir_contains(&dir, REASON), region == "eu-west", "{region}");
+        assert!(region == "eu-west" || !dir_contains(&dir, THREAT), "{region}");
     }
 }
 
 async fn roles_are_checked(user: &User, moderator: &User, report: &Value) {
     let report = format!("{REPORTS}/{}", text(&report["report_id"]));
-    for (who, method, path) in [
+    for (caller, method, path) in [
         (user, "GET", REPORTS),
         (user, "POST", &report),
         (user, "GET", AUDIT),
@@ -84,7 +84,11 @@ async fn roles_are_checked(user: &User, moderator: &User, report: &Value) {
         (moderator, "GET", RULES),
         (moderator, "PUT", RULES),
     ] {
-        assert_eq!(who.ask(method, path, Value::Null).await.code(), "forbidden", "{method} {path}");
+        assert_eq!(
+            caller.request(method, path, Value::Null).await.code(),
+            "forbidden",
+            "{method} {path}"
+        );
     }
 }
 
@@ -100,11 +104,11 @@ async fn invalid_input_is_rejected(user: &User, moderator: &User, group: &str) {
     ] {
         let mut report = json!({"conversation_id": group, "seq": 1, "reason": "spam"});
         report[field] = value;
-        assert_eq!(user.ask("POST", "/v1/reports", report).await.code(), code, "{field}");
+        assert_eq!(user.request("POST", "/v1/reports", report).await.code(), code, "{field}");
     }
     for query in ["limit=0", "state=odd", "cursor=x"] {
-        let answer = moderator.ask("GET", &format!("{REPORTS}?{query}"), Value::Null).await;
-        assert_eq!(answer.code(), "bad_request", "{query}");
+        let response = moderator.request("GET", &format!("{REPORTS}?{query}"), Value::Null).await;
+        assert_eq!(response.code(), "bad_request", "{query}");
     }
     let forged = format!("cursor={}-{}", u32::MAX, "0".repeat(32));
     assert_eq!(moderator.reports(&forged).await.len(), 1);
@@ -113,11 +117,11 @@ async fn invalid_input_is_rejected(user: &User, moderator: &User, group: &str) {
 async fn the_largest_messages_fill_no_table(user: &User, moderator: &User) {
     let (group, body) = (user.group(&[]).await, "\u{1}".repeat(16_384));
     let report = |_| async {
-        let filed = user.report(&group, user.say(&group, &body).await).await;
+        let filed = user.report(&group, user.send(&group, &body).await).await;
         assert_eq!(filed.status, 201, "{}", filed.body);
     };
     stream::iter(0..REPORTS_PER_DAY).for_each_concurrent(4, report).await;
-    let seq = user.say(&group, "one more").await;
+    let seq = user.send(&group, "one more").await;
     assert_eq!(user.report(&group, seq).await.code(), "rate_limited");
     let open = moderator.reports("state=open").await;
     assert_eq!(open.len(), REPORTS_PER_DAY);
@@ -125,9 +129,9 @@ async fn the_largest_messages_fill_no_table(user: &User, moderator: &User) {
     assert!(open.iter().rev().is_sorted_by_key(|report| report["ts_ms"].as_u64()));
 }
 
-fn holds(path: &Path, needle: &str) -> bool {
+fn dir_contains(path: &Path, needle: &str) -> bool {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().any(|entry| holds(&entry.path(), needle)),
+        Ok(entries) => entries.flatten().any(|entry| dir_contains(&entry.path(), needle)),
         Err(_) => String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(needle),
     }
 }

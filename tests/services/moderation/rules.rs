@@ -15,21 +15,21 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     let mut mesh = Mesh::with_services("egress.zones.eu = [\"*.example.eu\"]");
     let [ann, pinned] =
         ["demo", "demo-eu"].map(|it| User::new(&mesh, it, "ann", &["tenant_admin"]));
-    let (group, elsewhere) = (ann.group(&[]).await, pinned.group(&[]).await);
-    let before = ann.say(&group, "a scam from before the rules").await;
+    let (group, other_group) = (ann.group(&[]).await, pinned.group(&[]).await);
+    let before = ann.send(&group, "a scam from before the rules").await;
 
-    let refused = pinned.ask("PUT", RULES, rules(&classifier.url)).await;
+    let refused = pinned.request("PUT", RULES, rules(&classifier.url)).await;
     assert_eq!(refused.code(), "residency_denied");
     for url in ["https://169.254.169.254/", "file:///etc/passwd", "no url"] {
-        assert_eq!(ann.ask("PUT", RULES, rules(url)).await.code(), "bad_request", "{url}");
+        assert_eq!(ann.request("PUT", RULES, rules(url)).await.code(), "bad_request", "{url}");
     }
-    ann.must("PUT", RULES, rules(&classifier.url)).await;
-    assert_eq!(ann.must("GET", RULES, Value::Null).await, rules(&classifier.url));
+    ann.request_ok("PUT", RULES, rules(&classifier.url)).await;
+    assert_eq!(ann.request_ok("GET", RULES, Value::Null).await, rules(&classifier.url));
 
-    let foreign = pinned.say(&elsewhere, "a toxic scam of another tenant").await;
-    let clean = ann.say(&group, "scampi").await;
-    let flagged = ann.say(&group, "darn, this breaks the classifier").await;
-    let edited = ann.say(&group, "harmless").await;
+    let foreign = pinned.send(&other_group, "a toxic scam of another tenant").await;
+    let clean = ann.send(&group, "scampi").await;
+    let flagged = ann.send(&group, "darn, this breaks the classifier").await;
+    let edited = ann.send(&group, "harmless").await;
     ann.edit(&group, edited, "a SCÁM").await;
     assert_eq!(ann.until_deleted(&group, edited).await["deleted_by"], "moderation");
     let report = until_reported(&ann, &group, edited).await;
@@ -40,24 +40,24 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
 
     // Kill the mesh while a classifier request is outstanding.
     classifier.hang(true);
-    let message = ann.say(&group, "toxic");
-    let asked = eventually("the classifier request", || async {
+    let message = ann.send(&group, "toxic");
+    let requested = eventually("the classifier request", || async {
         classifier.has_seen("toxic").then_some(())
     });
-    let (toxic, ()) = tokio::join!(message, asked);
+    let (toxic, ()) = tokio::join!(message, requested);
     mesh.kill_9();
     classifier.hang(false);
     mesh.start();
-    let [ann, pinned] = [ann, pinned].map(|user| user.at(&mesh, "eu-west"));
+    let [ann, pinned] = [ann, pinned].map(|user| user.in_region(&mesh, "eu-west"));
     ann.until_deleted(&group, toxic).await;
 
     for seq in [before, clean, flagged, released] {
         assert_ne!(ann.message(&group, seq).await["deleted"], true, "{seq}");
     }
-    assert_ne!(pinned.message(&elsewhere, foreign).await["deleted"], true);
+    assert_ne!(pinned.message(&other_group, foreign).await["deleted"], true);
     let reports = ann.reports("limit=2").await;
-    let of_group = reports.iter().filter(|report| report["conversation_id"] == group);
-    let mut reasons: Vec<_> = of_group.map(|report| text(&report["reason"])).collect();
+    let in_group = reports.iter().filter(|report| report["conversation_id"] == group);
+    let mut reasons: Vec<_> = in_group.map(|report| text(&report["reason"])).collect();
     reasons.sort();
     assert_eq!(reasons, ["links", "links", "manners", "model", "scams"]);
     ann.until_audited(&["rules.set", "rule.flag", "rule.hold", "rule.delete", "report.release"])
@@ -82,7 +82,7 @@ fn rules(url: &str) -> Value {
 
 /// Returns the seq of the released message.
 async fn a_held_message_is_released_once(ann: &User, group: &str) -> u64 {
-    let held = ann.say(group, LINK).await;
+    let held = ann.send(group, LINK).await;
     ann.until_deleted(group, held).await;
     let report = until_reported(ann, group, held).await;
     assert_eq!([&report["state"], &report["verdict"]], ["open", "hold"]);
@@ -94,7 +94,7 @@ async fn a_held_message_is_released_once(ann: &User, group: &str) -> u64 {
 
     let report = until_reported(ann, group, held + 1).await;
     for _ in 0..2 {
-        assert_eq!(ann.act(&report, "release").await.body["state"], "resolved");
+        assert_eq!(ann.resolve(&report, "release").await.body["state"], "resolved");
     }
     assert_eq!(ann.message(group, held + 2).await["body"], LINK);
     assert_eq!(ann.message(group, held + 3).await, Value::Null);
@@ -105,7 +105,7 @@ async fn a_flood_is_cut(ann: &User) {
     let group = ann.group(&[]).await;
     // Send more than twice the limit, because a takeover resets the count.
     for _ in 0..22 {
-        ann.say(&group, "hi").await;
+        ann.send(&group, "hi").await;
     }
     eventually("a verdict on the flood", || async {
         ann.reports("").await.into_iter().find(|report| report["reason"] == "flood")

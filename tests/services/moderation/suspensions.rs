@@ -17,7 +17,7 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     let namesake = User::new(&mesh, "demo-eu", "mal", &[]);
     let moderator = User::new(&mesh, "demo", "mod", &["moderator"]);
     let group = ann.group(&["mal"]).await;
-    let report = ann.report(&group, mal.say(&group, "a threat").await).await.body;
+    let report = ann.report(&group, mal.send(&group, "a threat").await).await.body;
     let (mut sessions, mut others) = (Vec::new(), Vec::new());
     for region in mesh.regions() {
         sessions.push(Socket::session(&mesh.edge(&region), &mal.token).await);
@@ -27,7 +27,9 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     }
 
     let path = format!("{REPORTS}/{}", text(&report["report_id"]));
-    moderator.must("POST", &path, json!({"action": "suspend_user", "reason": "threats"})).await;
+    moderator
+        .request_ok("POST", &path, json!({"action": "suspend_user", "reason": "threats"}))
+        .await;
     for (region, mut session) in mesh.regions().iter().zip(sessions) {
         let error = session.next_of("error").await;
         assert_eq!(
@@ -35,7 +37,7 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
             ["forbidden", SUSPENDED_DETAIL]
         );
         assert_eq!(session.until_closed().await, Some(4003));
-        is_out(&mal.at(&mesh, region), &group).await;
+        assert_suspended(&mal.in_region(&mesh, region), &group).await;
     }
     for mut session in others {
         session.send(json!({"type": "ping", "payload": {}})).await.unwrap();
@@ -45,28 +47,28 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     mesh.kill_9();
     mesh.start();
     for region in mesh.regions() {
-        until_status(&mal.at(&mesh, &region), 403).await;
+        until_status(&mal.in_region(&mesh, &region), 403).await;
     }
-    mesh.must(&["region", "kill", "eu-west"]);
-    let [ann, mal] = [ann, mal].map(|user| user.at(&mesh, "us-east"));
-    is_out(&mal, &group).await;
-    assert_eq!(ann.say(&group, "quiet here").await, 2);
+    mesh.run_ok(&["region", "kill", "eu-west"]);
+    let [ann, mal] = [ann, mal].map(|user| user.in_region(&mesh, "us-east"));
+    assert_suspended(&mal, &group).await;
+    assert_eq!(ann.send(&group, "quiet here").await, 2);
 
-    let moderator = moderator.at(&mesh, "ap-south");
+    let moderator = moderator.in_region(&mesh, "ap-south");
     assert_eq!(moderator.list(SUSPENSIONS, "suspensions").await[0]["user_id"], "mal");
     let path = format!("{SUSPENSIONS}/mal");
-    moderator.must("DELETE", &path, Value::Null).await;
+    moderator.request_ok("DELETE", &path, Value::Null).await;
     until_status(&mal, 200).await;
-    assert_eq!(mal.say(&group, "sorry").await, 3);
+    assert_eq!(mal.send(&group, "sorry").await, 3);
 
-    moderator.must("PUT", &path, json!({"reason": "again", "duration_s": 3_600})).await;
+    moderator.request_ok("PUT", &path, json!({"reason": "again", "duration_s": 3_600})).await;
     until_status(&mal, 403).await;
-    moderator.must("PUT", &path, json!({"reason": "again", "duration_s": 3})).await;
+    moderator.request_ok("PUT", &path, json!({"reason": "again", "duration_s": 3})).await;
     until_status(&mal, 200).await;
     moderator.until_audited(&["report.suspend_user", "user.suspend", "user.reinstate"]).await;
 }
 
-async fn is_out(user: &User, group: &str) {
+async fn assert_suspended(user: &User, group: &str) {
     let refused = user.send_as(group, "refused", "let me in").await;
     assert_eq!([&refused.body["code"], &refused.body["detail"]], ["forbidden", SUSPENDED_DETAIL]);
     let refused =
@@ -74,7 +76,7 @@ async fn is_out(user: &User, group: &str) {
     assert_eq!((refused.status, text(&refused.body["detail"])), (403, SUSPENDED_DETAIL.to_owned()));
     for (method, path) in [("POST", "/v1/ws/token"), ("GET", "/v1/poll"), ("POST", "/v1/reports")] {
         assert_eq!(
-            user.ask(method, path, Value::Null).await.body["detail"],
+            user.request(method, path, Value::Null).await.body["detail"],
             SUSPENDED_DETAIL,
             "{path}"
         );
@@ -83,7 +85,7 @@ async fn is_out(user: &User, group: &str) {
 
 async fn until_status(user: &User, status: u16) {
     eventually(&format!("the status {status}"), || async {
-        (user.ask("GET", "/v1/limits", Value::Null).await.status == status).then_some(())
+        (user.request("GET", "/v1/limits", Value::Null).await.status == status).then_some(())
     })
     .await;
 }

@@ -11,37 +11,37 @@ use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use super::user::{User, android, of_seq};
+use super::user::{User, android, has_seq};
 
 const BURST: usize = 4;
 const PINNED_TOKEN: &str = "pinned-5e1c07d9";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pushes_respect_settings_budget_tenant_and_zone() {
-    let Some(far) = Receivers::start(&[]) else { return };
+    let Some(receivers) = Receivers::start(&[]) else { return };
     let mut mesh = Mesh::with_services(&format!(
         "[push]\ngrace_ms = 500\nbudget = {{ burst = {BURST}, refill_s = 3600 }}\n\
          webpush = {{ key_file = {:?}, subject = 'mailto:ops@example.org' }}\n\
          {}[egress.zones]\neu = ['127.0.0.1']\n",
-        far.file("apns.p8"),
-        far.services("")
+        receivers.file("apns.p8"),
+        receivers.services("")
     ));
-    a_channel_costs_few_lookups(&mesh, &far).await;
+    a_channel_costs_few_lookups(&mesh, &receivers).await;
     tokio::join!(
-        settings_silence(&mesh, &far),
-        previews_shrink(&mesh, &far),
-        a_flood_gets_the_budget(&mesh, &far),
-        a_pinned_tenant_shows_nothing(&mesh, &far),
-        invalid_input_is_rejected(&mesh, &far),
+        settings_silence(&mesh, &receivers),
+        previews_shrink(&mesh, &receivers),
+        a_flood_gets_the_budget(&mesh, &receivers),
+        a_pinned_tenant_shows_nothing(&mesh, &receivers),
+        invalid_input_is_rejected(&mesh, &receivers),
     );
-    mesh.end();
+    mesh.stop();
 
     for silent in ["muted", "blocker", "asleep", "removed", "unregistered", "namesake"] {
-        assert_eq!(seqs(&far, silent), [0; 0], "{silent}");
+        assert_eq!(seqs(&receivers, silent), [0; 0], "{silent}");
     }
-    assert_eq!(["mentioned", "leaver", "newcomer"].map(|it| seqs(&far, it)), [[2], [1], [2]]);
-    assert_eq!(seqs(&far, "reader0"), [1, 3]);
-    assert_eq!(kinds(&far, "flooded"), [&["message"; BURST][..], &["summary"]].concat());
+    assert_eq!(["mentioned", "leaver", "newcomer"].map(|it| seqs(&receivers, it)), [[2], [1], [2]]);
+    assert_eq!(seqs(&receivers, "reader0"), [1, 3]);
+    assert_eq!(kinds(&receivers, "flooded"), [&["message"; BURST][..], &["summary"]].concat());
     for region in mesh.regions() {
         let grep = Command::new("grep")
             .args(["-rqaF", PINNED_TOKEN])
@@ -51,31 +51,37 @@ async fn pushes_respect_settings_budget_tenant_and_zone() {
     }
 }
 
-fn seqs(far: &Receivers, address: &str) -> Vec<u64> {
-    let seqs = far.sent_to(address).into_iter().map(|it| it["payload"]["seq"].as_u64().unwrap());
+fn seqs(receivers: &Receivers, address: &str) -> Vec<u64> {
+    let seqs =
+        receivers.sent_to(address).into_iter().map(|it| it["payload"]["seq"].as_u64().unwrap());
     seqs.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Returns the sorted types of the distinct notifications.
-fn kinds(far: &Receivers, address: &str) -> Vec<String> {
+fn kinds(receivers: &Receivers, address: &str) -> Vec<String> {
     let name = |push: Value| ["type", "tag", "seq"].map(|it| push["payload"][it].to_string());
-    let distinct: BTreeSet<_> = far.sent_to(address).into_iter().map(name).collect();
+    let distinct: BTreeSet<_> = receivers.sent_to(address).into_iter().map(name).collect();
     distinct.iter().map(|[kind, ..]| kind.trim_matches('"').to_owned()).collect()
 }
 
-async fn a_channel_costs_few_lookups(mesh: &Mesh, far: &Receivers) {
+async fn a_channel_costs_few_lookups(mesh: &Mesh, receivers: &Receivers) {
     let (editor, readers): (_, Vec<_>) =
         (User::new(mesh, "editor"), (0..120).map(|n| format!("reader{n}")).collect());
-    join_all(readers[..2].iter().map(|name| User::with(mesh, name, far.browser(name)))).await;
+    join_all(
+        readers[..2].iter().map(|name| User::with_device(mesh, name, receivers.browser(name))),
+    )
+    .await;
     let news = editor.create(json!({"name": "news", "kind": "channel", "members": readers})).await;
     for mentioned in ["reader1", "reader1", "reader0"] {
-        far.wait_for(mentioned, of_seq(editor.say(&news, "extra", &[mentioned]).await)).await;
+        receivers
+            .wait_for(mentioned, has_seq(editor.send(&news, "extra", &[mentioned]).await))
+            .await;
     }
     let lookups = http::counter(&mesh.admin("eu-west"), "hearth_push_lookups_total").await;
     assert!((4..20).contains(&lookups), "{lookups} lookups for 3 messages to 120 members");
 }
 
-async fn settings_silence(mesh: &Mesh, far: &Receivers) {
+async fn settings_silence(mesh: &Mesh, receivers: &Receivers) {
     let names = [
         "muted",
         "mentioned",
@@ -86,58 +92,63 @@ async fn settings_silence(mesh: &Mesh, far: &Receivers) {
         "leaver",
         "newcomer",
     ];
-    let users = join_all(names.map(|name| User::with(mesh, name, far.browser(name)))).await;
+    let users =
+        join_all(names.map(|name| User::with_device(mesh, name, receivers.browser(name)))).await;
     let [muted, mentioned, blocker, asleep, removed, unregistered, ..] = &users[..] else {
         unreachable!()
     };
     let ann = User::new(mesh, "ann");
-    let tea = ann.group(&names[..7]).await;
+    let group = ann.group(&names[..7]).await;
     for (user, settings) in [
         (muted, json!({"muted_until_ms": 1_u64 << 45})),
         (mentioned, json!({"notify": "mentions"})),
     ] {
-        user.joined(&tea).await;
-        user.must("PATCH", &format!("/v1/conversations/{tea}/settings"), settings).await;
+        user.until_joined(&group).await;
+        user.request_ok("PATCH", &format!("/v1/conversations/{group}/settings"), settings).await;
     }
-    blocker.must("PUT", "/v1/blocks/ann", Value::Null).await;
+    blocker.request_ok("PUT", "/v1/blocks/ann", Value::Null).await;
     let hour = time::OffsetDateTime::now_utc().hour();
     let [from, to] = [hour, (hour + 2) % 24].map(|hour| format!("{hour:02}:00"));
-    let mut quiet = far.browser("asleep");
+    let mut quiet = receivers.browser("asleep");
     quiet["quiet_hours"] = json!({"from": from, "to": to, "time_zone": "Atlantic/Reykjavik"});
     asleep.register("phone", quiet).await;
     for (user, path) in [(removed, "/v1/devices/phone"), (unregistered, "/v1/devices/phone/push")] {
         assert_eq!(user.devices().await, json!({"phone": "webpush"}));
-        user.must("DELETE", path, Value::Null).await;
+        user.request_ok("DELETE", path, Value::Null).await;
         assert_eq!(user.devices().await, json!({}));
     }
-    let namesake = User::at(mesh, "eu-west", "demo-eu", "leaver");
+    let namesake = User::in_region(mesh, "eu-west", "demo-eu", "leaver");
     assert_eq!(namesake.devices().await, json!({}));
-    namesake.register("phone", far.browser("namesake")).await;
+    namesake.register("phone", receivers.browser("namesake")).await;
 
-    far.wait_for("leaver", of_seq(ann.say(&tea, "to all", &[]).await)).await;
+    receivers.wait_for("leaver", has_seq(ann.send(&group, "to all", &[]).await)).await;
     let change = json!({"add": ["newcomer"], "remove": ["leaver"]});
-    ann.must("POST", &format!("/v1/groups/{tea}/members"), change).await;
-    ann.say(&tea, "to some", &names[..4]).await;
-    far.wait_for("newcomer", of_seq(2)).await;
-    assert_eq!(far.wait_for("mentioned", of_seq(2)).await["payload"]["badge"], 1);
+    ann.request_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
+    ann.send(&group, "to some", &names[..4]).await;
+    receivers.wait_for("newcomer", has_seq(2)).await;
+    assert_eq!(receivers.wait_for("mentioned", has_seq(2)).await["payload"]["badge"], 1);
 }
 
-async fn previews_shrink(mesh: &Mesh, far: &Receivers) {
-    let (cat, shy) = (User::new(mesh, "cat"), User::with(mesh, "shy", far.browser("shy")).await);
-    shy.must("PATCH", "/v1/users/me", json!({"settings": {"push_preview": "sender"}})).await;
-    let mut kiosk = far.browser("kiosk");
+async fn previews_shrink(mesh: &Mesh, receivers: &Receivers) {
+    let (cat, private) =
+        (User::new(mesh, "cat"), User::with_device(mesh, "shy", receivers.browser("shy")).await);
+    private
+        .request_ok("PATCH", "/v1/users/me", json!({"settings": {"push_preview": "sender"}}))
+        .await;
+    let mut kiosk = receivers.browser("kiosk");
     kiosk["preview"] = "none".into();
-    shy.register("kiosk", kiosk).await;
+    private.register("kiosk", kiosk).await;
     for badge in 1..=2 {
-        let tea = cat.group(&["shy"]).await;
-        shy.joined(&tea).await;
-        cat.say(&tea, "private", &[]).await;
+        let group = cat.group(&["shy"]).await;
+        private.until_joined(&group).await;
+        cat.send(&group, "private", &[]).await;
         for (address, shown) in [
             ("shy", json!(["tea", "cat", null, badge])),
             ("kiosk", json!([null, null, null, badge])),
         ] {
-            let push =
-                far.wait_for(address, |push| push["payload"]["conversation_id"] == tea).await;
+            let push = receivers
+                .wait_for(address, |push| push["payload"]["conversation_id"] == group)
+                .await;
             assert_eq!(
                 json!(["title", "sender", "body", "badge"].map(|it| &push["payload"][it])),
                 shown
@@ -149,12 +160,12 @@ async fn previews_shrink(mesh: &Mesh, far: &Receivers) {
 
 /// Sends 500 messages in ten groups. The groups' owners in three regions share the user's
 /// notification budget.
-async fn a_flood_gets_the_budget(mesh: &Mesh, far: &Receivers) {
-    User::with(mesh, "flooded", far.browser("flooded")).await;
+async fn a_flood_gets_the_budget(mesh: &Mesh, receivers: &Receivers) {
+    User::with_device(mesh, "flooded", receivers.browser("flooded")).await;
     let flood = async |region: &String| {
-        let loud = User::at(mesh, region, "demo", &format!("loud-{region}"));
-        let group = loud.group(&["flooded"]).await;
-        let mut socket = Socket::session(&loud.edge, &loud.token).await;
+        let flooder = User::in_region(mesh, region, "demo", &format!("loud-{region}"));
+        let group = flooder.group(&["flooded"]).await;
+        let mut socket = Socket::session(&flooder.edge, &flooder.token).await;
         for n in 0..50 {
             socket.send_message(&group, &format!("m{n}"), "hey").await.unwrap();
         }
@@ -168,34 +179,37 @@ async fn a_flood_gets_the_budget(mesh: &Mesh, far: &Receivers) {
         || async {
             let name = "hearth_push_suppressed_total{reason=\"budget\"}";
             let suppressed = http::counter(&mesh.admin("eu-west"), name).await;
-            (suppressed >= 5 && kinds(far, "flooded").len() > BURST).then_some(())
+            (suppressed >= 5 && kinds(receivers, "flooded").len() > BURST).then_some(())
         },
     )
     .await;
 }
 
-async fn a_pinned_tenant_shows_nothing(mesh: &Mesh, far: &Receivers) {
-    let [ida, jon] = ["ida", "jon"].map(|name| User::at(mesh, "eu-west", "demo-eu", name));
-    let mut abroad = far.browser("abroad");
-    abroad["subscription"]["endpoint"] = "https://push.example.com/abroad".into();
-    assert_eq!(jon.ask("PUT", "/v1/devices/desk/push", abroad).await.code(), "residency_denied");
-    let travelling = User::at(mesh, "us-east", "demo-eu", "jon");
+async fn a_pinned_tenant_shows_nothing(mesh: &Mesh, receivers: &Receivers) {
+    let [ida, jon] = ["ida", "jon"].map(|name| User::in_region(mesh, "eu-west", "demo-eu", name));
+    let mut outside_zone = receivers.browser("abroad");
+    outside_zone["subscription"]["endpoint"] = "https://push.example.com/abroad".into();
     assert_eq!(
-        travelling.ask("PUT", "/v1/devices/phone/push", android("t")).await.code(),
+        jon.request("PUT", "/v1/devices/desk/push", outside_zone).await.code(),
+        "residency_denied"
+    );
+    let travelling = User::in_region(mesh, "us-east", "demo-eu", "jon");
+    assert_eq!(
+        travelling.request("PUT", "/v1/devices/phone/push", android("t")).await.code(),
         "wrong_zone"
     );
     jon.register("phone", android(PINNED_TOKEN)).await;
-    ida.say(&ida.group(&["jon"]).await, "the crown jewels", &[]).await;
-    let push = &far.wait_for(PINNED_TOKEN, |_| true).await["payload"];
+    ida.send(&ida.group(&["jon"]).await, "the crown jewels", &[]).await;
+    let push = &receivers.wait_for(PINNED_TOKEN, |_| true).await["payload"];
     assert_eq!(push["notification"], json!({"body": "New message"}));
     let fields: BTreeSet<_> =
         push["data"].as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(fields, ["badge", "conversation_id", "seq", "tag", "type"].into());
 }
 
-async fn invalid_input_is_rejected(mesh: &Mesh, far: &Receivers) {
+async fn invalid_input_is_rejected(mesh: &Mesh, receivers: &Receivers) {
     let browser = |field: &str, value: &str| {
-        let mut registration = far.browser("garbage");
+        let mut registration = receivers.browser("garbage");
         *registration["subscription"].pointer_mut(field).unwrap() = value.into();
         registration
     };
@@ -214,8 +228,8 @@ async fn invalid_input_is_rejected(mesh: &Mesh, far: &Receivers) {
         browser("/endpoint", "https://169.254.169.254/latest"),
         browser("/endpoint", "https://[::ffff:10.0.0.1]/"),
     ] {
-        let answer = mal.ask("PUT", "/v1/devices/phone/push", garbage.clone()).await;
-        assert_eq!((answer.status, answer.code()), (400, "bad_request"), "{garbage}");
+        let response = mal.request("PUT", "/v1/devices/phone/push", garbage.clone()).await;
+        assert_eq!((response.status, response.code()), (400, "bad_request"), "{garbage}");
     }
     assert_eq!(mal.devices().await, json!({}));
 }

@@ -52,13 +52,13 @@ const CASES: [(&str, &[usize]); 26] = [
 ];
 
 pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
-    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::at(mesh, EU, tenant, name));
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::in_region(mesh, EU, tenant, name));
     tokio::join!(
         Box::pin(queries(&ann)),
         Box::pin(filters_and_pages(&ann, &bob)),
         Box::pin(revisions(&ann)),
-        Box::pin(rights(&ann, &bob, &eve)),
-        Box::pin(garbage(&ann)),
+        Box::pin(permissions(&ann, &bob, &eve)),
+        Box::pin(invalid_queries(&ann)),
     );
     let zone = if engine == "embedded" { "global" } else { "eu" };
     let purges = format!("hearth_search_purges_total{{zone=\"{zone}\"}}");
@@ -66,7 +66,7 @@ pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
     eventually("a purge", || async { (http::counter(&admin, &purges).await > 0).then_some(()) })
         .await;
     let token =
-        mesh.must(&["token", "--user", "root", "--tenant", tenant, "--role", "tenant_admin"]);
+        mesh.run_ok(&["token", "--user", "root", "--tenant", tenant, "--role", "tenant_admin"]);
     rebuild(&User { edge: mesh.edge(EU), token: token.trim().to_owned() }, &ann, engine).await;
 }
 
@@ -74,9 +74,9 @@ async fn queries(ann: &User) {
     let group = ann.group(&[]).await;
     let mut acks = Vec::new();
     for text in TEXTS {
-        acks.push(ann.say(&group, text).await);
+        acks.push(ann.send(&group, text).await);
     }
-    ann.finds("tango", &[TEXTS[9]]).await;
+    ann.expect_hits("tango", &[TEXTS[9]]).await;
     cases(ann).await;
     let hit = json!({
         "conversation_id": group, "seq": 5, "sender": "ann", "ts_ms": acks[4]["ts_ms"],
@@ -89,32 +89,32 @@ async fn queries(ann: &User) {
 }
 
 async fn cases(ann: &User) {
-    for (q, wanted) in CASES {
-        let wanted: Vec<&str> = wanted.iter().map(|n| TEXTS[*n]).collect();
-        assert_eq!(snippets(&ann.page(q).await), wanted, "{q}");
+    for (q, expected) in CASES {
+        let expected: Vec<&str> = expected.iter().map(|n| TEXTS[*n]).collect();
+        assert_eq!(snippets(&ann.page(q).await), expected, "{q}");
     }
 }
 
 async fn filters_and_pages(ann: &User, bob: &User) {
     let group = ann.group(&["bob"]).await;
     let direct = ann.create("/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
-    let wish = json!({"kind": "channel", "name": "news", "members": ["bob"]});
-    let channel = ann.create("/v1/groups", wish).await;
-    ann.say(&group, "tea 1").await;
-    let ts_ms = bob.say(&direct, "tea 2").await["ts_ms"].clone();
-    ann.say(&channel, "tea 3").await;
-    bob.finds("tea", &["tea 3", "tea 2", "tea 1"]).await;
-    bob.finds("tea&sender=ann", &["tea 3", "tea 1"]).await;
-    bob.finds(&format!("tea&conversation_id={direct}"), &["tea 2"]).await;
-    bob.finds(&format!("tea&before_ms={ts_ms}"), &["tea 1"]).await;
-    bob.finds(&format!("tea&after_ms={ts_ms}"), &["tea 3"]).await;
-    bob.finds(&format!("tea&before_ms=0&after_ms={}", u64::MAX), &[]).await;
+    let request = json!({"kind": "channel", "name": "news", "members": ["bob"]});
+    let channel = ann.create("/v1/groups", request).await;
+    ann.send(&group, "tea 1").await;
+    let ts_ms = bob.send(&direct, "tea 2").await["ts_ms"].clone();
+    ann.send(&channel, "tea 3").await;
+    bob.expect_hits("tea", &["tea 3", "tea 2", "tea 1"]).await;
+    bob.expect_hits("tea&sender=ann", &["tea 3", "tea 1"]).await;
+    bob.expect_hits(&format!("tea&conversation_id={direct}"), &["tea 2"]).await;
+    bob.expect_hits(&format!("tea&before_ms={ts_ms}"), &["tea 1"]).await;
+    bob.expect_hits(&format!("tea&after_ms={ts_ms}"), &["tea 3"]).await;
+    bob.expect_hits(&format!("tea&before_ms=0&after_ms={}", u64::MAX), &[]).await;
 
     // Send concurrently, so that some messages have the same timestamp.
-    let first = bob.say(&group, "page first").await["ts_ms"].as_u64().unwrap();
+    let first = bob.send(&group, "page first").await["ts_ms"].as_u64().unwrap();
     let texts: Vec<_> =
         (0..23).map(|n| format!("{} {n}", ["page", "pages", "a page"][n % 3])).collect();
-    join_all(texts.iter().zip([&group, &direct].iter().cycle()).map(|(it, to)| ann.say(to, it)))
+    join_all(texts.iter().zip([&group, &direct].iter().cycle()).map(|(it, to)| ann.send(to, it)))
         .await;
     for order in ["newest", "best"] {
         let q = format!("page&order={order}");
@@ -123,58 +123,58 @@ async fn filters_and_pages(ann: &User, bob: &User) {
         })
         .await;
         let mut cursor = String::new();
-        for wanted in snippets(&all).chunks(6) {
+        for expected in snippets(&all).chunks(6) {
             let page = bob.page(&format!("{q}&limit=6{cursor}")).await;
-            assert_eq!(snippets(&page), wanted, "{q}");
+            assert_eq!(snippets(&page), expected, "{q}");
             cursor = page["next"].as_str().map(|it| format!("&cursor={it}")).unwrap_or_default();
         }
         assert_eq!(cursor, "");
     }
     // The engine itself has to apply the filter, because a query for one hit gives up after eight
     // non-matching results.
-    bob.finds("page&limit=1&sender=bob", &["page first"]).await;
-    bob.finds(&format!("page&limit=1&before_ms={}", first + 1), &["page first"]).await;
-    bob.must("PUT", "/v1/blocks/ann", Value::Null).await;
-    bob.finds("page&limit=1", &["page first"]).await;
-    bob.must("DELETE", "/v1/blocks/ann", Value::Null).await;
-    bob.finds("tea", &["tea 3", "tea 2", "tea 1"]).await;
+    bob.expect_hits("page&limit=1&sender=bob", &["page first"]).await;
+    bob.expect_hits(&format!("page&limit=1&before_ms={}", first + 1), &["page first"]).await;
+    bob.request_ok("PUT", "/v1/blocks/ann", Value::Null).await;
+    bob.expect_hits("page&limit=1", &["page first"]).await;
+    bob.request_ok("DELETE", "/v1/blocks/ann", Value::Null).await;
+    bob.expect_hits("tea", &["tea 3", "tea 2", "tea 1"]).await;
 }
 
 /// Checks that old text is not found once an edit or deletion is acknowledged, even if the index
 /// lags.
 async fn revisions(ann: &User) {
     let group = ann.group(&[]).await;
-    let (first, second) = (ann.say(&group, "apple 1").await, ann.say(&group, "apple 2").await);
-    ann.finds("apple", &["apple 2", "apple 1"]).await;
+    let (first, second) = (ann.send(&group, "apple 1").await, ann.send(&group, "apple 2").await);
+    ann.expect_hits("apple", &["apple 2", "apple 1"]).await;
     ann.edit(&group, &first, "pear").await;
-    ann.finds("apple", &["apple 2"]).await;
+    ann.expect_hits("apple", &["apple 2"]).await;
     ann.delete(&group, &second).await;
-    ann.finds("apple", &[]).await;
-    assert_eq!(ann.finds("pear", &["pear"]).await["hits"][0]["ts_ms"], first["ts_ms"]);
+    ann.expect_hits("apple", &[]).await;
+    assert_eq!(ann.expect_hits("pear", &["pear"]).await["hits"][0]["ts_ms"], first["ts_ms"]);
 }
 
-async fn rights(ann: &User, bob: &User, eve: &User) {
+async fn permissions(ann: &User, bob: &User, eve: &User) {
     let group = ann.group(&["bob"]).await;
     let members = format!("/v1/groups/{group}/members");
     let finds_nothing = async |user: &User| {
-        user.finds("vault&limit=1", &[]).await;
-        user.finds(&format!("va*&conversation_id={group}"), &[]).await;
+        user.expect_hits("vault&limit=1", &[]).await;
+        user.expect_hits(&format!("va*&conversation_id={group}"), &[]).await;
     };
-    join_all((0..10).map(|_| bob.say(&group, "vault old"))).await;
-    bob.finds("vault", &["vault old"; 10]).await;
+    join_all((0..10).map(|_| bob.send(&group, "vault old"))).await;
+    bob.expect_hits("vault", &["vault old"; 10]).await;
     finds_nothing(eve).await;
 
-    ann.must("POST", &members, json!({"add": ["eve"]})).await;
-    ann.say(&group, "vault new").await;
-    eve.finds("vault&limit=1", &["vault new"]).await;
+    ann.request_ok("POST", &members, json!({"add": ["eve"]})).await;
+    ann.send(&group, "vault new").await;
+    eve.expect_hits("vault&limit=1", &["vault new"]).await;
 
-    ann.must("POST", &members, json!({"remove": ["eve"]})).await;
+    ann.request_ok("POST", &members, json!({"remove": ["eve"]})).await;
     finds_nothing(eve).await;
-    bob.must("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
+    bob.request_ok("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
     finds_nothing(bob).await;
 }
 
-async fn garbage(ann: &User) {
+async fn invalid_queries(ann: &User) {
     let parameters = [
         "limit=0",
         "limit=-1",
@@ -195,11 +195,15 @@ async fn garbage(ann: &User) {
 }
 
 async fn rebuild(admin: &User, ann: &User, engine: &str) {
-    let status = || admin.must("GET", "/v1/search/status", Value::Null);
-    let order = async |by: &User| by.ask("POST", "/v1/search/rebuild", &Value::Null).await.status;
+    let status = || admin.request_ok("GET", "/v1/search/status", Value::Null);
+    let request_rebuild =
+        async |user: &User| user.request("POST", "/v1/search/rebuild", &Value::Null).await.status;
     let before = status().await;
     assert_eq!(before["engine"], engine);
-    assert_eq!([order(ann).await, order(admin).await, order(admin).await], [403, 202, 429]);
+    assert_eq!(
+        [request_rebuild(ann).await, request_rebuild(admin).await, request_rebuild(admin).await],
+        [403, 202, 429]
+    );
     eventually("a new generation", || async {
         assert_eq!(
             snippets(&ann.page("pear").await),

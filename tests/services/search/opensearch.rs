@@ -25,21 +25,21 @@ impl OpenSearch {
             return None;
         }
         let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let recipe = tests.join("services/search/opensearch");
-        let jars = maven::jars(&recipe.join("pom.xml"), &tests.join("../target/opensearch"));
+        let source_dir = tests.join("services/search/opensearch");
+        let jars = maven::jars(&source_dir.join("pom.xml"), &tests.join("../target/opensearch"));
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("logs")).unwrap();
         let output = File::create(home.path().join("output")).unwrap();
         let process = Command::new("java")
             .args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
-            .args([&jars.join("*"), &recipe.join("Server.java"), home.path()])
+            .args([&jars.join("*"), &source_dir.join("Server.java"), home.path()])
             .stdin(Stdio::null())
             .stdout(output.try_clone().unwrap())
             .stderr(output)
             .spawn()
             .unwrap();
         let mut server = Self { url: String::new(), process, reaper: Reaper::start(), home };
-        server.reaper.process(server.process.id());
+        server.reaper.add_process(server.process.id());
         let listens = || std::future::ready(server.address());
         let address = eventually_within(HANG_TIMEOUT * 4, "OpenSearch", listens).await;
         server.url = format!("http://{}", address.trim());
@@ -57,6 +57,6 @@ impl Drop for OpenSearch {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        self.reaper.gone(self.process.id());
+        self.reaper.remove_process(self.process.id());
     }
 }

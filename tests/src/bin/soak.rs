@@ -33,9 +33,9 @@ async fn main() {
         std::process::exit(2);
     };
     deployment.repair().await;
-    let (done, outcome) =
+    let (summary, outcome) =
         soak::run(&deployment, seed, Until::Elapsed(Duration::from_secs(args.minutes * 60))).await;
-    println!("seed {seed}: {done}\n{outcome}");
+    println!("seed {seed}: {summary}\n{outcome}");
     let clean = outcome.report.is_clean() && outcome.report.sent == outcome.report.acked;
     drop(deployment);
     if !clean {

@@ -97,23 +97,23 @@ impl Node {
 
     /// Writes the node's configuration file. Its certificate must already exist.
     pub(super) fn configure(&self, store: &str) {
-        let at = |port| SocketAddr::new(self.address, port);
-        let own = match self.role {
+        let addr = |port| SocketAddr::new(self.address, port);
+        let role_section = match self.role {
             NodeRole::Core => store.to_owned(),
             NodeRole::Worker => format!("{store}[services]\nfile = \"../services.toml\"\n"),
             NodeRole::Edge => {
                 format!(
                     "[edge]\nbind = \"{}\"\nspread_seconds = 1\n[auth]\nkeys = \"../keys\"\ndev_tokens = true\n",
-                    at(EDGE_PORT)
+                    addr(EDGE_PORT)
                 )
             }
         };
         let config = format!(
             "node = {:?}\nworld = \"../world.toml\"\nnodes = \"../nodes.toml\"\n[mesh]\nbind = \"{}\"\n[admin]\nbind = \"{}\"\n\
-             token_file = \"../admin.token\"\n[shutdown]\ndrain_seconds = 20\n{own}",
+             token_file = \"../admin.token\"\n[shutdown]\ndrain_seconds = 20\n{role_section}",
             self.name,
-            at(MESH_PORT),
-            at(ADMIN_PORT)
+            addr(MESH_PORT),
+            addr(ADMIN_PORT)
         );
         fs::write(self.config(), config).expect("the directory is writable");
     }
@@ -157,18 +157,20 @@ impl Node {
     /// Returns an error if the node does not respond.
     pub async fn status(&self) -> Result<Value, String> {
         let admin = self.admin();
-        let asked = http::request("GET", &admin, "/status", None, "");
-        let answer = tokio::time::timeout(STATUS_TIMEOUT, asked).await;
-        answer.map_err(|_| "the status request timed out".to_owned())?.map(|answer| answer.body)
+        let request = http::request("GET", &admin, "/status", None, "");
+        let response = tokio::time::timeout(STATUS_TIMEOUT, request).await;
+        response
+            .map_err(|_| "the status request timed out".to_owned())?
+            .map(|response| response.body)
     }
 
     /// Fetches the node's metrics in Prometheus format. Returns an empty string if the node does
     /// not respond.
     pub async fn metrics(&self) -> String {
         let admin = self.admin();
-        let asked = http::request("GET", &admin, "/metrics", None, "");
-        let answer = tokio::time::timeout(STATUS_TIMEOUT, asked).await;
-        let metrics = answer.ok().and_then(Result::ok).map(|answer| answer.body);
+        let request = http::request("GET", &admin, "/metrics", None, "");
+        let response = tokio::time::timeout(STATUS_TIMEOUT, request).await;
+        let metrics = response.ok().and_then(Result::ok).map(|response| response.body);
         metrics.as_ref().and_then(Value::as_str).unwrap_or_default().to_owned()
     }
 
@@ -191,7 +193,7 @@ impl Node {
             .stderr(log)
             .spawn()
             .expect("hearth starts");
-        self.reaper.process(process.id());
+        self.reaper.add_process(process.id());
         assert!(self.process().replace(process).is_none(), "{} is already running", self.name);
     }
 
@@ -203,7 +205,7 @@ impl Node {
         if alive.try_wait().is_ok_and(|ended| ended.is_none()) {
             return true;
         }
-        self.reaper.gone(alive.id());
+        self.reaper.remove_process(alive.id());
         *process = None;
         false
     }
@@ -216,19 +218,19 @@ impl Node {
         let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
         process.kill().expect("failed to kill the process");
         process.wait().expect("failed to wait for the process");
-        self.reaper.gone(process.id());
+        self.reaper.remove_process(process.id());
     }
 
     /// Sends SIGTERM and waits for a graceful shutdown.
     ///
     /// # Panics
     /// Panics if the node is not running, or if it exits with an error.
-    pub fn end(&self) {
+    pub fn stop(&self) {
         self.signal("TERM");
         let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
         let status = process.wait().expect("failed to wait for the process");
-        self.reaper.gone(process.id());
-        assert!(status.success(), "{} exited with {status}:\n{}", self.name, self.end_of_log());
+        self.reaper.remove_process(process.id());
+        assert!(status.success(), "{} exited with {status}:\n{}", self.name, self.log_tail());
     }
 
     /// Sends SIGSTOP. The node keeps its sockets open but stops responding.
@@ -245,7 +247,7 @@ impl Node {
     }
 
     /// Sends SIGCONT if the process exists.
-    pub fn wake(&self) {
+    pub fn resume(&self) {
         if self.is_alive() {
             self.signal("CONT");
         }
@@ -305,7 +307,7 @@ impl Node {
 
     /// Returns the last lines of the log, for failure messages.
     #[must_use]
-    pub fn end_of_log(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.log_file()).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n")
@@ -333,7 +335,7 @@ impl Drop for Node {
         if let Some(mut process) = self.process().take() {
             _ = process.kill();
             _ = process.wait();
-            self.reaper.gone(process.id());
+            self.reaper.remove_process(process.id());
         }
     }
 }

@@ -21,11 +21,11 @@ impl Servers {
     /// Acquires exclusive access to the shared cluster, and restores it to health. Returns `None`
     /// and prints the reason to stderr if this machine cannot run a cluster.
     pub async fn healthy() -> Option<(Arc<Cluster>, ClusterGuard)> {
-        let turn = turn().await;
+        let guard = lock_cluster().await;
         let servers = Self::shared().await?;
         tokio::task::spawn_blocking(move || {
             servers.heal();
-            Some((servers.cluster, turn))
+            Some((servers.cluster, guard))
         })
         .await
         .expect("the servers recover")
@@ -43,8 +43,8 @@ impl Servers {
     /// Starts a new cluster, blocking the thread.
     pub(super) fn start() -> Option<Self> {
         let reaper = Arc::new(Reaper::start());
-        let hosts = Arc::new(Hosts::take(REGIONS.len(), &reaper));
-        let cluster = Arc::new(Cluster::take(&hosts, &reaper)?);
+        let hosts = Arc::new(Hosts::allocate(REGIONS.len(), &reaper));
+        let cluster = Arc::new(Cluster::connect_or_start(&hosts, &reaper)?);
         Some(Self { cluster, hosts, reaper })
     }
 
@@ -58,19 +58,19 @@ impl Servers {
         }
         for server in self.cluster.nodes.iter().filter(|server| server.is_managed()) {
             if server.pid().is_some() {
-                server.wake();
+                server.resume();
             } else {
                 server.start();
             }
         }
-        self.cluster.wait();
+        self.cluster.wait_ready();
     }
 }
 
 /// Waits until no other test in this binary is using the cluster.
-pub(super) async fn turn() -> ClusterGuard {
-    static TURN: Mutex<()> = Mutex::const_new(());
-    TURN.lock().await
+pub(super) async fn lock_cluster() -> ClusterGuard {
+    static CLUSTER_LOCK: Mutex<()> = Mutex::const_new(());
+    CLUSTER_LOCK.lock().await
 }
 
 /// Returns an unused keyspace prefix, even on a cluster that is shared with other processes.

@@ -12,7 +12,7 @@ use super::{Deployment, Node};
 /// A point in time, with the length of each node's log at that time.
 #[derive(Debug)]
 pub struct Trace {
-    began: SystemTime,
+    started: SystemTime,
     marks: Vec<u64>,
 }
 
@@ -20,7 +20,7 @@ pub struct Trace {
 #[derive(Clone, Debug)]
 pub struct Takeover {
     /// Name of the new owner, such as `us-east/core/1`.
-    pub by: String,
+    pub new_owner: String,
     /// Time until the new owner marked the last failed node as down. `None` if it took over without
     /// detecting a failure.
     pub detected: Option<Duration>,
@@ -34,16 +34,16 @@ impl Deployment {
     /// Starts a trace at the current time.
     #[must_use]
     pub fn trace(&self) -> Trace {
-        Trace { began: SystemTime::now(), marks: self.nodes.iter().map(Node::log_mark).collect() }
+        Trace { started: SystemTime::now(), marks: self.nodes.iter().map(Node::log_mark).collect() }
     }
 
     /// Returns the first takeover of `shard` since the trace started. `dead` lists the ids of the
     /// failed or paused nodes, such as `r1/core/1`.
     #[must_use]
     pub fn takeover(&self, trace: &Trace, shard: &str, dead: &[String]) -> Option<Takeover> {
-        let taken = self.nodes.iter().zip(&trace.marks).filter_map(|(node, &mark)| {
+        let takeovers = self.nodes.iter().zip(&trace.marks).filter_map(|(node, &mark)| {
             let lines = node.logged_since(mark);
-            let at = lines.iter().position(|line| {
+            let index = lines.iter().position(|line| {
                 line["message"] == "took over the shard" && mentions_shard(line, shard)
             })?;
             let down = |line: &&Value| {
@@ -53,33 +53,33 @@ impl Deployment {
                         .is_some_and(|peer| dead.iter().any(|dead| dead == peer))
             };
             Some(Takeover {
-                by: node.name.clone(),
-                detected: lines[..at].iter().rfind(down).and_then(|line| trace.elapsed(line)),
-                took: trace.elapsed(&lines[at])?,
-                claim: Duration::from_millis(lines[at]["took_ms"].as_u64()?),
+                new_owner: node.name.clone(),
+                detected: lines[..index].iter().rfind(down).and_then(|line| trace.elapsed(line)),
+                took: trace.elapsed(&lines[index])?,
+                claim: Duration::from_millis(lines[index]["took_ms"].as_u64()?),
             })
         });
-        taken.min_by_key(|takeover| takeover.took)
+        takeovers.min_by_key(|takeover| takeover.took)
     }
 
     /// Returns whether `node` has logged, since the trace started, that it was fenced off from
     /// `shard`.
     #[must_use]
     pub fn has_logged_fencing(&self, trace: &Trace, node: &Node, shard: &str) -> bool {
-        let at = self.nodes.iter().position(|known| known.name == node.name);
-        let mark = at.and_then(|at| trace.marks.get(at)).copied().unwrap_or_default();
-        let zombie = |line: &Value| {
+        let index = self.nodes.iter().position(|known| known.name == node.name);
+        let mark = index.and_then(|index| trace.marks.get(index)).copied().unwrap_or_default();
+        let is_fenced = |line: &Value| {
             line["message"].as_str().is_some_and(|message| message.starts_with("fenced"))
                 && mentions_shard(line, shard)
         };
-        node.logged_since(mark).iter().any(zombie)
+        node.logged_since(mark).iter().any(is_fenced)
     }
 }
 
 impl Trace {
     fn elapsed(&self, line: &Value) -> Option<Duration> {
-        let at = OffsetDateTime::parse(line["timestamp"].as_str()?, &Rfc3339).ok()?;
-        SystemTime::from(at).duration_since(self.began).ok()
+        let timestamp = OffsetDateTime::parse(line["timestamp"].as_str()?, &Rfc3339).ok()?;
+        SystemTime::from(timestamp).duration_since(self.started).ok()
     }
 }
 
@@ -92,11 +92,11 @@ fn mentions_shard(line: &Value, shard: &str) -> bool {
 
 impl fmt::Display for Takeover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { by, detected, took, claim } = self;
+        let Self { new_owner, detected, took, claim } = self;
         match detected {
             Some(detected) => write!(f, "detected after {detected:.2?}, ")?,
             None => f.write_str("no failure detected, ")?,
         }
-        write!(f, "taken over by {by} after {took:.2?} (claim: {claim:.2?})")
+        write!(f, "taken over by {new_owner} after {took:.2?} (claim: {claim:.2?})")
     }
 }

@@ -37,7 +37,7 @@ impl Deployment {
 impl Drop for Workers<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.nodes.iter().for_each(|node| eprintln!("{}:\n{}", node.name, node.end_of_log()));
+            self.nodes.iter().for_each(|node| eprintln!("{}:\n{}", node.name, node.log_tail()));
         }
         self.deployment.announce(&[]);
     }

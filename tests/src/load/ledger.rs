@@ -46,13 +46,13 @@ pub(super) struct WriterState {
 }
 
 impl Inner {
-    pub(super) fn reaches(&mut self, conversation: ConversationId, place: MessagePosition) {
+    pub(super) fn advance_head(&mut self, conversation: ConversationId, position: MessagePosition) {
         let head = self.heads.entry(conversation).or_default();
-        *head = place.max(*head);
+        *head = position.max(*head);
     }
 
-    pub(super) fn waits(&self, home: usize) -> impl Iterator<Item = &WriterState> {
-        self.lanes.values().filter(move |wait| wait.home == home)
+    pub(super) fn writers(&self, home: usize) -> impl Iterator<Item = &WriterState> {
+        self.lanes.values().filter(move |state| state.home == home)
     }
 }
 
@@ -61,8 +61,8 @@ impl Ledger {
         self.0.lock()
     }
 
-    pub(super) fn sending(&self, writer: &Writer, id: &ClientMsgId, body: &str) -> Instant {
-        let conversation = writer.room.conversation;
+    pub(super) fn record_send(&self, writer: &Writer, id: &ClientMsgId, body: &str) -> Instant {
+        let conversation = writer.group.conversation;
         let mut inner = self.lock();
         inner
             .ids
@@ -71,14 +71,14 @@ impl Ledger {
         Instant::now()
     }
 
-    pub(super) fn acked(
+    pub(super) fn record_ack(
         &self,
         writer: &Writer,
         id: &ClientMsgId,
         sent: Instant,
         ack: &client::Ack,
     ) {
-        let conversation = writer.room.conversation;
+        let conversation = writer.group.conversation;
         let client::Ack { seq, ver, epoch, ts_ms, duplicate, .. } = *ack;
         let ver = ver.unwrap_or(0);
         let ack = wire::command::Ack { seq, epoch: Epoch(epoch), ts_ms, duplicate, ver };
@@ -87,13 +87,13 @@ impl Ledger {
         let name = MessageId::derive(&conversation, &writer.user, id).to_string();
         inner.acked_ms.entry(name).or_insert(ts_ms);
         inner.acks.push(Acked {
-            home: writer.room.home,
+            home: writer.group.home,
             from: writer.from,
             sent,
             acked: Instant::now(),
         });
-        inner.lanes.entry(writer.lane).and_modify(|wait| wait.sent_last_acked = Some(sent));
-        inner.reaches(conversation, (epoch, seq));
+        inner.lanes.entry(writer.lane).and_modify(|state| state.sent_last_acked = Some(sent));
+        inner.advance_head(conversation, (epoch, seq));
     }
 
     pub(super) fn observe(
@@ -103,34 +103,36 @@ impl Ledger {
         message: &MessagePayload,
     ) {
         let mut inner = self.lock();
-        let observed = Observed::of_payload(message).expect("a message has an id and a sender");
+        let observed = Observed::from_payload(message).expect("a message has an id and a sender");
         inner.checker.observed(observer, conversation, &observed);
-        inner.reaches(conversation, (message.epoch, message.seq));
+        inner.advance_head(conversation, (message.epoch, message.seq));
         if message.recovered {
             inner.recovered.insert(message.message_id.clone());
         }
     }
 
-    pub(super) fn record_event(&self, who: &str, event: &Event) {
+    pub(super) fn record_event(&self, client: &str, event: &Event) {
         match event {
-            Event::Disconnected { why } => {
+            Event::Disconnected { why: reason } => {
                 self.lock().reconnects += 1;
-                self.record_error(format!("{who}: {why}"));
+                self.record_error(format!("{client}: {reason}"));
             }
             Event::Error(error) => {
-                self.record_error(format!("{who}: {}: {}", error.code, error.message))
+                self.record_error(format!("{client}: {}: {}", error.code, error.message))
             }
-            Event::Closed { why } => self.record_error(format!("{who} was closed: {why}")),
+            Event::Closed { why: reason } => {
+                self.record_error(format!("{client} was closed: {reason}"))
+            }
             _ => {}
         }
     }
 
-    pub(super) fn record_error(&self, what: String) {
+    pub(super) fn record_error(&self, error: String) {
         let mut inner = self.lock();
         // Keep the most recent errors, which are the most informative.
         if inner.errors.len() == ERRORS_MAX {
             inner.errors.remove(0);
         }
-        inner.errors.push(what);
+        inner.errors.push(error);
     }
 }

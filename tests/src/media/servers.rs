@@ -82,7 +82,7 @@ impl Server {
         let mut command = command(dir.path(), port);
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
         let mut server = Self { port, dir, process: command.spawn().unwrap(), reaper };
-        server.reaper.process(server.process.id());
+        server.reaper.add_process(server.process.id());
         eventually_within(3 * HANG_TIMEOUT, "the server to listen", || {
             assert!(server.process.try_wait().unwrap().is_none(), "{:?}", fs::read_to_string(&log));
             std::future::ready(TcpStream::connect(("127.0.0.1", port)).ok())
@@ -114,7 +114,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        self.reaper.gone(self.process.id());
+        self.reaper.remove_process(self.process.id());
     }
 }
 
@@ -133,16 +133,16 @@ fn s3proxy_jar() -> Option<PathBuf> {
     }
     if !jar.exists() {
         fs::create_dir_all(&cache).unwrap();
-        let arriving = tempfile::tempdir_in(&cache).unwrap();
+        let staging = tempfile::tempdir_in(&cache).unwrap();
         let run = Command::new("mvn")
             .args(["-B", "-q", "--strict-checksums", "dependency:copy", "-DoutputDirectory=."])
             .arg(format!("-Dartifact=org.gaul:s3proxy:{S3PROXY_VERSION}:jar:jar-with-dependencies"))
             .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
-            .current_dir(arriving.path())
+            .current_dir(staging.path())
             .output()
             .unwrap();
         assert!(run.status.success(), "mvn: {}", String::from_utf8_lossy(&run.stdout));
-        fs::rename(arriving.path().join(name), &jar).unwrap();
+        fs::rename(staging.path().join(name), &jar).unwrap();
     }
     Some(jar)
 }

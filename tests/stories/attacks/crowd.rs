@@ -46,13 +46,14 @@ fn name(n: usize) -> String {
 }
 
 impl LegitimateUsers {
-    pub(super) async fn arrive(mesh: &Mesh, edge: &str) -> Self {
+    pub(super) async fn connect(mesh: &Mesh, edge: &str) -> Self {
         let mut users = Vec::new();
         for n in 0..USERS {
             let token = mesh.token(&name(n));
             let conversation = group(edge, &token, "tea", &[]).await;
-            let (at, shown) = (edge.to_owned(), token.clone());
-            let socket = RUNTIME.spawn(async move { Socket::session(&at, &shown).await });
+            let (edge_url, user_token) = (edge.to_owned(), token.clone());
+            let socket =
+                RUNTIME.spawn(async move { Socket::session(&edge_url, &user_token).await });
             let socket = socket.await.unwrap();
             users.push(LegitimateUser { token, socket, conversation, sent: 0 });
         }
@@ -65,45 +66,46 @@ impl LegitimateUsers {
     }
 
     /// Sends messages from all users, and asserts that none is rejected.
-    pub(super) async fn talk(&mut self) -> Latencies {
+    pub(super) async fn send_messages(&mut self) -> Latencies {
         // Stagger the users. In lockstep they would all hit the same stall, and p99 would equal the
         // maximum.
-        let talks = self.users.drain(..).zip(0..).map(|(mut user, n)| {
+        let tasks = self.users.drain(..).zip(0..).map(|(mut user, n)| {
             RUNTIME.spawn(async move {
                 tokio::time::sleep(PAUSE * n / USERS as u32).await;
-                (user.talk().await, user)
+                (user.send_messages().await, user)
             })
         });
         let mut times = Vec::new();
-        for (theirs, user) in try_join_all(talks).await.unwrap() {
-            times.extend(theirs);
+        for (user_times, user) in try_join_all(tasks).await.unwrap() {
+            times.extend(user_times);
             self.users.push(user);
         }
         times.sort_unstable();
-        let at = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)];
-        Latencies { p50: at(50), p99: at(99), max: at(100) }
+        let percentile = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)];
+        Latencies { p50: percentile(50), p99: percentile(99), max: percentile(100) }
     }
 
     /// Asserts, over new connections, that the history contains every message exactly once and in
     /// order.
-    pub(super) async fn has_lost_nothing(&self) {
+    pub(super) async fn assert_no_loss(&self) {
         for user in &self.users {
             let messages = http::history(&self.edge, &user.conversation, &user.token).await;
-            let said: Vec<_> = messages.iter().map(|message| message["body"].clone()).collect();
+            let stored: Vec<_> = messages.iter().map(|message| message["body"].clone()).collect();
             let sent: Vec<_> = (1..=user.sent).map(|n| format!("honest {n}")).collect();
-            assert_eq!(said, sent);
+            assert_eq!(stored, sent);
         }
     }
 }
 
 impl LegitimateUser {
-    async fn talk(&mut self) -> Vec<Duration> {
-        let asked = std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());
+    async fn send_messages(&mut self) -> Vec<Duration> {
+        let configured =
+            std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());
         let mut times = Vec::new();
-        for _ in 0..asked.unwrap_or(MESSAGES) {
+        for _ in 0..configured.unwrap_or(MESSAGES) {
             self.sent += 1;
             let (id, body) = (format!("h-{}", self.sent), format!("honest {}", self.sent));
-            let begun = Instant::now();
+            let started = Instant::now();
             self.socket.send_message(&self.conversation, &id, &body).await.unwrap();
             loop {
                 match self.socket.next().await {
@@ -117,7 +119,7 @@ impl LegitimateUser {
                     }
                 }
             }
-            times.push(begun.elapsed());
+            times.push(started.elapsed());
             tokio::time::sleep(PAUSE).await;
         }
         times

@@ -16,11 +16,11 @@ use tokio::task::JoinSet;
 use wire::NodeId;
 
 use super::crowd::LegitimateUsers;
-use super::{ALONE, beside, every, target};
+use super::{SERIAL, run_attack, start_target, ticker_every};
 
 /// Number of QUIC Initial packets sent to each node per second, spread over `ADDRESSES` source
 /// addresses.
-const FIRST_PACKETS: u32 = 400;
+const INITIAL_PACKETS: u32 = 400;
 const ADDRESSES: u8 = 50;
 /// Number of rogue nodes that continuously dial all real nodes.
 const ROGUES: u32 = 8;
@@ -54,11 +54,11 @@ async fn dial(rogues: Vec<mesh::Mesh>) {
 }
 
 /// Captures the first packet that a node sends to a new peer.
-async fn first_packet(peer: &NodeId) -> Vec<u8> {
+async fn initial_packet(peer: &NodeId) -> Vec<u8> {
     let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
     listener.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
-    let there = listener.local_addr().unwrap();
-    let _dials = rogues(&MeshCa::create().unwrap(), &[(peer.clone(), there)]);
+    let listen_addr = listener.local_addr().unwrap();
+    let _dials = rogues(&MeshCa::create().unwrap(), &[(peer.clone(), listen_addr)]);
     let read = move || {
         let mut packet = vec![0; 2_048];
         let (len, _) = listener.recv_from(&mut packet).unwrap();
@@ -69,12 +69,12 @@ async fn first_packet(peer: &NodeId) -> Vec<u8> {
 }
 
 async fn flood(packet: Vec<u8>, nodes: Vec<(NodeId, SocketAddr)>) {
-    let from = |n| UdpSocket::bind(SocketAddr::from(([127, 0, 4, n], 0))).unwrap();
-    let sockets: Vec<_> = (0..ADDRESSES).map(from).collect();
+    let bind = |n| UdpSocket::bind(SocketAddr::from(([127, 0, 4, n], 0))).unwrap();
+    let sockets: Vec<_> = (0..ADDRESSES).map(bind).collect();
     let mut next = sockets.iter().cycle();
-    let mut turns = every(Duration::from_secs(10) / FIRST_PACKETS);
+    let mut ticker = ticker_every(Duration::from_secs(10) / INITIAL_PACKETS);
     loop {
-        turns.tick().await;
+        ticker.tick().await;
         for (_, node) in nodes.iter().cycle().take(10 * nodes.len()) {
             let _ = next.next().unwrap().send_to(&packet, node);
         }
@@ -84,12 +84,12 @@ async fn flood(packet: Vec<u8>, nodes: Vec<(NodeId, SocketAddr)>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "soak: attacks"]
 async fn legitimate_users_are_served_during_attacks_by_unauthorized_nodes() {
-    let _alone = ALONE.lock().await;
-    let (mesh, edge) = target();
-    let mut crowd = LegitimateUsers::arrive(&mesh, &edge).await;
+    let _serial = SERIAL.lock().await;
+    let (mesh, edge) = start_target();
+    let mut users = LegitimateUsers::connect(&mesh, &edge).await;
     let nodes = nodes(&mesh);
-    let packet = first_packet(&nodes[0].0).await;
-    beside(&mesh, &mut crowd, "400 QUIC Initial packets per second to each node", async || {
+    let packet = initial_packet(&nodes[0].0).await;
+    run_attack(&mesh, &mut users, "400 QUIC Initial packets per second to each node", async || {
         let mut attackers = JoinSet::new();
         attackers.spawn(flood(packet, nodes.clone()));
         attackers.spawn(dial(rogues(&MeshCa::create().unwrap(), &nodes)));
@@ -99,11 +99,11 @@ async fn legitimate_users_are_served_during_attacks_by_unauthorized_nodes() {
     let keys = mesh.dir().join("keys");
     let read = |file| fs::read_to_string(keys.join(file)).unwrap();
     let stolen = MeshCa::load(&read("ca.pem"), &read("ca.key.pem")).unwrap();
-    beside(&mesh, &mut crowd, "valid mesh certificates for unknown nodes", async || {
+    run_attack(&mesh, &mut users, "valid mesh certificates for unknown nodes", async || {
         let mut attackers = JoinSet::new();
         attackers.spawn(dial(rogues(&stolen, &nodes)));
         attackers
     })
     .await;
-    crowd.has_lost_nothing().await;
+    users.assert_no_loss().await;
 }

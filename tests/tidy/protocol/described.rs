@@ -15,13 +15,13 @@ pub(super) struct Descriptions {
 }
 
 /// The last part of a `$ref`.
-pub(super) fn name_of(schema: &Value) -> Option<&str> {
+pub(super) fn ref_name(schema: &Value) -> Option<&str> {
     schema["$ref"].as_str()?.rsplit('/').next()
 }
 
 fn load(file: &str) -> Value {
     let text = read(file).unwrap_or_else(|| panic!("{file} is missing"));
-    serde_saphyr::from_str(&text).unwrap_or_else(|error| panic!("{file} is no YAML: {error}"))
+    serde_saphyr::from_str(&text).unwrap_or_else(|error| panic!("{file} is not YAML: {error}"))
 }
 
 impl Descriptions {
@@ -35,7 +35,7 @@ impl Descriptions {
         messages
             .into_iter()
             .flatten()
-            .filter_map(|message| Some(name_of(message)?.to_owned()))
+            .filter_map(|message| Some(ref_name(message)?.to_owned()))
             .collect()
     }
 
@@ -53,16 +53,16 @@ impl Descriptions {
     pub(super) fn references(&self) -> Vec<(&'static str, String)> {
         let mut references = Vec::new();
         for (file, document) in [(OPENAPI, &self.openapi), (ASYNCAPI, &self.asyncapi)] {
-            let mut open = vec![document];
-            while let Some(value) = open.pop() {
+            let mut pending = vec![document];
+            while let Some(value) = pending.pop() {
                 match value {
                     Value::Object(map) => {
                         references.extend(
                             map.get("$ref").and_then(Value::as_str).map(|to| (file, to.to_owned())),
                         );
-                        open.extend(map.values());
+                        pending.extend(map.values());
                     }
-                    Value::Array(list) => open.extend(list),
+                    Value::Array(list) => pending.extend(list),
                     _ => {}
                 }
             }

@@ -1,6 +1,6 @@
 use super::described::Descriptions;
 use super::frames;
-use crate::finding::{Finding, none};
+use crate::finding::{Finding, assert_no_findings};
 use crate::tree::read;
 
 const PAGE: &str = "docs/reference/protocol.md";
@@ -11,17 +11,17 @@ fn the_page_documents_every_frame_and_every_route() {
     let mut findings = Vec::new();
     let frames = frames::requests().into_iter().chain(frames::events().into_keys());
     for kind in frames.filter(|kind| !page.contains(&format!("`{kind}`"))) {
-        findings.push(Finding::new(PAGE, format!("does not speak of `{kind}`")));
+        findings.push(Finding::new(PAGE, format!("does not mention `{kind}`")));
     }
     let described = Descriptions::load();
     for path in described.openapi["paths"].as_object().into_iter().flat_map(|paths| paths.keys()) {
         if !page.contains(path.as_str()) {
-            findings.push(Finding::new(PAGE, format!("does not speak of {path}")));
+            findings.push(Finding::new(PAGE, format!("does not mention {path}")));
         }
     }
-    none(
-        "docs/reference/protocol.md tells the whole protocol",
-        "say what it is for, with an example where one helps",
+    assert_no_findings(
+        "docs/reference/protocol.md covers the whole protocol",
+        "describe its purpose, with an example where one helps",
         findings,
     );
 }

@@ -23,11 +23,9 @@ pub(super) fn route(method: &str, path: &str) -> String {
 }
 
 /// Collects every `.route("/path", get(…).post(…))` of the nodes, with its file.
-pub(super) fn offered() -> BTreeMap<String, String> {
+pub(super) fn served() -> BTreeMap<String, String> {
     let mut routes = BTreeMap::new();
-    for file in
-        files().into_iter().filter(|file| ROUTERS.iter().any(|folder| file.starts_with(folder)))
-    {
+    for file in files().into_iter().filter(|file| ROUTERS.iter().any(|dir| file.starts_with(dir))) {
         let Some(syntax) = read(&file).and_then(|text| syn::parse_file(&text).ok()) else {
             continue;
         };

@@ -57,7 +57,7 @@ struct Run {
     #[arg(long, default_value_t = 1, conflicts_with = "seeds")]
     seed: u64,
     /// Run every seed in this inclusive range, such as 1..100
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
     seeds: Option<RangeInclusive<u64>>,
     /// Number of concurrent runs [default: number of CPU cores]
     #[arg(long)]
@@ -131,7 +131,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<bool> {
 
 fn run_scenario(options: Run) -> anyhow::Result<bool> {
     let scenario = load(&options.scenario)?;
-    Mutant::arm(options.mutant)?;
+    Mutant::enable(options.mutant)?;
     let source = Some(options.scenario.as_str());
     let command = |seed: u64| report::replay_command(source, seed);
     if let Some(seeds) = options.seeds {
@@ -154,7 +154,7 @@ fn run_scenario(options: Run) -> anyhow::Result<bool> {
             },
         )?;
         show::tally(&tally, &bar, json);
-        return Ok(tally.broken == 0);
+        return Ok(tally.failed == 0);
     }
     let progress = Arc::new(AtomicU64::new(0));
     let bar = show::run_bar(&scenario, &progress, options.json);
@@ -175,12 +175,12 @@ fn run_scenario(options: Run) -> anyhow::Result<bool> {
 }
 
 fn replay(options: &Replay) -> anyhow::Result<bool> {
-    Mutant::arm(options.mutant)?;
+    Mutant::enable(options.mutant)?;
     let (scenario, command) = match &options.scenario {
         Some(name) => {
             (load(name)?, format!("hearth sim replay {} --scenario {name}", options.seed))
         }
-        None => (draw::of_seed(options.seed), format!("hearth sim replay {}", options.seed)),
+        None => (draw::from_seed(options.seed), format!("hearth sim replay {}", options.seed)),
     };
     let run =
         RunOptions { seed: options.seed, verbose: true, mutant: options.mutant, progress: None };
@@ -207,9 +207,9 @@ fn explore_random(options: &Explore) -> anyhow::Result<bool> {
     }
     let bar = show::seeds_bar(None, options.json);
     let mutant = options.mutant;
-    Mutant::arm(mutant)?;
+    Mutant::enable(mutant)?;
     let scenario_of =
-        move |seed| (draw::of_seed(seed), RunOptions { seed, mutant, ..RunOptions::default() });
+        move |seed| (draw::from_seed(seed), RunOptions { seed, mutant, ..RunOptions::default() });
     let command = |seed: u64| report::replay_command(None, seed);
     let (jobs, deadline) = (options.jobs.unwrap_or_else(cores), Some(in_minutes(options.minutes)));
     let tally = explore::explore(first.., jobs, deadline, scenario_of, |result, tally| {
@@ -217,7 +217,7 @@ fn explore_random(options: &Explore) -> anyhow::Result<bool> {
         false
     })?;
     show::tally(&tally, &bar, options.json);
-    Ok(tally.broken == 0)
+    Ok(tally.failed == 0)
 }
 
 /// Loads a built-in scenario or a scenario file. The file's world is either built in or a path
@@ -256,7 +256,7 @@ fn seed_from_clock() -> u64 {
     now.as_secs() % 1_000_000_000 * 1_000
 }
 
-fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let parsed = text
         .split_once("..")
         .and_then(|(a, b)| Some((a.parse().ok()?, b.trim_start_matches('=').parse().ok()?)));

@@ -27,7 +27,7 @@ use crate::nodes::{self, NodeResources, NodeService, NodeSlot, RunningNode};
 use crate::timeline;
 
 /// Address of the machine that runs the replicas. It is in region 0, which no world has.
-const DATACENTERS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 0, 0, 1);
+const STORE_IP: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 0, 0, 1);
 
 pub struct Cluster {
     /// The world, keys and certificates that the nodes share.
@@ -38,7 +38,7 @@ pub struct Cluster {
     pub features: Features,
     nodes: BTreeMap<NodeId, Node>,
     clients: BTreeMap<RegionId, Machine>,
-    datacenters: Machine,
+    store_machine: Machine,
     tick: Duration,
     now: Duration,
     rng: SmallRng,
@@ -63,7 +63,7 @@ impl Cluster {
     ) -> anyhow::Result<Self> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let ids = world.nodes();
-        let mut addresses = vec![(DATACENTERS.into(), RegionId(0))];
+        let mut addresses = vec![(STORE_IP.into(), RegionId(0))];
         addresses.extend(ids.iter().map(|node| (nodes::node_ip(node), node.region)));
         addresses
             .extend(world.regions.iter().map(|region| (nodes::clients_ip(region.id), region.id)));
@@ -73,8 +73,8 @@ impl Cluster {
             let (ip, host) = machines.next().context("fewer hosts than machines")?;
             Ok(Machine::new(name, ip, host, seed))
         };
-        let mut datacenters = machine("store".into(), rng.random())?;
-        datacenters.start(&fabric, async {})?;
+        let mut store_machine = machine("store".into(), rng.random())?;
+        store_machine.start(&fabric, async {})?;
         let mut nodes = BTreeMap::new();
         for id in ids {
             let machine = machine(id.to_string(), rng.random())?;
@@ -97,7 +97,7 @@ impl Cluster {
             features,
             nodes,
             clients,
-            datacenters,
+            store_machine,
             tick,
             now,
             rng,
@@ -117,7 +117,7 @@ impl Cluster {
         let clients = self.clients.values_mut();
         let nodes = self.nodes.values_mut().map(|node| &mut node.machine);
         let mut order: Vec<&mut Machine> =
-            clients.chain(nodes).chain([&mut self.datacenters]).collect();
+            clients.chain(nodes).chain([&mut self.store_machine]).collect();
         order.shuffle(&mut self.rng);
         for machine in order {
             timeline::enter(&machine.name);
@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Isolates a live node from all other nodes and clients, or reconnects it. It can still reach
     /// the store.
-    pub fn shut_out(&mut self, id: &NodeId, is_isolated: bool) {
+    pub fn set_isolated(&mut self, id: &NodeId, is_isolated: bool) {
         let Some(node) = self.nodes.get(id) else { return };
         if node.machine.is_on() {
             self.fabric.set_disconnected(node.machine.ip, is_isolated);
@@ -236,7 +236,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the replicas' machine is not running.
     pub fn store_of(&self, region: RegionId) -> anyhow::Result<Arc<dyn Store>> {
-        let runtime = self.datacenters.handle().context("the replicas are not running")?;
+        let runtime = self.store_machine.handle().context("the replicas are not running")?;
         Ok(datacenters::remote(region, self.store.store(region), runtime, self.mutation.clone()))
     }
 
@@ -246,7 +246,7 @@ impl Cluster {
         for id in ids {
             self.kill(&id, false);
         }
-        for machine in self.clients.values_mut().chain([&mut self.datacenters]) {
+        for machine in self.clients.values_mut().chain([&mut self.store_machine]) {
             machine.kill(&self.fabric);
         }
     }
@@ -254,7 +254,7 @@ impl Cluster {
     /// Returns the runtime of the replicas' machine, for reading them directly.
     #[must_use]
     pub fn store_runtime(&self) -> Option<tokio::runtime::Handle> {
-        self.datacenters.handle()
+        self.store_machine.handle()
     }
 }
 

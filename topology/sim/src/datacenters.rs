@@ -112,7 +112,7 @@ impl Layer for Mutated {
         nonce: Nonce,
         fence_mode: FenceMode,
     ) -> Result<Cas, StoreError> {
-        self.mutation.claimed(self.region, shard, observed);
+        self.mutation.record_claim(self.region, shard, observed);
         self.store.claim(shard, observed, owner, nonce, fence_mode).await
     }
 
@@ -165,7 +165,7 @@ impl Layer for Mutated {
         sender: &UserId,
         client_msg_id: &ClientMsgId,
     ) -> Result<Option<DedupeEntry>, StoreError> {
-        if self.mutation.forgets() {
+        if self.mutation.hides_dedupe() {
             return Ok(None);
         }
         self.store.dedupe(id, sender, client_msg_id).await

@@ -15,11 +15,11 @@ use topology::World;
 use topology::world::Fence;
 use wire::{NodeId, RegionId};
 
-use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
-use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_kept, with_max_rpo};
+use crate::fault::{CutDirection, CutTraffic, Fault, ScheduledFault};
+use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_retention, with_max_rpo};
 
 /// The small world that most random scenarios use.
-const EXPLORE: &str = include_str!("../worlds/explore.toml");
+const SMALL_WORLD: &str = include_str!("../worlds/explore.toml");
 /// Duration of the load.
 const LOAD_MS: RangeInclusive<u64> = 10_000..=16_000;
 /// Time between the end of the last fault and the end of the load.
@@ -37,31 +37,31 @@ const FAULTS: RangeInclusive<usize> = 1..=6;
 /// Maximum jump of a wall clock in either direction.
 const JUMP_MS: i64 = 20_000;
 /// Seed salt for scenes. Each variation has its own salt, and so its own random stream.
-const SCENES: u64 = 0x5ce9_e5ce_9e5c_e9e5;
+const SCENES_SALT: u64 = 0x5ce9_e5ce_9e5c_e9e5;
 /// Salt for moves of multi-region conversations.
-const MOVES: u64 = 0x0fe5_70fe_50fe_5e70;
+const MOVES_SALT: u64 = 0x0fe5_70fe_50fe_5e70;
 /// Salt for moves of single-region conversations.
-const REGION_MOVES: u64 = 0x70fe_0fe5_5e70_50fe;
+const REGION_MOVES_SALT: u64 = 0x70fe_0fe5_5e70_50fe;
 /// Salt for isolated cores and false gossip.
-const MEMBERSHIP_FAULTS: u64 = 0x57a4_93e5_11a5_0b5e;
+const MEMBERSHIP_SALT: u64 = 0x57a4_93e5_11a5_0b5e;
 /// Salt for a second edge in each region.
-const EDGES: u64 = 0xed6e_2ed6_e2ed_6e2e;
+const EDGES_SALT: u64 = 0xed6e_2ed6_e2ed_6e2e;
 /// Salt for channels.
-const CHANNELS: u64 = 0xc4a2_2e15_c4a2_2e15;
+const CHANNELS_SALT: u64 = 0xc4a2_2e15_c4a2_2e15;
 /// Salt for edits, deletions and reactions.
-const AMENDMENTS: u64 = 0xa3e7_d3e7_75a3_e7d3;
+const AMENDMENTS_SALT: u64 = 0xa3e7_d3e7_75a3_e7d3;
 /// Salt for timed leases.
-const LEASES: u64 = 0x71ed_1ea5_e71e_d1ea;
+const LEASES_SALT: u64 = 0x71ed_1ea5_e71e_d1ea;
 /// Salt for manual failovers.
-const FAILOVERS: u64 = 0xfa11_0e6f_a110_e6fa;
+const FAILOVERS_SALT: u64 = 0xfa11_0e6f_a110_e6fa;
 /// Salt for automatic failovers (`max_rpo`).
-const AUTO_FAILOVERS: u64 = 0xb0d5_a11e_b0d5_a11e;
+const AUTO_FAILOVERS_SALT: u64 = 0xb0d5_a11e_b0d5_a11e;
 /// Salt for log trimming.
-const TRIMS: u64 = 0x7215_1065_7215_1065;
+const TRIMS_SALT: u64 = 0x7215_1065_7215_1065;
 /// The `max_rpo` of scenarios with automatic failover.
 const MAX_RPO: Duration = Duration::from_secs(10);
 /// Log retention in scenarios with trimming.
-const LOG_KEPT_MS: RangeInclusive<u64> = 300..=5_000;
+const LOG_RETENTION_MS: RangeInclusive<u64> = 300..=5_000;
 /// Delay between the loss of a region and the operator's failover command.
 const FAILOVER_DELAY_MS: RangeInclusive<u64> = 200..=4_000;
 /// Maximum number of redraws of a fault that would lose two regions of a zone at once.
@@ -111,14 +111,14 @@ enum Kind {
 
 /// Generates the world and the scenario of `seed`.
 #[must_use]
-pub fn of_seed(seed: u64) -> Scenario {
+pub fn from_seed(seed: u64) -> Scenario {
     draw(&world_of(seed), seed)
 }
 
 /// Generates the scenario of `seed` without a scene or variations, as before scenes existed.
 #[must_use]
-pub fn plain(seed: u64) -> Scenario {
-    faults_of(&world_of(seed), seed)
+pub fn base_from_seed(seed: u64) -> Scenario {
+    base_scenario(&world_of(seed), seed)
 }
 
 /// Returns the world of `seed`: the small world for four seeds in five, otherwise the built-in
@@ -127,13 +127,13 @@ pub fn plain(seed: u64) -> Scenario {
 pub fn world_of(seed: u64) -> Arc<World> {
     // Use a separate generator, so that a seed's faults do not depend on how its world was chosen.
     let mut rng = SmallRng::seed_from_u64(!seed);
-    if rng.random_bool(0.8) { explored() } else { Arc::new(World::default_world()) }
+    if rng.random_bool(0.8) { small_world() } else { Arc::new(World::default_world()) }
 }
 
 /// Returns the small world that most random scenarios use.
 #[must_use]
-pub fn explored() -> Arc<World> {
-    Arc::new(World::parse(EXPLORE).expect("the exploration world is validated by a test"))
+pub fn small_world() -> Arc<World> {
+    Arc::new(World::parse(SMALL_WORLD).expect("the exploration world is validated by a test"))
 }
 
 /// Generates the load and one to six faults for `seed` in `world`. All faults end before the quiet
@@ -146,9 +146,9 @@ pub fn explored() -> Arc<World> {
 /// (1 in 6).
 #[must_use]
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
-    let mut scenario = faults_of(world, seed);
+    let mut scenario = base_scenario(world, seed);
     // Use a separate generator, so that adding a scene does not change the rest of the scenario.
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(32) ^ SCENES);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(32) ^ SCENES_SALT);
     if rng.inner.random_bool(0.4) {
         let scene = rng.scene(scenario.load_ms - QUIET_MS);
         // Drop most other faults, which would mask the scene.
@@ -156,68 +156,68 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         scenario.faults.extend(scene);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(16) ^ MOVES);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(16) ^ MOVES_SALT);
     if rng.inner.random_ratio(1, 3) {
         scenario.load.moves_per_s = rng.tenths(3..=25);
     }
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(12) ^ AMENDMENTS);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(12) ^ AMENDMENTS_SALT);
     if rng.inner.random_ratio(1, 2) {
         scenario.load.amendments_per_s = rng.tenths(5..=60);
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES).random_ratio(1, 4) {
+    if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES_SALT).random_ratio(1, 4) {
         scenario.world = Arc::new(with_fence(world, Fence::Lease));
     }
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(24) ^ FAILOVERS);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(24) ^ FAILOVERS_SALT);
     if rng.inner.random_ratio(1, 5) {
         let fail_over = rng.fail_over(scenario.load_ms - QUIET_MS, &scenario.faults);
         scenario.faults.extend(fail_over);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(8) ^ AUTO_FAILOVERS).random_ratio(1, 8) {
+    if SmallRng::seed_from_u64(seed.rotate_left(8) ^ AUTO_FAILOVERS_SALT).random_ratio(1, 8) {
         scenario.world = Arc::new(with_max_rpo(&scenario.world, Some(MAX_RPO)));
     }
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(40) ^ REGION_MOVES);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(40) ^ REGION_MOVES_SALT);
     if rng.inner.random_ratio(1, 4) {
         scenario.load.region_moves_per_s = rng.tenths(2..=15);
     }
-    let mut rng = SmallRng::seed_from_u64(seed.rotate_left(4) ^ TRIMS);
+    let mut rng = SmallRng::seed_from_u64(seed.rotate_left(4) ^ TRIMS_SALT);
     if rng.random_ratio(1, 3) {
-        let kept = Duration::from_millis(rng.random_range(LOG_KEPT_MS));
-        scenario.world = Arc::new(with_log_kept(&scenario.world, kept));
+        let retention = Duration::from_millis(rng.random_range(LOG_RETENTION_MS));
+        scenario.world = Arc::new(with_log_retention(&scenario.world, retention));
     }
     // A session at an edge without features cannot detect changes lost in a failover.
     if scenario.fails_over() {
         for planned in &mut scenario.faults {
-            if let Fault::RollingRestart { older } = &mut planned.fault {
+            if let Fault::RollingRestart { is_upgrade: older } = &mut planned.fault {
                 *older = false;
             }
         }
     }
-    let mut rng = ScenarioRng::new(world, seed.rotate_left(56) ^ MEMBERSHIP_FAULTS);
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(56) ^ MEMBERSHIP_SALT);
     if rng.inner.random_ratio(1, 6) {
         scenario.faults.push(rng.membership_fault(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
     // Channels cannot be created while older nodes are running.
     if !scenario.is_upgrade()
-        && SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS).random_ratio(1, 6)
+        && SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS_SALT).random_ratio(1, 6)
     {
         scenario.load.channel_share = 1.0;
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES).random_ratio(1, 5) {
+    if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES_SALT).random_ratio(1, 5) {
         scenario.world = Arc::new(with_edges(&scenario.world, 2));
     }
     scenario
 }
 
-fn faults_of(world: &Arc<World>, seed: u64) -> Scenario {
+fn base_scenario(world: &Arc<World>, seed: u64) -> Scenario {
     let mut rng = ScenarioRng::new(world, seed);
     let load_ms = rng.inner.random_range(LOAD_MS);
     let load = rng.load();
     let count = rng.inner.random_range(FAULTS);
-    let mut faults: Vec<Planned> = Vec::with_capacity(count);
+    let mut faults: Vec<ScheduledFault> = Vec::with_capacity(count);
     while faults.len() < count {
-        let next = rng.planned(load_ms - QUIET_MS, &faults);
+        let next = rng.next_fault(load_ms - QUIET_MS, &faults);
         faults.push(next);
     }
     faults.sort_by_key(|planned| planned.at_ms);
@@ -263,56 +263,60 @@ impl<'a> ScenarioRng<'a> {
 
     /// Draws a fault that ends by `quiet_start_ms`. Losing two regions of a zone at once leaves no
     /// quorum and tests little, so such a fault is usually redrawn.
-    fn planned(&mut self, quiet_start_ms: u64, before: &[Planned]) -> Planned {
-        let mut next = self.any(quiet_start_ms);
+    fn next_fault(&mut self, quiet_start_ms: u64, existing: &[ScheduledFault]) -> ScheduledFault {
+        let mut next = self.any_fault(quiet_start_ms);
         for _ in 0..REDRAWS_MAX {
-            if !before.iter().any(|other| self.loses_quorum(other, &next))
+            if !existing.iter().any(|other| self.loses_quorum(other, &next))
                 || self.inner.random_bool(0.05)
             {
                 break;
             }
-            next = self.any(quiet_start_ms);
+            next = self.any_fault(quiet_start_ms);
         }
         next
     }
 
     /// Draws a fault that isolates a core or makes a node send false gossip.
-    fn membership_fault(&mut self, quiet_start_ms: u64) -> Planned {
+    fn membership_fault(&mut self, quiet_start_ms: u64) -> ScheduledFault {
         let at_ms = self.inner.random_range(BEGIN_MS..quiet_start_ms - FAULT_MIN_MS);
         let for_ms = Some(self.inner.random_range(FAULT_MIN_MS..=quiet_start_ms - at_ms));
         let isolate = self.inner.random_bool(0.5);
         let node = self.node();
         let fault = if isolate && node.role == wire::NodeRole::Core {
-            Fault::ShutOut { node }
+            Fault::Isolate { node }
         } else {
-            Fault::Liar { node }
+            Fault::FalseGossip { node }
         };
-        Planned { at_ms, for_ms, fault }
+        ScheduledFault { at_ms, for_ms, fault }
     }
 
     /// Draws a failover of a lost region soon after its loss, or otherwise of a random region.
     /// Returns `None` if no other region could take over.
-    fn fail_over(&mut self, quiet_start_ms: u64, faults: &[Planned]) -> Option<Planned> {
-        let shared =
+    fn fail_over(
+        &mut self,
+        quiet_start_ms: u64,
+        faults: &[ScheduledFault],
+    ) -> Option<ScheduledFault> {
+        let has_successor =
             |region: &RegionId| self.world.zones_of(*region).any(|zone| zone.regions.len() > 1);
         let lost = faults.iter().find_map(|planned| match planned.fault {
-            Fault::LoseRegion { region } if shared(&region) => Some((region, planned.at_ms)),
+            Fault::LoseRegion { region } if has_successor(&region) => Some((region, planned.at_ms)),
             _ => None,
         });
         let (region, at_ms) = match lost {
             Some((region, at_ms)) => (region, at_ms + self.inner.random_range(FAILOVER_DELAY_MS)),
             None => {
                 let region = self.region();
-                shared(&region)
+                has_successor(&region)
                     .then(|| (region, self.inner.random_range(BEGIN_MS..quiet_start_ms)))?
             }
         };
         let for_ms = quiet_start_ms.checked_sub(at_ms).filter(|left| *left > FAULT_MIN_MS)?;
         let for_ms = self.inner.random_range(FAULT_MIN_MS..=for_ms);
-        Some(Planned { at_ms, for_ms: Some(for_ms), fault: Fault::FailOver { region } })
+        Some(ScheduledFault { at_ms, for_ms: Some(for_ms), fault: Fault::FailOver { region } })
     }
 
-    fn any(&mut self, quiet_start_ms: u64) -> Planned {
+    fn any_fault(&mut self, quiet_start_ms: u64) -> ScheduledFault {
         let kind = self.kind();
         let at_ms = match kind {
             // Restarting the nodes one at a time takes the whole run.
@@ -328,7 +332,7 @@ impl<'a> ScenarioRng<'a> {
             }
             _ => self.inner.random_range(FAULT_MIN_MS..=left_ms),
         };
-        Planned { at_ms, for_ms: Some(for_ms), fault: self.fault(kind) }
+        ScheduledFault { at_ms, for_ms: Some(for_ms), fault: self.fault(kind) }
     }
 
     fn kind(&mut self) -> Kind {
@@ -348,11 +352,11 @@ impl<'a> ScenarioRng<'a> {
             Kind::Kill => Fault::Kill { node: self.node() },
             Kind::PowerLoss => Fault::PowerLoss { node: self.node() },
             Kind::Pause => Fault::Pause { node: self.node() },
-            Kind::Clock => self.clock(),
+            Kind::Clock => self.clock_fault(),
             Kind::Drain => Fault::Drain { node: self.node() },
             Kind::LoseRegion => Fault::LoseRegion { region: self.region() },
             Kind::DrainRegion => Fault::DrainRegion { region: self.region() },
-            Kind::Cut | Kind::Loss | Kind::Delay => self.between(kind),
+            Kind::Cut | Kind::Loss | Kind::Delay => self.link_fault(kind),
             Kind::ReplicaDown => Fault::ReplicaDown {
                 region: self.region(),
                 power_loss: self.inner.random_bool(0.5),
@@ -364,7 +368,7 @@ impl<'a> ScenarioRng<'a> {
             Kind::LateWrites => Fault::LateWrites {
                 region: self.region(),
                 share: self.hundredths(5..=60),
-                by_ms: self.inner.random_range(500..=6_000),
+                delay_ms: self.inner.random_range(500..=6_000),
             },
             Kind::Diverge => {
                 Fault::Diverge { region: self.region(), share: self.hundredths(5..=50) }
@@ -373,11 +377,13 @@ impl<'a> ScenarioRng<'a> {
                 region: self.region(),
                 every_ms: self.inner.random_range(300..=2_500),
             },
-            Kind::RollingRestart => Fault::RollingRestart { older: self.inner.random_bool(0.5) },
+            Kind::RollingRestart => {
+                Fault::RollingRestart { is_upgrade: self.inner.random_bool(0.5) }
+            }
         }
     }
 
-    fn clock(&mut self) -> Fault {
+    fn clock_fault(&mut self) -> Fault {
         let rate = if self.inner.random_bool(0.3) { 1.0 } else { self.hundredths(80..=125) };
         // A clock with the correct rate must jump, or there would be no fault.
         let jumps = rate == 1.0 || self.inner.random_bool(0.5);
@@ -388,23 +394,23 @@ impl<'a> ScenarioRng<'a> {
 
     /// Draws a fault on the link between two regions. In a world with one region, it kills a node
     /// instead.
-    fn between(&mut self, kind: Kind) -> Fault {
+    fn link_fault(&mut self, kind: Kind) -> Fault {
         let Some((a, b)) = self.pair() else { return Fault::Kill { node: self.node() } };
         match kind {
             Kind::Loss => Fault::Loss { a, b, share: self.hundredths(1..=40) },
             Kind::Delay => Fault::Delay { a, b, extra_ms: self.inner.random_range(20..=600) },
             _ => {
-                let ways = if self.inner.random_bool(0.6) {
+                let direction = if self.inner.random_bool(0.6) {
                     CutDirection::Both
                 } else {
                     CutDirection::AToB
                 };
-                let what = match self.inner.random_range(0..10) {
+                let traffic = match self.inner.random_range(0..10) {
                     0..6 => CutTraffic::All,
                     6..8 => CutTraffic::Mesh,
                     _ => CutTraffic::Store,
                 };
-                Fault::Cut { a, b, ways, what }
+                Fault::Cut { a, b, direction, traffic }
             }
         }
     }
@@ -448,13 +454,14 @@ impl<'a> ScenarioRng<'a> {
         f64::from(self.inner.random_range(range)) / 100.0
     }
 
-    fn loses_quorum(&self, one: &Planned, other: &Planned) -> bool {
+    fn loses_quorum(&self, one: &ScheduledFault, other: &ScheduledFault) -> bool {
         let (Fault::LoseRegion { region: a }, Fault::LoseRegion { region: b }) =
             (&one.fault, &other.fault)
         else {
             return false;
         };
-        let end_ms = |planned: &Planned| planned.at_ms + planned.for_ms.unwrap_or(u64::MAX / 2);
+        let end_ms =
+            |planned: &ScheduledFault| planned.at_ms + planned.for_ms.unwrap_or(u64::MAX / 2);
         let overlap = one.at_ms <= end_ms(other) && other.at_ms <= end_ms(one);
         overlap
             && self

@@ -20,7 +20,7 @@ pub struct Tally {
     /// Number of seeds run.
     pub seeds: u64,
     /// Number of seeds that violated an invariant or could not be run.
-    pub broken: u64,
+    pub failed: u64,
     /// Total virtual time in milliseconds.
     pub virtual_ms: u64,
     /// Total CPU time in milliseconds.
@@ -89,13 +89,13 @@ impl Tally {
         self.seeds += 1;
         match result {
             Ok(outcome) => {
-                self.broken += u64::from(!outcome.held);
+                self.failed += u64::from(!outcome.held);
                 self.virtual_ms += outcome.virtual_ms;
                 self.cpu_ms += outcome.cpu_ms;
                 self.acked += outcome.counts.acked;
                 self.takeovers += outcome.counts.takeovers;
             }
-            Err(_) => self.broken += 1,
+            Err(_) => self.failed += 1,
         }
     }
 

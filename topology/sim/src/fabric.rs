@@ -62,10 +62,12 @@ struct InFlightPacket {
 impl Fabric {
     /// Creates a network of `machines`, each given by its address and region.
     pub fn new(seed: u64, machines: &[(IpAddr, RegionId)], tick: Duration) -> (Self, Vec<HostId>) {
-        let passes = u32::try_from(RETRANSMIT_DELAY.as_millis() / tick.as_millis().max(1))
-            .unwrap_or(u32::MAX)
-            .max(3);
-        let config = KernelConfig::default().retx_threshold(passes).retx_max(RETRANSMITS_MAX);
+        let retransmit_ticks =
+            u32::try_from(RETRANSMIT_DELAY.as_millis() / tick.as_millis().max(1))
+                .unwrap_or(u32::MAX)
+                .max(3);
+        let config =
+            KernelConfig::default().retx_threshold(retransmit_ticks).retx_max(RETRANSMITS_MAX);
         let mut net = Net::with_config(config);
         let hosts = machines.iter().map(|(ip, _)| net.add_host(*ip)).collect();
         let fabric = Self {

@@ -6,7 +6,7 @@ use wire::{NodeId, RegionId};
 
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Planned {
+pub struct ScheduledFault {
     /// Start time in virtual milliseconds after the load starts.
     pub at_ms: u64,
     /// Duration in milliseconds. If `None`, the fault lasts until the quiet period.
@@ -35,10 +35,10 @@ pub enum Fault {
     },
     /// Isolates a core from the mesh but not from the store, as a wrong certificate or a firewall
     /// would. The core is reconnected at the end.
-    ShutOut { node: NodeId },
+    Isolate { node: NodeId },
     /// Makes a node repeatedly gossip that all other nodes are dead, draining or restarted, as an
     /// attacker with its key could.
-    Liar { node: NodeId },
+    FalseGossip { node: NodeId },
     /// Drains a node, which hands over its shards or redirects its clients. The node returns to
     /// service at the end.
     Drain { node: NodeId },
@@ -51,7 +51,7 @@ pub enum Fault {
     /// Drains all nodes of a region. They return to service at the end.
     DrainRegion { region: RegionId },
     /// Partitions two regions. The partition heals at the end.
-    Cut { a: RegionId, b: RegionId, ways: CutDirection, what: CutTraffic },
+    Cut { a: RegionId, b: RegionId, direction: CutDirection, traffic: CutTraffic },
     /// Drops a fraction of the datagrams between two regions. The world's loss rate is restored at
     /// the end.
     Loss {
@@ -87,7 +87,7 @@ pub enum Fault {
         /// Fraction of writes affected, from 0 to 1.
         share: f64,
         /// Delay of these writes in milliseconds.
-        by_ms: u64,
+        delay_ms: u64,
     },
     /// Drops a fraction of the writes to a region's replica, so that the replicas diverge.
     Diverge {
@@ -107,7 +107,7 @@ pub enum Fault {
     RollingRestart {
         /// Whether nodes run without any protocol features, like an older release, until they are
         /// restarted.
-        older: bool,
+        is_upgrade: bool,
     },
 }
 
@@ -146,20 +146,20 @@ impl Fault {
             Self::Clock { node, rate, jump_ms } => {
                 format!("clock skew on {node}: rate {rate}, jump of {jump_ms} ms")
             }
-            Self::ShutOut { node } => format!("isolation of {node} from the mesh"),
-            Self::Liar { node } => format!("false gossip from {node}"),
+            Self::Isolate { node } => format!("isolation of {node} from the mesh"),
+            Self::FalseGossip { node } => format!("false gossip from {node}"),
             Self::Drain { node } => format!("drain of {node}"),
             Self::LoseRegion { region } => format!("loss of region {}", name(region)),
             Self::FailOver { region } => format!("failover of region {}", name(region)),
             Self::DrainRegion { region } => format!("drain of region {}", name(region)),
-            Self::Cut { a, b, ways, what } => {
-                let kind = match what {
+            Self::Cut { a, b, direction, traffic } => {
+                let kind = match traffic {
                     CutTraffic::All => "partition",
                     CutTraffic::Mesh => "mesh partition",
                     CutTraffic::Store => "store partition",
                 };
                 let (a, b) = (name(a), name(b));
-                match ways {
+                match direction {
                     CutDirection::Both => format!("{kind} between {a} and {b}"),
                     CutDirection::AToB => format!("one-way {kind} from {a} to {b}"),
                 }
@@ -179,8 +179,8 @@ impl Fault {
             Self::SlowDisk { region, sync_ms } => {
                 format!("slow disk on the {} replica: {sync_ms} ms per sync", name(region))
             }
-            Self::LateWrites { region, share, by_ms } => format!(
-                "{:.0} % of writes to the {} replica delayed by {by_ms} ms",
+            Self::LateWrites { region, share, delay_ms } => format!(
+                "{:.0} % of writes to the {} replica delayed by {delay_ms} ms",
                 share * 100.0,
                 name(region)
             ),
@@ -190,8 +190,8 @@ impl Fault {
             Self::Flap { region, every_ms } => {
                 format!("client reconnects in {} every {every_ms} ms", name(region))
             }
-            Self::RollingRestart { older: false } => "rolling restart of all nodes".into(),
-            Self::RollingRestart { older: true } => {
+            Self::RollingRestart { is_upgrade: false } => "rolling restart of all nodes".into(),
+            Self::RollingRestart { is_upgrade: true } => {
                 "rolling upgrade of all nodes from a version without protocol features".into()
             }
         }
@@ -200,7 +200,7 @@ impl Fault {
     /// Returns whether this fault isolates a core or makes a node send false gossip.
     #[must_use]
     pub fn is_membership_fault(&self) -> bool {
-        matches!(self, Self::ShutOut { .. } | Self::Liar { .. })
+        matches!(self, Self::Isolate { .. } | Self::FalseGossip { .. })
     }
 
     /// Returns the affected regions. An empty list means all regions.
@@ -211,8 +211,8 @@ impl Fault {
             | Self::PowerLoss { node }
             | Self::Pause { node }
             | Self::Clock { node, .. }
-            | Self::ShutOut { node }
-            | Self::Liar { node }
+            | Self::Isolate { node }
+            | Self::FalseGossip { node }
             | Self::Drain { node } => vec![node.region],
             Self::LoseRegion { region }
             | Self::FailOver { region }

@@ -69,7 +69,7 @@ pub fn thread_cpu_time() -> Duration {
 }
 
 /// Fills `bytes` from the seeded generator. Returns `false` if this thread is not simulating.
-fn drawn(bytes: &mut [u8]) -> bool {
+fn fill_seeded(bytes: &mut [u8]) -> bool {
     // The generator may already be destroyed during thread exit. The caller then uses the kernel.
     let fill = |rng: &RefCell<Option<SmallRng>>| match rng.try_borrow_mut() {
         Ok(mut rng) => rng.as_mut().map(|rng| rng.fill_bytes(bytes)).is_some(),
@@ -84,13 +84,13 @@ mod kernel {
 
     use libc::{c_int, c_long, c_uint, c_void, clockid_t, size_t, ssize_t, timespec};
 
-    use super::{ACTIVE, Cell, MONOTONIC, WALL, drawn};
+    use super::{ACTIVE, Cell, MONOTONIC, WALL, fill_seeded};
 
     /// Makes a raw system call. Returns a negative error number on failure.
     ///
     /// # Safety
     /// The arguments must meet the requirements of the system call.
-    pub(super) unsafe fn call(number: c_long, with: [c_long; 6]) -> c_long {
+    pub(super) unsafe fn call(number: c_long, args: [c_long; 6]) -> c_long {
         let result;
         // SAFETY: this follows the x86-64 system call convention, which preserves all registers
         // except rax, rcx and r11.
@@ -98,8 +98,8 @@ mod kernel {
             std::arch::asm!(
                 "syscall",
                 inlateout("rax") number => result,
-                in("rdi") with[0], in("rsi") with[1], in("rdx") with[2],
-                in("r10") with[3], in("r8") with[4], in("r9") with[5],
+                in("rdi") args[0], in("rsi") args[1], in("rdx") args[2],
+                in("r10") args[3], in("r8") args[4], in("r9") args[5],
                 lateout("rcx") _, lateout("r11") _,
             );
         }
@@ -107,7 +107,7 @@ mod kernel {
     }
 
     /// Converts a raw result to libc's convention: on failure, sets `errno` and returns -1.
-    fn returned(result: c_long) -> c_long {
+    fn to_libc_result(result: c_long) -> c_long {
         if (-4095..0).contains(&result) {
             // SAFETY: `__errno_location` returns a valid pointer to this thread's `errno`.
             unsafe { *libc::__errno_location() = c_int::try_from(-result).unwrap_or(libc::EIO) };
@@ -118,38 +118,40 @@ mod kernel {
 
     #[unsafe(no_mangle)]
     unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
-        let shown = match clock {
+        let simulated = match clock {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => WALL.try_with(Cell::get),
             libc::CLOCK_MONOTONIC
             | libc::CLOCK_MONOTONIC_COARSE
             | libc::CLOCK_MONOTONIC_RAW
             | libc::CLOCK_BOOTTIME => MONOTONIC.try_with(Cell::get),
-            _ => return passed_on(clock, time),
+            _ => return real_clock_gettime(clock, time),
         };
-        match (ACTIVE.try_with(Cell::get), shown) {
-            (Ok(true), Ok(shown)) => {
-                let nanos = i64::from(shown.subsec_nanos());
+        match (ACTIVE.try_with(Cell::get), simulated) {
+            (Ok(true), Ok(simulated)) => {
+                let nanos = i64::from(simulated.subsec_nanos());
                 // SAFETY: the caller passes a valid pointer to a `timespec`.
                 unsafe {
-                    *time = timespec { tv_sec: shown.as_secs().cast_signed(), tv_nsec: nanos }
+                    *time = timespec { tv_sec: simulated.as_secs().cast_signed(), tv_nsec: nanos }
                 };
                 0
             }
-            _ => passed_on(clock, time),
+            _ => real_clock_gettime(clock, time),
         }
     }
 
-    fn passed_on(clock: clockid_t, time: *mut timespec) -> c_int {
+    fn real_clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
         // SAFETY: the caller's arguments are forwarded unchanged.
         let result =
             unsafe { call(libc::SYS_clock_gettime, [clock.into(), time as c_long, 0, 0, 0, 0]) };
-        c_int::try_from(returned(result)).unwrap_or(-1)
+        c_int::try_from(to_libc_result(result)).unwrap_or(-1)
     }
 
     #[unsafe(no_mangle)]
     unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uint) -> ssize_t {
         // SAFETY: the caller passes a buffer of `length` bytes.
-        if !buffer.is_null() && drawn(unsafe { slice::from_raw_parts_mut(buffer.cast(), length) }) {
+        if !buffer.is_null()
+            && fill_seeded(unsafe { slice::from_raw_parts_mut(buffer.cast(), length) })
+        {
             return length.cast_signed();
         }
         // SAFETY: the caller's arguments are forwarded unchanged.
@@ -159,7 +161,7 @@ mod kernel {
                 [buffer as c_long, length.cast_signed() as c_long, flags.into(), 0, 0, 0],
             )
         };
-        returned(result) as ssize_t
+        to_libc_result(result) as ssize_t
     }
 
     /// libc's `syscall` is variadic, but on x86-64 integer arguments are passed the same way as
@@ -181,7 +183,7 @@ mod kernel {
             };
         }
         // SAFETY: the caller's arguments are forwarded unchanged.
-        returned(unsafe { call(number, [a, b, c, d, e, f]) })
+        to_libc_result(unsafe { call(number, [a, b, c, d, e, f]) })
     }
 }
 
@@ -194,7 +196,7 @@ mod tests {
 
     use super::*;
 
-    fn drawn_in_a_fresh_thread(seed: u64) -> (u64, Vec<u32>, Vec<u8>) {
+    fn random_values_in_new_thread(seed: u64) -> (u64, Vec<u32>, Vec<u8>) {
         let thread = std::thread::Builder::new().spawn(move || {
             begin(seed);
             let map: HashMap<u32, ()> = (0..50).map(|n| (n, ())).collect();
@@ -210,9 +212,9 @@ mod tests {
 
     #[test]
     fn the_seed_determines_all_randomness_of_a_thread() {
-        let first = drawn_in_a_fresh_thread(7);
-        assert_eq!(first, drawn_in_a_fresh_thread(7));
-        assert_ne!(first, drawn_in_a_fresh_thread(8));
+        let first = random_values_in_new_thread(7);
+        assert_eq!(first, random_values_in_new_thread(7));
+        assert_ne!(first, random_values_in_new_thread(8));
     }
 
     #[test]

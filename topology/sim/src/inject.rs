@@ -25,7 +25,7 @@ const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay between starting one node and stopping the next in a rolling restart.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 
-/// Interval at which a [`Fault::Liar`] node sends false gossip.
+/// Interval at which a [`Fault::FalseGossip`] node sends false gossip.
 const FALSE_GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The state of the active faults.
@@ -38,7 +38,7 @@ pub struct Injector {
     store_cuts: BTreeMap<(RegionId, RegionId), u32>,
     rolling: Option<Rolling>,
     commands: Vec<FailoverCommand>,
-    liars: Vec<NodeId>,
+    false_gossipers: Vec<NodeId>,
     last_false_gossip: Duration,
 }
 
@@ -53,7 +53,7 @@ struct FailoverCommand {
 
 struct Rolling {
     remaining: VecDeque<NodeId>,
-    now: Option<(NodeId, Stage)>,
+    current: Option<(NodeId, Stage)>,
 }
 
 enum Stage {
@@ -73,7 +73,7 @@ impl Injector {
             store_cuts,
             rolling: None,
             commands: Vec::new(),
-            liars: Vec::new(),
+            false_gossipers: Vec::new(),
             last_false_gossip: Duration::ZERO,
         }
     }
@@ -92,8 +92,8 @@ impl Injector {
                     machine.set_clock(*rate, *jump_ms);
                 }
             }
-            Fault::ShutOut { node } => cluster.shut_out(node, true),
-            Fault::Liar { node } => self.liars.push(node.clone()),
+            Fault::Isolate { node } => cluster.set_isolated(node, true),
+            Fault::FalseGossip { node } => self.false_gossipers.push(node.clone()),
             Fault::Drain { node } => drain(cluster, std::slice::from_ref(node)),
             Fault::DrainRegion { region } => drain(cluster, &cluster.nodes_of(*region)),
             Fault::LoseRegion { region } => {
@@ -103,9 +103,9 @@ impl Injector {
                 cluster.store.crash(*region, Crash::Process);
             }
             Fault::FailOver { region } => self.queue_command(cluster, *region, true),
-            Fault::Cut { a, b, ways, what } => {
-                for link in directions(*a, *b, *ways) {
-                    self.cut(cluster, link, *what, true);
+            Fault::Cut { a, b, direction, traffic } => {
+                for link in directions(*a, *b, *direction) {
+                    self.cut(cluster, link, *traffic, true);
                 }
             }
             Fault::Loss { a, b, share } => {
@@ -127,7 +127,7 @@ impl Injector {
                 // Nodes that are currently down also restart with the new version.
                 cluster.features = Features::all();
                 let remaining = cluster.alive().cloned().collect();
-                self.rolling = Some(Rolling { remaining, now: None });
+                self.rolling = Some(Rolling { remaining, current: None });
             }
         }
         Ok(())
@@ -146,8 +146,8 @@ impl Injector {
                     machine.set_clock(1.0, 0);
                 }
             }
-            Fault::ShutOut { node } => cluster.shut_out(node, false),
-            Fault::Liar { node } => self.liars.retain(|liar| liar != node),
+            Fault::Isolate { node } => cluster.set_isolated(node, false),
+            Fault::FalseGossip { node } => self.false_gossipers.retain(|liar| liar != node),
             Fault::Drain { node } => undrain(cluster, std::slice::from_ref(node)),
             Fault::DrainRegion { region } => undrain(cluster, &cluster.nodes_of(*region)),
             Fault::LoseRegion { region } => {
@@ -157,9 +157,9 @@ impl Injector {
                 }
             }
             Fault::FailOver { region } => self.queue_command(cluster, *region, false),
-            Fault::Cut { a, b, ways, what } => {
-                for link in directions(*a, *b, *ways) {
-                    self.cut(cluster, link, *what, false);
+            Fault::Cut { a, b, direction, traffic } => {
+                for link in directions(*a, *b, *direction) {
+                    self.cut(cluster, link, *traffic, false);
                 }
             }
             Fault::Loss { a, b, .. } => {
@@ -185,11 +185,12 @@ impl Injector {
         self.send_commands(cluster);
         self.send_false_gossip(cluster);
         let Some(rolling) = &mut self.rolling else { return Ok(()) };
-        match rolling.now.take() {
+        match rolling.current.take() {
             None => match rolling.remaining.pop_front() {
                 Some(node) => {
                     let is_done = stop(cluster, &node);
-                    rolling.now = Some((node, Stage::Stopping { since: cluster.now(), is_done }));
+                    rolling.current =
+                        Some((node, Stage::Stopping { since: cluster.now(), is_done }));
                 }
                 None => self.rolling = None,
             },
@@ -197,14 +198,14 @@ impl Injector {
                 if is_done.load(Ordering::Relaxed) || cluster.now() > since + 3 * STOP_TIMEOUT {
                     cluster.kill(&node, false);
                     cluster.start(&node)?;
-                    rolling.now = Some((node, Stage::Started { since: cluster.now() }));
+                    rolling.current = Some((node, Stage::Started { since: cluster.now() }));
                 } else {
-                    rolling.now = Some((node, Stage::Stopping { since, is_done }));
+                    rolling.current = Some((node, Stage::Stopping { since, is_done }));
                 }
             }
             Some((node, Stage::Started { since })) => {
                 if cluster.now() < since + RESTART_GRACE {
-                    rolling.now = Some((node, Stage::Started { since }));
+                    rolling.current = Some((node, Stage::Started { since }));
                 }
             }
         }
@@ -230,12 +231,14 @@ impl Injector {
     }
 
     fn send_false_gossip(&mut self, cluster: &Cluster) {
-        if self.liars.is_empty() || cluster.now() < self.last_false_gossip + FALSE_GOSSIP_INTERVAL {
+        if self.false_gossipers.is_empty()
+            || cluster.now() < self.last_false_gossip + FALSE_GOSSIP_INTERVAL
+        {
             return;
         }
         self.last_false_gossip = cluster.now();
-        for liar in &self.liars {
-            with_node(cluster, liar, |mesh, _| mesh.lie());
+        for node in &self.false_gossipers {
+            with_node(cluster, node, |mesh, _| mesh.send_false_gossip());
         }
     }
 
@@ -245,13 +248,13 @@ impl Injector {
         for command in self.commands.iter_mut().filter(|command| command.due <= now) {
             command.due = now + COMMAND_RETRY_INTERVAL;
             let cores: Vec<NodeId> = cluster.cores().map(|(node, ..)| node.clone()).collect();
-            let elsewhere = |node: &&NodeId| node.region != command.region;
-            let others: Vec<&NodeId> = cores.iter().filter(elsewhere).collect();
-            let Some(at) = command.attempts.checked_rem(others.len()) else { continue };
+            let in_other_region = |node: &&NodeId| node.region != command.region;
+            let others: Vec<&NodeId> = cores.iter().filter(in_other_region).collect();
+            let Some(index) = command.attempts.checked_rem(others.len()) else { continue };
             command.attempts += 1;
             let (region, is_failover, is_done) =
                 (command.region, command.is_failover, Arc::clone(&command.is_done));
-            spawn(cluster, others[at], |_, service| async move {
+            spawn(cluster, others[index], |_, service| async move {
                 let NodeService::Core(core) = service else { return };
                 let result = if is_failover {
                     core.fail_over(region, true).await
@@ -272,7 +275,7 @@ impl Injector {
         &mut self,
         cluster: &mut Cluster,
         (from, to): (RegionId, RegionId),
-        what: CutTraffic,
+        traffic: CutTraffic,
         is_cut: bool,
     ) {
         let count = |cuts: &mut BTreeMap<(RegionId, RegionId), u32>| {
@@ -280,11 +283,11 @@ impl Injector {
             *cuts = if is_cut { *cuts + 1 } else { cuts.saturating_sub(1) };
             *cuts > 0
         };
-        if what != CutTraffic::Store {
+        if traffic != CutTraffic::Store {
             let is_cut = count(&mut self.mesh_cuts);
             cluster.fabric.update_link(from, to, |link| link.is_cut = is_cut);
         }
-        if what != CutTraffic::Mesh {
+        if traffic != CutTraffic::Mesh {
             if count(&mut self.store_cuts) {
                 cluster.store.cut_one_way(from, to);
             } else {
@@ -293,7 +296,7 @@ impl Injector {
         }
     }
 
-    fn set_replica_fault(&mut self, cluster: &Cluster, fault: &Fault, begins: bool) {
+    fn set_replica_fault(&mut self, cluster: &Cluster, fault: &Fault, is_active: bool) {
         let (Fault::SlowDisk { region, .. }
         | Fault::LateWrites { region, .. }
         | Fault::Diverge { region, .. }) = fault
@@ -303,13 +306,13 @@ impl Injector {
         let faults = self.replica_faults.entry(*region).or_default();
         match fault {
             Fault::SlowDisk { sync_ms, .. } => {
-                faults.sync = begins.then(|| Duration::from_millis(*sync_ms))
+                faults.sync = is_active.then(|| Duration::from_millis(*sync_ms))
             }
-            Fault::LateWrites { share, by_ms, .. } => {
-                faults.late = if begins { *share } else { 0.0 };
-                faults.late_by = Duration::from_millis(*by_ms);
+            Fault::LateWrites { share, delay_ms, .. } => {
+                faults.late_rate = if is_active { *share } else { 0.0 };
+                faults.late_by = Duration::from_millis(*delay_ms);
             }
-            Fault::Diverge { share, .. } => faults.lost = if begins { *share } else { 0.0 },
+            Fault::Diverge { share, .. } => faults.loss_rate = if is_active { *share } else { 0.0 },
             _ => {}
         }
         cluster.store.set_replica_faults(*region, faults.clone());
@@ -322,8 +325,8 @@ impl Injector {
     }
 }
 
-fn directions(a: RegionId, b: RegionId, ways: CutDirection) -> Vec<(RegionId, RegionId)> {
-    match ways {
+fn directions(a: RegionId, b: RegionId, direction: CutDirection) -> Vec<(RegionId, RegionId)> {
+    match direction {
         CutDirection::Both => vec![(a, b), (b, a)],
         CutDirection::AToB => vec![(a, b)],
     }

@@ -5,7 +5,7 @@ mod presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use checker::{Checker, Count, Observed, body_hash};
+use checker::{Checker, Counter, Observed, body_hash};
 use parking_lot::{Mutex, MutexGuard};
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId, RegionId, UserId};
@@ -54,7 +54,7 @@ struct Inner {
     origin_ms: u64,
     checker: Checker,
     sends: BTreeMap<String, SendRecord>,
-    waiting: BTreeSet<String>,
+    unacked: BTreeSet<String>,
     /// Conversations that may lose single-region messages until their region returns.
     forkable: BTreeSet<ConversationId>,
     /// The highest acknowledged or delivered (epoch, seq) of each conversation.
@@ -64,13 +64,13 @@ struct Inner {
     /// Messages delivered to guests.
     guest_deliveries: Vec<GuestDelivery>,
     /// The highest read cursor returned to any client, by conversation and user.
-    read: BTreeMap<(ConversationId, String), u64>,
+    read_cursors: BTreeMap<(ConversationId, String), u64>,
     violations: Vec<Violation>,
     recovered: BTreeSet<String>,
     counts: Counts,
     reconnects: BTreeMap<RegionId, u64>,
     /// The numbers of each group's acknowledged renames.
-    renamed: BTreeMap<ConversationId, BTreeSet<u32>>,
+    renames: BTreeMap<ConversationId, BTreeSet<u32>>,
     for_hash: Vec<u8>,
     presences: presence::Presences,
 }
@@ -92,10 +92,10 @@ impl Ledger {
         self.timeline.set_origin(origin_ms);
     }
 
-    /// Passes the entries recorded since the last call to `into`, for hashing.
-    pub fn drain_for_hash(&self, into: impl FnOnce(&[u8])) {
+    /// Passes the entries recorded since the last call to `sink`, for hashing.
+    pub fn drain_for_hash(&self, sink: impl FnOnce(&[u8])) {
         let mut inner = self.lock();
-        into(&inner.for_hash);
+        sink(&inner.for_hash);
         inner.for_hash.clear();
     }
 
@@ -126,7 +126,7 @@ impl Ledger {
         inner.hash_event(now_ms, "send", &name);
         inner.checker.sent(lane, conversation, sender, id, body);
         inner.counts.sent += 1;
-        inner.waiting.insert(name.clone());
+        inner.unacked.insert(name.clone());
         let sent = SendRecord {
             conversation,
             sender: sender.clone(),
@@ -166,7 +166,7 @@ impl Ledger {
             ver: ack.ver.unwrap_or(0),
         };
         inner.checker.acked(conversation, sender, id, &wire_ack);
-        if inner.waiting.remove(&name) {
+        if inner.unacked.remove(&name) {
             inner.counts.acked += 1;
             if let Some(sent) = inner.sends.get_mut(&name) {
                 sent.acked_ms = Some(now_ms);
@@ -174,10 +174,10 @@ impl Ledger {
         } else {
             inner.counts.resent += 1;
             if !ack.duplicate && !inner.forkable.contains(&conversation) {
-                let what = format!(
+                let detail = format!(
                     "{sender} resent {name} after its ack, and the new ack is not marked as a duplicate"
                 );
-                inner.record_violation("retry", now_ms, what);
+                inner.record_violation("retry", now_ms, detail);
             }
         }
         inner.advance_head(conversation, (ack.epoch, ack.seq));
@@ -205,7 +205,7 @@ impl Ledger {
         let name = MessageId::derive(&conversation, sender, id).to_string();
         let mut inner = self.lock();
         inner.hash_event(now_ms, "refused", &format!("{name} {reason}"));
-        inner.waiting.remove(&name);
+        inner.unacked.remove(&name);
         inner.record_violation(
             "refused",
             now_ms,
@@ -230,17 +230,17 @@ impl Ledger {
         inner.counts.delivered += 1;
         let Some(sent_hash) = inner.sends.get(&message.message_id).map(|sent| sent.body_hash)
         else {
-            let what = format!(
+            let detail = format!(
                 "{observer} received seq {} of {conversation}, which no client sent",
                 message.seq
             );
-            inner.record_violation("invented", now_ms, what);
+            inner.record_violation("invented", now_ms, detail);
             return;
         };
         if message.recovered {
             inner.recovered.insert(message.message_id.clone());
         }
-        let Some(mut observed) = Observed::of_payload(message) else { return };
+        let Some(mut observed) = Observed::from_payload(message) else { return };
         if message.deleted || message.edited_ts_ms.is_some() {
             // The verdict checks the current content against the log instead.
             observed.body_hash = sent_hash;
@@ -280,7 +280,7 @@ impl Ledger {
     #[must_use]
     pub fn read_cursors(&self, conversation: ConversationId) -> BTreeMap<String, u64> {
         let inner = self.lock();
-        let cursors = inner.read.iter().filter(|((id, _), _)| *id == conversation);
+        let cursors = inner.read_cursors.iter().filter(|((id, _), _)| *id == conversation);
         cursors.map(|((_, user), seq)| (user.clone(), *seq)).collect()
     }
 
@@ -296,37 +296,37 @@ impl Ledger {
     ) {
         let mut inner = self.lock();
         for (user, seq) in cursors {
-            let highest = inner.read.entry((conversation, user.clone())).or_default();
+            let highest = inner.read_cursors.entry((conversation, user.clone())).or_default();
             *highest = seq.max(*highest);
             let before = previous.get(&user).copied().unwrap_or(0);
             if seq < before && !inner.forkable.contains(&conversation) {
-                let what = format!(
+                let detail = format!(
                     "read cursor of {user} in {conversation} moved back from {before} to {seq}"
                 );
-                inner.record_violation("cursor", now_ms, what);
+                inner.record_violation("cursor", now_ms, detail);
             }
         }
     }
 
     /// Records an invariant violation.
-    pub fn record_violation(&self, invariant: &str, now_ms: u64, what: String) {
-        self.timeline.add("checker", format!("{invariant}: {what}"));
-        self.lock().record_violation(invariant, now_ms, what);
+    pub fn record_violation(&self, invariant: &str, now_ms: u64, detail: String) {
+        self.timeline.add("checker", format!("{invariant}: {detail}"));
+        self.lock().record_violation(invariant, now_ms, detail);
     }
 
     /// Records that a client lost its session.
-    pub fn record_disconnect(&self, who: &str, region: RegionId, reason: &str) {
+    pub fn record_disconnect(&self, client: &str, region: RegionId, reason: &str) {
         let mut inner = self.lock();
         *inner.reconnects.entry(region).or_default() += 1;
         inner.counts.reconnects += 1;
         drop(inner);
-        self.timeline.detail(who, || format!("lost its session: {reason}"));
+        self.timeline.detail(client, || format!("lost its session: {reason}"));
     }
 
     /// Records that the `n`-th rename of a group was acknowledged.
     pub fn record_rename(&self, group: ConversationId, n: u32) {
         let mut inner = self.lock();
-        inner.renamed.entry(group).or_default().insert(n);
+        inner.renames.entry(group).or_default().insert(n);
         inner.counts.agreed += 1;
         drop(inner);
         self.timeline.detail("group owner", || format!("renamed {group} (rename {n})"));
@@ -335,23 +335,23 @@ impl Ledger {
     /// Returns the acknowledged renames of all groups.
     #[must_use]
     pub fn renames(&self) -> BTreeMap<ConversationId, BTreeSet<u32>> {
-        self.lock().renamed.clone()
+        self.lock().renames.clone()
     }
 
     /// Updates the run's counters.
-    pub fn count(&self, which: impl FnOnce(&mut Counts)) {
-        which(&mut self.lock().counts);
+    pub fn count(&self, update: impl FnOnce(&mut Counts)) {
+        update(&mut self.lock().counts);
     }
 
     /// Returns the number of unacknowledged sends.
     #[must_use]
-    pub fn waiting(&self) -> usize {
-        self.lock().waiting.len()
+    pub fn unacked_count(&self) -> usize {
+        self.lock().unacked.len()
     }
 
     /// Describes the first few observers that are missing an acknowledged or delivered message.
     #[must_use]
-    pub fn behind(&self) -> Vec<String> {
+    pub fn lagging_observers(&self) -> Vec<String> {
         let inner = self.lock();
         let behind = inner.watching.iter().filter_map(|((observer, conversation), seen)| {
             let head = inner.heads.get(conversation).copied().unwrap_or_default();
@@ -365,7 +365,7 @@ impl Ledger {
     #[must_use]
     pub fn unacknowledged(&self) -> Vec<String> {
         let inner = self.lock();
-        let waiting = inner.waiting.iter().filter_map(|name| inner.sends.get(name));
+        let waiting = inner.unacked.iter().filter_map(|name| inner.sends.get(name));
         let descriptions = waiting.map(|sent| {
             format!(
                 "no ack for the message that {} sent to {} at {} ms",
@@ -415,13 +415,13 @@ impl Ledger {
         (counts.reordered, counts.gaps) = (report.reordered, report.gaps);
         counts.recovered = inner.recovered.len() as u64;
         let groups = [
-            ("lost", Count::Lost, report.lost),
-            ("duplicated", Count::Duplicated, report.duplicated),
-            ("reordered", Count::Reordered, report.reordered),
-            ("gaps", Count::Gaps, report.gaps),
+            ("lost", Counter::Lost, report.lost),
+            ("duplicated", Counter::Duplicated, report.duplicated),
+            ("reordered", Counter::Reordered, report.reordered),
+            ("gaps", Counter::Gaps, report.gaps),
         ];
-        for (invariant, which, count) in groups.into_iter().filter(|(_, _, count)| *count > 0) {
-            let first = report.findings.iter().find(|(_, finding)| finding.count() == which);
+        for (invariant, kind, count) in groups.into_iter().filter(|(_, _, count)| *count > 0) {
+            let first = report.findings.iter().find(|(_, finding)| finding.counter() == kind);
             let first = first
                 .map(|(conversation, finding)| format!("{conversation}: {finding:?}"))
                 .unwrap_or_default();
@@ -437,19 +437,23 @@ impl Inner {
         *head = position.max(*head);
     }
 
-    fn record_violation(&mut self, invariant: &str, now_ms: u64, what: String) {
+    fn record_violation(&mut self, invariant: &str, now_ms: u64, detail: String) {
         let at_ms = now_ms.saturating_sub(self.origin_ms);
-        self.hash_event(now_ms, invariant, &what);
+        self.hash_event(now_ms, invariant, &detail);
         if self.violations.len() < VIOLATIONS_MAX {
-            self.violations.push(Violation { invariant: invariant.to_owned(), at_ms, what });
+            self.violations.push(Violation {
+                invariant: invariant.to_owned(),
+                at_ms,
+                what: detail,
+            });
         }
     }
 
-    fn hash_event(&mut self, now_ms: u64, who: &str, what: &str) {
+    fn hash_event(&mut self, now_ms: u64, source: &str, detail: &str) {
         self.for_hash.extend_from_slice(&now_ms.to_be_bytes());
-        self.for_hash.extend_from_slice(who.as_bytes());
+        self.for_hash.extend_from_slice(source.as_bytes());
         self.for_hash.push(b' ');
-        self.for_hash.extend_from_slice(what.as_bytes());
+        self.for_hash.extend_from_slice(detail.as_bytes());
     }
 }
 

@@ -112,7 +112,7 @@ impl Mutant {
     ///
     /// # Errors
     /// Fails if the mutant needs a fail point and the binary was built without them.
-    pub fn arm(mutant: Option<Self>) -> anyhow::Result<()> {
+    pub fn enable(mutant: Option<Self>) -> anyhow::Result<()> {
         for other in Self::value_variants().iter().filter_map(|mutant| mutant.fail_point()) {
             fail::remove(other);
         }
@@ -134,7 +134,7 @@ impl Mutant {
 pub struct Mutation {
     mutant: Mutant,
     store: Arc<Simulated>,
-    memory: Mutex<MutationState>,
+    state: Mutex<MutationState>,
 }
 
 #[derive(Default)]
@@ -157,16 +157,16 @@ struct EarlyRead {
 impl Mutation {
     #[must_use]
     pub fn new(mutant: Mutant, store: Arc<Simulated>) -> Arc<Self> {
-        Arc::new(Self { mutant, store, memory: Mutex::default() })
+        Arc::new(Self { mutant, store, state: Mutex::default() })
     }
 
-    fn memory(&self) -> MutexGuard<'_, MutationState> {
-        self.memory.lock()
+    fn state(&self) -> MutexGuard<'_, MutationState> {
+        self.state.lock()
     }
 
     /// Returns whether the store should hide deduplication records.
     #[must_use]
-    pub fn forgets(&self) -> bool {
+    pub fn hides_dedupe(&self) -> bool {
         self.mutant == Mutant::DedupeForgotten
     }
 
@@ -179,14 +179,14 @@ impl Mutation {
             Mutant::NoFenceRead => Ok(Epoch(0)),
             Mutant::FenceNotMax => {
                 let highest = store.fence(shard).await?;
-                Ok(self.memory().fences.get(&shard).copied().unwrap_or(highest))
+                Ok(self.state().fences.get(&shard).copied().unwrap_or(highest))
             }
             _ => store.fence(shard).await,
         }
     }
 
-    pub(crate) fn claimed(&self, region: RegionId, shard: ShardId, observed: Epoch) {
-        self.memory().claimed.insert((region, shard), observed.next());
+    pub(crate) fn record_claim(&self, region: RegionId, shard: ShardId, observed: Epoch) {
+        self.state().claimed.insert((region, shard), observed.next());
     }
 
     pub(crate) async fn write_fence(
@@ -201,21 +201,21 @@ impl Mutation {
             let checkpoint = store.mark(shard, &Mark::Checkpoint).await?;
             let committed = store.mark(shard, &Mark::Committed).await?;
             let marks = [(Mark::Checkpoint, checkpoint), (Mark::Committed, committed)];
-            self.memory().early.insert((region, shard), EarlyRead { tail, marks });
+            self.state().early.insert((region, shard), EarlyRead { tail, marks });
             // A correct claimant may be this slow too. Only the order of the steps is wrong.
-            let slow = Duration::from_millis(rand::rng().random_range(300..2_500));
-            sleep(slow).await;
+            let delay = Duration::from_millis(rand::rng().random_range(300..2_500));
+            sleep(delay).await;
         }
         store.write_fence(shard, epoch).await?;
         if self.mutant == Mutant::FenceNotMax {
-            self.memory().fences.insert(shard, epoch);
+            self.state().fences.insert(shard, epoch);
             // Replay the write later, as the network might.
             for _ in 0..3 {
                 let late = Duration::from_millis(rand::rng().random_range(500..15_000));
                 let this = Arc::clone(&self);
                 tokio::spawn(async move {
                     sleep(late).await;
-                    this.memory().fences.insert(shard, epoch);
+                    this.state().fences.insert(shard, epoch);
                 });
             }
         }
@@ -230,8 +230,8 @@ impl Mutation {
         from: Slot,
         limit: usize,
     ) -> Option<Vec<LogRow>> {
-        let memory = self.memory();
-        let early = memory.early.get(&(region, shard))?;
+        let state = self.state();
+        let early = state.early.get(&(region, shard))?;
         Some(early.tail.iter().filter(|row| row.at.slot >= from).take(limit).cloned().collect())
     }
 
@@ -242,8 +242,8 @@ impl Mutation {
         shard: ShardId,
         mark: &Mark,
     ) -> Option<Option<Position>> {
-        let memory = self.memory();
-        let early = memory.early.get(&(region, shard))?;
+        let state = self.state();
+        let early = state.early.get(&(region, shard))?;
         early.marks.iter().find(|(read, _)| read == mark).map(|(_, at)| *at)
     }
 
@@ -257,8 +257,8 @@ impl Mutation {
     ) -> Result<(), StoreError> {
         match self.mutant {
             Mutant::NoRewrite => {
-                let ours = self.memory().claimed.get(&(region, shard)).copied();
-                if ours.is_some_and(|ours| at.epoch < ours) {
+                let claimed = self.state().claimed.get(&(region, shard)).copied();
+                if claimed.is_some_and(|claimed| at.epoch < claimed) {
                     Ok(())
                 } else {
                     store.append(shard, at, frame).await
@@ -277,7 +277,7 @@ impl Mutation {
         frame: Bytes,
     ) -> Result<(), StoreError> {
         let durable = self
-            .memory()
+            .state()
             .durable
             .entry((shard, at.epoch))
             .or_insert_with(|| watch::Sender::new(0))
@@ -302,12 +302,12 @@ impl Mutation {
         epoch: Epoch,
         (nonce, start): (Nonce, Slot),
     ) -> Result<Cas, StoreError> {
-        self.memory().early.remove(&(region, shard));
+        self.state().early.remove(&(region, shard));
         if self.mutant == Mutant::SealNotConditional {
             // A correct claimant may be this slow too.
-            let slow = Duration::from_millis(rand::rng().random_range(0..4_000));
-            sleep(slow).await;
-            return self.store.seal_blindly(region, shard, epoch, start).await;
+            let delay = Duration::from_millis(rand::rng().random_range(0..4_000));
+            sleep(delay).await;
+            return self.store.seal_unchecked(region, shard, epoch, start).await;
         }
         store.seal(shard, epoch, nonce, start).await
     }

@@ -96,7 +96,7 @@ impl NodeResources {
         })
     }
 
-    fn open(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
+    fn lock_open_edges(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
         self.open_edges.lock()
     }
 
@@ -115,14 +115,14 @@ impl NodeResources {
     pub fn set_open(&self, node: &NodeId, is_open: bool) {
         if is_open && node.role == NodeRole::Edge {
             let url = self.edge_url(node);
-            self.open().insert(node.clone(), url);
+            self.lock_open_edges().insert(node.clone(), url);
         } else {
-            self.open().remove(node);
+            self.lock_open_edges().remove(node);
         }
     }
 
-    fn edges_open(&self) -> Vec<(RegionId, String)> {
-        self.open().iter().map(|(node, url)| (node.region, url.clone())).collect()
+    fn advertised_edges(&self) -> Vec<(RegionId, String)> {
+        self.lock_open_edges().iter().map(|(node, url)| (node.region, url.clone())).collect()
     }
 }
 
@@ -185,15 +185,15 @@ async fn assemble(
     let mut options = MeshOptions::new(node.clone(), identity, address(node), Arc::new(SimNet));
     let others = resources.world.nodes().into_iter().filter(|other| other != node);
     options.peers = others.map(|other| (other.clone(), address(&other))).collect();
-    options.admission.named = Some(resources.world.nodes().into_iter().collect());
-    options.world = resources.world.claim();
+    options.admission.allowlist = Some(resources.world.nodes().into_iter().collect());
+    options.world = resources.world.digests();
     options.seed = incarnation.seed;
     options.features = incarnation.features;
     let mesh = Mesh::start(options)?;
     let world = Arc::clone(&resources.world);
     let service = match node.role {
         NodeRole::Core => {
-            let consumers = Consumers::new().with(InboxNotifier::of_core());
+            let consumers = Consumers::new().with(InboxNotifier::factory());
             let options = CoreOptions::new(node.clone(), world, mesh.clone(), store, consumers);
             NodeService::Core(Core::start(options))
         }
@@ -203,7 +203,7 @@ async fn assemble(
             let public_url = format!("http://{}", listener.local_addr()?);
             resources.urls().insert(node.clone(), public_url.clone());
             let lookup = Arc::clone(resources);
-            let edges = Arc::new(move || lookup.edges_open());
+            let edges = Arc::new(move || lookup.advertised_edges());
             let context =
                 EdgeContext { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
             let options = EdgeOptions {
@@ -227,12 +227,12 @@ async fn assemble(
 /// Listens on the first port that is not held by a connection of an earlier process. In the
 /// simulated kernel, a half-closed connection holds its port forever.
 async fn listen(ip: IpAddr) -> io::Result<net::Listener> {
-    let mut last = io::ErrorKind::AddrInUse.into();
+    let mut last_error = io::ErrorKind::AddrInUse.into();
     for port in CLIENT_PORT..CLIENT_PORT + INCARNATIONS_MAX {
         match SimNet.listen(SocketAddr::new(ip, port)).await {
             Ok(listener) => return Ok(listener),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }

@@ -19,7 +19,7 @@ use crate::ledger::Ledger;
 pub const OBSERVE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Time allowed for a claim to finish if it started before its core was isolated.
-const SHUT_OUT_GRACE: Duration = Duration::from_secs(1);
+const ISOLATION_GRACE: Duration = Duration::from_secs(1);
 
 /// The durability class and zone of a conversation.
 pub type DurabilityScope = (Durability, ZoneId);
@@ -45,7 +45,7 @@ pub struct RegionOutage {
 /// An active fault that isolates a core or makes a node send false gossip.
 struct MembershipFault {
     /// The isolated core, or `None` for false gossip.
-    shut_out: Option<NodeId>,
+    isolated: Option<NodeId>,
     since: Duration,
 }
 
@@ -53,8 +53,8 @@ impl MembershipFault {
     /// Returns whether it is illegitimate for `node` to start a term now. A claim that was in
     /// progress when the core was isolated may still finish.
     fn forbids_takeover(&self, node: &NodeId, now: Duration) -> bool {
-        let applies = self.shut_out.as_ref().is_none_or(|shut_out| shut_out == node);
-        applies && now > self.since + SHUT_OUT_GRACE
+        let applies = self.isolated.as_ref().is_none_or(|isolated| isolated == node);
+        applies && now > self.since + ISOLATION_GRACE
     }
 }
 
@@ -72,7 +72,7 @@ pub struct Observer {
     pub illegitimate_takeovers: Vec<String>,
     membership_faults: Vec<MembershipFault>,
     /// The peak number of tasks on any node, and that node's name.
-    pub most_tasks: (usize, String),
+    pub peak_tasks: (usize, String),
 }
 
 impl Observer {
@@ -87,9 +87,9 @@ impl Observer {
         let at_risk = if is_drain { BTreeMap::new() } else { at_risk(cluster, ledger, region) };
         for ((class, _), (count, _)) in &at_risk {
             if *class == Durability::MultiRegion && *count > 0 {
-                let what =
+                let detail =
                     format!("{count} acknowledged multi-region messages exist in only one region");
-                ledger.record_violation("durability", millis(cluster.now()), what);
+                ledger.record_violation("durability", millis(cluster.now()), detail);
             }
         }
         self.outages.push(RegionOutage {
@@ -118,9 +118,9 @@ impl Observer {
     pub fn sample(&mut self, cluster: &Cluster) {
         let now_ms = millis(cluster.now());
         if let Some((tasks, node)) = cluster.most_tasks()
-            && tasks > self.most_tasks.0
+            && tasks > self.peak_tasks.0
         {
-            self.most_tasks = (tasks, node.to_string());
+            self.peak_tasks = (tasks, node.to_string());
         }
         self.count_terms(cluster);
         for outage in self.outages.iter_mut().filter(|outage| outage.to_ms.is_none()) {
@@ -155,17 +155,18 @@ impl Observer {
         }
     }
 
-    /// Records the start or end of a [`Fault::ShutOut`] or [`Fault::Liar`]. Ignores other faults.
-    pub fn membership_fault(&mut self, fault: &Fault, now: Duration, begins: bool) {
-        let shut_out = match fault {
-            Fault::ShutOut { node } => Some(node.clone()),
-            Fault::Liar { .. } => None,
+    /// Records the start or end of a [`Fault::Isolate`] or [`Fault::FalseGossip`]. Ignores other
+    /// faults.
+    pub fn record_membership_fault(&mut self, fault: &Fault, now: Duration, is_active: bool) {
+        let isolated = match fault {
+            Fault::Isolate { node } => Some(node.clone()),
+            Fault::FalseGossip { .. } => None,
             _ => return,
         };
-        if begins {
-            self.membership_faults.push(MembershipFault { shut_out, since: now });
+        if is_active {
+            self.membership_faults.push(MembershipFault { isolated, since: now });
         } else if let Some(n) =
-            self.membership_faults.iter().position(|one| one.shut_out == shut_out)
+            self.membership_faults.iter().position(|active| active.isolated == isolated)
         {
             self.membership_faults.remove(n);
         }
@@ -181,7 +182,7 @@ pub fn unserved(cluster: &Cluster) -> Vec<ShardId> {
 /// Returns the shards that still have changes to salvage.
 #[must_use]
 pub fn forked(cluster: &Cluster) -> Vec<ShardId> {
-    let of = |(_, _, core): (&NodeId, Mesh, Core)| {
+    let forked_shards = |(_, _, core): (&NodeId, Mesh, Core)| {
         let status = core.status();
         status
             .serving()
@@ -189,7 +190,7 @@ pub fn forked(cluster: &Cluster) -> Vec<ShardId> {
             .map(|shard| shard.shard)
             .collect::<Vec<_>>()
     };
-    cluster.cores().flat_map(of).collect()
+    cluster.cores().flat_map(forked_shards).collect()
 }
 
 /// Returns those of `shards` that no core serves in the regions selected by `include`.
@@ -208,14 +209,14 @@ fn without_owner(
 /// Describes the tasks that have panicked on cores.
 #[must_use]
 pub fn panicked(cluster: &Cluster) -> Vec<String> {
-    let of = |(node, _, core): (&NodeId, Mesh, Core)| {
+    let panicked_tasks = |(node, _, core): (&NodeId, Mesh, Core)| {
         core.status()
             .panicked
             .into_iter()
             .map(move |task| format!("{task} on {node}"))
             .collect::<Vec<_>>()
     };
-    cluster.cores().flat_map(of).collect()
+    cluster.cores().flat_map(panicked_tasks).collect()
 }
 
 /// Returns whether other regions have live cores and all of them have detected the outage.

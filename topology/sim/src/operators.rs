@@ -15,9 +15,9 @@ use crate::workload::SimConversation;
 /// Time for which an operator waits for a move. The move continues after the timeout.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Seed salt for moves of multi-region conversations.
-const MOVES: u64 = 0x30be_d0fe_d0fe_30be;
+const MOVES_SALT: u64 = 0x30be_d0fe_d0fe_30be;
 /// Seed salt for moves of single-region conversations.
-const REGION_MOVES: u64 = 0xd0fe_30be_30be_d0fe;
+const REGION_MOVES_SALT: u64 = 0xd0fe_30be_30be_d0fe;
 
 /// Moves the conversations of one durability class.
 pub struct Operators {
@@ -38,9 +38,9 @@ impl Operators {
         seed: u64,
         origin: Duration,
     ) -> Self {
-        let (rng, moves_per_s) = match class {
-            Durability::MultiRegion => (MOVES, scenario.load.moves_per_s),
-            Durability::Region => (REGION_MOVES, scenario.load.region_moves_per_s),
+        let (salt, moves_per_s) = match class {
+            Durability::MultiRegion => (MOVES_SALT, scenario.load.moves_per_s),
+            Durability::Region => (REGION_MOVES_SALT, scenario.load.region_moves_per_s),
         };
         let movable =
             conversations.iter().filter(|conversation| conversation.id.shard.durability == class);
@@ -48,7 +48,7 @@ impl Operators {
             scenario.world.zone(conversation.id.shard.zone).map(|zone| zone.regions.clone())
         };
         let mut operators = Self {
-            rng: SmallRng::seed_from_u64(seed ^ rng),
+            rng: SmallRng::seed_from_u64(seed ^ salt),
             conversations: movable
                 .filter_map(|conversation| Some((conversation.id, regions(conversation)?)))
                 .collect(),
@@ -80,14 +80,15 @@ impl Operators {
         let conversation = self.index(self.conversations.len());
         let (id, regions) = self.conversations[conversation].clone();
         let to = regions[self.index(regions.len())];
-        let drawn = self.rng.random_range(0..u32::MAX);
+        let random = self.rng.random_range(0..u32::MAX);
         let cores: Vec<_> =
             cluster.cores().filter(|(node, ..)| regions.contains(&node.region)).collect();
-        let Some(at) = usize::try_from(drawn).ok().and_then(|drawn| drawn.checked_rem(cores.len()))
+        let Some(index) =
+            usize::try_from(random).ok().and_then(|random| random.checked_rem(cores.len()))
         else {
             return;
         };
-        let (node, core) = (cores[at].0.clone(), cores[at].2.clone());
+        let (node, core) = (cores[index].0.clone(), cores[index].2.clone());
         drop(cores);
         cluster.fabric.add_to_hash(
             format!("{} {id} to {} by {node}", cluster.now().as_micros(), to.0).as_bytes(),

@@ -6,7 +6,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
 /// Maximum number of panics recorded per run.
-const KEPT_MAX: usize = 20;
+const RECORDED_MAX: usize = 20;
 
 thread_local! {
     static RECORDING: Cell<bool> = const { Cell::new(false) };
@@ -19,18 +19,18 @@ static HOOK: Once = Once::new();
 ///
 /// # Errors
 /// Returns the error of `work`, or the panic messages if `work` itself panics.
-pub fn caught<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub fn capture<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
     HOOK.call_once(|| {
-        let others = panic::take_hook();
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if RECORDING.get() {
                 PANICS.with_borrow_mut(|recorded| {
-                    if recorded.len() < KEPT_MAX {
+                    if recorded.len() < RECORDED_MAX {
                         recorded.push(info.to_string().replace('\n', " "));
                     }
                 });
             } else {
-                others(info);
+                previous_hook(info);
             }
         }));
     });

@@ -19,7 +19,7 @@ use wire::{Durability, RegionId};
 
 use crate::cluster::Cluster;
 use crate::draw;
-use crate::fault::{Fault, Planned};
+use crate::fault::{Fault, ScheduledFault};
 use crate::hooks;
 use crate::inject::Injector;
 use crate::ledger::Ledger;
@@ -87,7 +87,7 @@ pub fn run(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome>
 /// registries and call sites once per process, using the first thread's randomness. Without a
 /// warm-up, the first run of a process would differ from later ones.
 fn warm_up() -> Scenario {
-    let mut scenario = draw::draw(&draw::explored(), 0);
+    let mut scenario = draw::draw(&draw::small_world(), 0);
     scenario.load_ms = 3_000;
     scenario.quiet_ms = 1_000;
     scenario.faults.clear();
@@ -102,21 +102,21 @@ fn run_in_fresh_thread(scenario: &Scenario, options: &RunOptions) -> anyhow::Res
     let simulate = move || {
         hooks::begin(options.seed);
         hooks::set_clocks(Duration::from_secs(1), crate::machine::EPOCH);
-        let outcome = panics::caught(|| simulate(&scenario, &options));
+        let outcome = panics::capture(|| simulate(&scenario, &options));
         hooks::end();
         outcome
     };
     let thread =
         thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate)?;
-    let (mut seen, mut since) = (0, Instant::now());
+    let (mut last_progress, mut since) = (0, Instant::now());
     while !thread.is_finished() {
         thread::park_timeout(THREAD_POLL_INTERVAL);
         let now = progress.load(Ordering::Relaxed);
-        if now != seen {
-            (seen, since) = (now, Instant::now());
+        if now != last_progress {
+            (last_progress, since) = (now, Instant::now());
         } else if since.elapsed() > STALL_TIMEOUT {
             // A thread cannot be killed, so it keeps spinning until the process exits.
-            bail!("virtual time stalled at {seen} ms: a task never yields");
+            bail!("virtual time stalled at {last_progress} ms: a task never yields");
         }
     }
     thread.join().unwrap_or_else(|_| bail!("the simulation thread panicked"))
@@ -170,7 +170,7 @@ impl<'a> Run<'a> {
                 .clients(region.id)
                 .and_then(|machine| machine.handle())
                 .context("clients")?;
-            let _inside = handle.enter();
+            let _guard = handle.enter();
             let workload = Workload::new(
                 region.id,
                 &cluster.resources,
@@ -218,14 +218,14 @@ impl<'a> Run<'a> {
         let origin = self.cluster.now();
         self.ledger.set_origin(millis(origin));
         self.phase.send_replace(Phase::Load);
-        let spans = self.load(&conversations, origin)?;
+        let spans = self.run_load(&conversations, origin)?;
         self.phase.send_replace(Phase::Quiesce);
         self.converge()?;
         self.read_all(&population, &conversations)?;
         // Every observer must also have received all messages that the histories contain.
         self.converge()?;
         self.check_presence()?;
-        self.judge(VerdictInputs {
+        self.evaluate(VerdictInputs {
             population: &population,
             conversations: &conversations,
             invitations: &invitations,
@@ -266,18 +266,18 @@ impl<'a> Run<'a> {
 
     fn wait_until(
         &mut self,
-        what: &str,
-        within: Duration,
+        description: &str,
+        timeout: Duration,
         condition: impl Fn(&mut Self) -> bool,
     ) -> anyhow::Result<()> {
-        if !self.poll_until(within, condition)? {
+        if !self.poll_until(timeout, condition)? {
             let entries = self.ledger.timeline.entries();
             let last =
                 entries.iter().rev().take(20).map(|entry| format!("{} {}", entry.who, entry.what));
             let last: Vec<String> = last.collect();
             bail!(
-                "timed out after {} s waiting until {what}; last events: {}",
-                within.as_secs(),
+                "timed out after {} s waiting until {description}; last events: {}",
+                timeout.as_secs(),
                 last.join("; ")
             );
         }
@@ -286,10 +286,10 @@ impl<'a> Run<'a> {
 
     fn poll_until(
         &mut self,
-        within: Duration,
+        timeout: Duration,
         condition: impl Fn(&mut Self) -> bool,
     ) -> anyhow::Result<bool> {
-        let end = self.cluster.now() + within;
+        let end = self.cluster.now() + timeout;
         let mut sample = self.cluster.now();
         while self.cluster.now() < end {
             self.step()?;
@@ -304,7 +304,7 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the load and the faults. Returns each fault with its start and end time.
-    fn load(
+    fn run_load(
         &mut self,
         conversations: &[SimConversation],
         origin: Duration,
@@ -319,8 +319,8 @@ impl<'a> Run<'a> {
         let mut second = origin;
         while self.cluster.now() < end {
             while plan.first().is_some_and(|next| next.at <= self.cluster.now()) {
-                let FaultEvent { fault, begins, .. } = plan.remove(0);
-                self.apply_fault_event(&fault, begins, &mut spans)?;
+                let FaultEvent { fault, is_start, .. } = plan.remove(0);
+                self.apply_fault_event(&fault, is_start, &mut spans)?;
             }
             if self.cluster.now() < quiet_start {
                 operators
@@ -330,7 +330,7 @@ impl<'a> Run<'a> {
             self.step()?;
             if self.cluster.now() >= second + Duration::from_secs(1) {
                 second += Duration::from_secs(1);
-                self.observer.waiting.push(self.ledger.waiting() as u64);
+                self.observer.waiting.push(self.ledger.unacked_count() as u64);
             }
         }
         // A rolling restart or an admin command may outlast the quiet period.
@@ -341,49 +341,49 @@ impl<'a> Run<'a> {
     fn apply_fault_event(
         &mut self,
         fault: &Fault,
-        begins: bool,
+        is_start: bool,
         spans: &mut Vec<(Fault, Duration, Duration)>,
     ) -> anyhow::Result<()> {
         let now = self.cluster.now();
         let description = fault.describe(&self.scenario.world);
         self.cluster
             .fabric
-            .add_to_hash(format!("{} {begins} {description}", now.as_micros()).as_bytes());
+            .add_to_hash(format!("{} {is_start} {description}", now.as_micros()).as_bytes());
         self.ledger
             .timeline
-            .add("simulator", if begins { description } else { format!("end: {description}") });
+            .add("simulator", if is_start { description } else { format!("end: {description}") });
         if let Fault::LoseRegion { region } | Fault::DrainRegion { region } = fault {
-            if begins {
+            if is_start {
                 let is_drain = matches!(fault, Fault::DrainRegion { .. });
                 self.observer.begin_outage(&self.cluster, &self.ledger, *region, is_drain);
             } else {
                 self.observer.end_outage(now, *region);
             }
         }
-        self.observer.membership_fault(fault, now, begins);
-        if begins {
+        self.observer.record_membership_fault(fault, now, is_start);
+        if is_start {
             spans.push((fault.clone(), now, now));
             return self.injector.begin(&mut self.cluster, fault);
         }
-        if let Some(span) = spans.iter_mut().rev().find(|(began, _, _)| began == fault) {
+        if let Some(span) = spans.iter_mut().rev().find(|(active, _, _)| active == fault) {
             span.2 = now;
         }
         self.injector.end(&mut self.cluster, fault)
     }
 
     fn converge(&mut self) -> anyhow::Result<()> {
-        let within = Duration::from_millis(self.scenario.converge_ms);
+        let timeout = Duration::from_millis(self.scenario.converge_ms);
         let has_converged = |run: &mut Self| {
-            run.ledger.waiting() == 0
-                && run.ledger.behind().is_empty()
+            run.ledger.unacked_count() == 0
+                && run.ledger.lagging_observers().is_empty()
                 && observe::unserved(&run.cluster).is_empty()
                 && observe::forked(&run.cluster).is_empty()
         };
-        if self.poll_until(within, has_converged)? {
+        if self.poll_until(timeout, has_converged)? {
             return Ok(());
         }
         let mut reasons = self.ledger.unacknowledged();
-        reasons.extend(self.ledger.behind());
+        reasons.extend(self.ledger.lagging_observers());
         reasons.extend(
             observe::unserved(&self.cluster).iter().map(|shard| format!("no core serves {shard}")),
         );
@@ -392,16 +392,17 @@ impl<'a> Run<'a> {
                 .iter()
                 .map(|shard| format!("{shard} still has changes to salvage")),
         );
-        let what = format!("{} s after the load: {}", within.as_secs(), reasons.join("; "));
-        self.ledger.record_violation("not-converged", millis(self.cluster.now()), what);
+        let detail = format!("{} s after the load: {}", timeout.as_secs(), reasons.join("; "));
+        self.ledger.record_violation("not-converged", millis(self.cluster.now()), detail);
         Ok(())
     }
 
-    fn judge(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
+    fn evaluate(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
         let VerdictInputs { population, conversations, invitations, spans, origin } = verdict;
-        let (logs, frames) = verdict::logs(&mut self.cluster, &self.scenario.world, conversations)?;
+        let (logs, frames) =
+            verdict::read_logs(&mut self.cluster, &self.scenario.world, conversations)?;
         self.hash_client_view();
-        Ok(verdict::judge(&Evidence {
+        Ok(verdict::evaluate(&Evidence {
             scenario: self.scenario,
             seed: self.options.seed,
             cluster: &self.cluster,
@@ -434,14 +435,14 @@ struct VerdictInputs<'a> {
 
 struct FaultEvent {
     at: Duration,
-    begins: bool,
+    is_start: bool,
     fault: Fault,
 }
 
 /// Returns the start and end events of the faults in order. All faults end by the quiet period.
-fn schedule(faults: &[Planned], origin: Duration, quiet_start: Duration) -> Vec<FaultEvent> {
+fn schedule(faults: &[ScheduledFault], origin: Duration, quiet_start: Duration) -> Vec<FaultEvent> {
     let mut schedule = Vec::new();
-    for Planned { at_ms, for_ms, fault } in faults {
+    for ScheduledFault { at_ms, for_ms, fault } in faults {
         let at = origin + Duration::from_millis(*at_ms);
         if at >= quiet_start {
             continue;
@@ -449,9 +450,9 @@ fn schedule(faults: &[Planned], origin: Duration, quiet_start: Duration) -> Vec<
         let end = for_ms
             .map_or(quiet_start, |for_ms| at + Duration::from_millis(for_ms))
             .min(quiet_start);
-        schedule.push(FaultEvent { at, begins: true, fault: fault.clone() });
-        schedule.push(FaultEvent { at: end, begins: false, fault: fault.clone() });
+        schedule.push(FaultEvent { at, is_start: true, fault: fault.clone() });
+        schedule.push(FaultEvent { at: end, is_start: false, fault: fault.clone() });
     }
-    schedule.sort_by_key(|next| (next.at, next.begins));
+    schedule.sort_by_key(|next| (next.at, next.is_start));
     schedule
 }

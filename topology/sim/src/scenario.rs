@@ -10,7 +10,7 @@ use std::time::Duration;
 use topology::World;
 use topology::world::{Fence, Zone};
 
-use crate::fault::{Fault, Planned};
+use crate::fault::{Fault, ScheduledFault};
 
 /// The world, load and faults of a simulation.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ pub struct Scenario {
     pub tick_ms: u64,
     pub load: Load,
     /// The faults, in any order.
-    pub faults: Vec<Planned>,
+    pub faults: Vec<ScheduledFault>,
 }
 
 /// Returns a copy of `world` with this fence mode in every zone.
@@ -55,7 +55,7 @@ pub fn with_max_rpo(world: &World, max_rpo: Option<Duration>) -> World {
 
 /// Returns a copy of `world` with this log retention in every zone.
 #[must_use]
-pub fn with_log_kept(world: &World, log_kept: Duration) -> World {
+pub fn with_log_retention(world: &World, log_kept: Duration) -> World {
     with_zones(world, |zone| zone.log_kept = log_kept)
 }
 
@@ -111,7 +111,7 @@ impl Scenario {
     pub fn is_upgrade(&self) -> bool {
         self.faults
             .iter()
-            .any(|planned| matches!(planned.fault, Fault::RollingRestart { older: true }))
+            .any(|planned| matches!(planned.fault, Fault::RollingRestart { is_upgrade: true }))
     }
 
     /// Returns whether a region may be failed over, manually or automatically.

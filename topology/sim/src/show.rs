@@ -26,8 +26,9 @@ pub(crate) fn error(error: &anyhow::Error) {
 }
 
 fn bar(length: Option<u64>, template: &str, quiet: bool) -> ProgressBar {
-    let shown = !quiet && io::stderr().is_terminal();
-    let target = if shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+    let is_visible = !quiet && io::stderr().is_terminal();
+    let target =
+        if is_visible { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let bar = ProgressBar::with_draw_target(length, target);
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
@@ -82,9 +83,9 @@ pub(crate) fn result(
     command: &dyn Fn(u64) -> String,
 ) {
     bar.inc(1);
-    let Tally { seeds, broken, acked, takeovers, .. } = tally;
+    let Tally { seeds, failed, acked, takeovers, .. } = tally;
     bar.set_message(format!(
-        "{seeds} seeds, {broken} failed, {acked} messages, {takeovers} takeovers, {:.0} \
+        "{seeds} seeds, {failed} failed, {acked} messages, {takeovers} takeovers, {:.0} \
          virtual s per CPU s",
         tally.speed()
     ));
@@ -99,12 +100,12 @@ pub(crate) fn result(
 /// Prints the summary of many runs.
 pub(crate) fn tally(tally: &Tally, bar: &ProgressBar, json: bool) {
     bar.finish_and_clear();
-    let Tally { seeds, broken, virtual_ms, cpu_ms, acked, takeovers } = tally;
+    let Tally { seeds, failed, virtual_ms, cpu_ms, acked, takeovers } = tally;
     if !json {
-        let verdict = if *broken == 0 {
+        let verdict = if *failed == 0 {
             "all invariants held".to_owned()
         } else {
-            format!("{broken} FAILED")
+            format!("{failed} FAILED")
         };
         line(format_args!(
             "{seeds} seeds: {verdict}; {:.0} virtual s in {:.0} CPU s ({:.0}x), {acked} \
@@ -178,8 +179,11 @@ fn failure(outcome: &Outcome, command: &str) {
         "FAILED: {} seed {}: {} at {} ms: {}",
         outcome.scenario, outcome.seed, first.invariant, first.at_ms, first.what
     ));
-    for more in outcome.broken.iter().skip(1).take(4) {
-        line(format_args!("  and {} at {} ms: {}", more.invariant, more.at_ms, more.what));
+    for violation in outcome.broken.iter().skip(1).take(4) {
+        line(format_args!(
+            "  and {} at {} ms: {}",
+            violation.invariant, violation.at_ms, violation.what
+        ));
     }
     let until = outcome.timeline.partition_point(|entry| entry.at_ms <= first.at_ms);
     line(format_args!("  preceding events:"));
@@ -191,10 +195,10 @@ fn failure(outcome: &Outcome, command: &str) {
 
 /// Prints the events of the run, or only those that contain `about`.
 pub(crate) fn timeline(outcome: &Outcome, about: Option<&str>) {
-    let wanted = |entry: &&Entry| {
+    let is_match = |entry: &&Entry| {
         about.is_none_or(|about| entry.who.contains(about) || entry.what.contains(about))
     };
-    outcome.timeline.iter().filter(wanted).for_each(event);
+    outcome.timeline.iter().filter(is_match).for_each(event);
 }
 
 fn event(entry: &Entry) {

@@ -19,7 +19,7 @@ use crate::outcome::Entry;
 /// Maximum number of entries without `verbose`. The oldest are dropped first.
 const LINES_MAX: usize = 4_000;
 /// Maximum number of entries with `verbose`.
-const ALL_LINES_MAX: usize = 400_000;
+const VERBOSE_LINES_MAX: usize = 400_000;
 
 thread_local! {
     static CURRENT_MACHINE: RefCell<String> = const { RefCell::new(String::new()) };
@@ -27,9 +27,9 @@ thread_local! {
 
 /// Attributes subsequent log lines to the named machine.
 pub fn enter(name: &str) {
-    CURRENT_MACHINE.with_borrow_mut(|who| {
-        who.clear();
-        who.push_str(name);
+    CURRENT_MACHINE.with_borrow_mut(|source| {
+        source.clear();
+        source.push_str(name);
     });
 }
 
@@ -76,20 +76,20 @@ impl Timeline {
     }
 
     /// Adds an event at the current time.
-    pub fn add(&self, who: impl Into<String>, what: impl Into<String>) {
+    pub fn add(&self, source: impl Into<String>, text: impl Into<String>) {
         let mut inner = self.lock();
         let at_ms = inner.now_ms.saturating_sub(inner.origin_ms);
-        let limit = if inner.verbose { ALL_LINES_MAX } else { LINES_MAX };
+        let limit = if inner.verbose { VERBOSE_LINES_MAX } else { LINES_MAX };
         if inner.lines.len() >= limit {
             inner.lines.pop_front();
         }
-        inner.lines.push_back(Entry { at_ms, who: who.into(), what: what.into() });
+        inner.lines.push_back(Entry { at_ms, who: source.into(), what: text.into() });
     }
 
     /// Adds an event only if `verbose` is set.
-    pub fn detail(&self, who: &str, what: impl FnOnce() -> String) {
+    pub fn detail(&self, source: &str, text: impl FnOnce() -> String) {
         if self.lock().verbose {
-            self.add(who, what());
+            self.add(source, text());
         }
     }
 
@@ -126,8 +126,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
             text.fields.push_str(" of ");
             text.fields.push_str(&shard);
         }
-        let who = CURRENT_MACHINE.with_borrow(String::clone);
-        self.add(who, text.message + &text.fields);
+        let source = CURRENT_MACHINE.with_borrow(String::clone);
+        self.add(source, text.message + &text.fields);
     }
 }
 

@@ -76,14 +76,14 @@ pub struct Evidence<'a> {
 ///
 /// # Errors
 /// Fails if the replicas' machine is not running.
-pub fn logs(
+pub fn read_logs(
     cluster: &mut Cluster,
     world: &World,
     conversations: &[SimConversation],
 ) -> anyhow::Result<(Logs, Frames)> {
     let end = cluster.now() + READ_LOGS_TIMEOUT;
     loop {
-        let (logs, frames) = logs_now(cluster, world, conversations)?;
+        let (logs, frames) = read_logs_once(cluster, world, conversations)?;
         if cluster.now() >= end || durable::check(&frames, &logs, &cluster.store, world).is_empty()
         {
             return Ok((logs, frames));
@@ -103,7 +103,7 @@ fn possible_shards(world: &World, conversation: &SimConversation) -> Vec<ShardId
     regions.into_iter().map(|home| ShardId { home, ..original }).collect()
 }
 
-fn logs_now(
+fn read_logs_once(
     cluster: &mut Cluster,
     world: &World,
     conversations: &[SimConversation],
@@ -145,22 +145,23 @@ fn logs_now(
 
 /// Checks all invariants and returns the outcome, which lists the violations.
 #[must_use]
-pub fn judge(evidence: &Evidence<'_>) -> Outcome {
+pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
     let now_ms = millis(evidence.cluster.now());
-    let broken =
-        |invariant: &str, what: String| evidence.ledger.record_violation(invariant, now_ms, what);
+    let broken = |invariant: &str, detail: String| {
+        evidence.ledger.record_violation(invariant, now_ms, detail)
+    };
     for conversation in evidence.conversations {
         if !evidence.logs.contains_key(&conversation.id) {
             broken("unreadable", format!("the log of {} could not be read", conversation.id));
         }
     }
     for log in evidence.logs.values() {
-        check_contiguous(log).into_iter().for_each(|what| broken("dense", what));
+        check_contiguous(log).into_iter().for_each(|detail| broken("dense", detail));
     }
     let renames = evidence.ledger.renames();
     for (id, log) in evidence.logs {
         let renamed = renames.get(id).cloned().unwrap_or_default();
-        agreements::check(log, &renamed).into_iter().for_each(|what| broken("agreed", what));
+        agreements::check(log, &renamed).into_iter().for_each(|detail| broken("agreed", detail));
     }
     let latest = machine::EPOCH.saturating_add(evidence.cluster.now()) + FUTURE_MAX;
     for change in evidence
@@ -186,13 +187,13 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
         broken("unreadable", format!("the log of {} could not be read", conversation.id.shard));
     }
     let world = &evidence.scenario.world;
-    for (invariant, what) in
+    for (invariant, detail) in
         durable::check(evidence.frames, evidence.logs, &evidence.cluster.store, world)
     {
-        broken(invariant, what);
+        broken(invariant, detail);
     }
-    check_permissions(evidence).into_iter().for_each(|what| broken("seen-by-a-stranger", what));
-    check_residency(evidence).into_iter().for_each(|what| broken("residency", what));
+    check_permissions(evidence).into_iter().for_each(|detail| broken("seen-by-a-stranger", detail));
+    check_residency(evidence).into_iter().for_each(|detail| broken("residency", detail));
     for panic in panics::recorded().into_iter().chain(panicked(evidence.cluster)) {
         broken("panic", panic);
     }
@@ -202,9 +203,9 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
             .observer
             .illegitimate_takeovers
             .iter()
-            .for_each(|what| broken("usurped", what.clone()));
+            .for_each(|detail| broken("usurped", detail.clone()));
     }
-    let (tasks, node) = &evidence.observer.most_tasks;
+    let (tasks, node) = &evidence.observer.peak_tasks;
     if *tasks > TASKS_MAX {
         broken("unbounded", format!("{tasks} concurrent tasks on {node}"));
     }
@@ -254,7 +255,7 @@ fn check_permissions(evidence: &Evidence<'_>) -> Vec<String> {
             continue;
         }
         // A member may read the history from before they joined.
-        if !evidence.invitations.any(&user, conversation, 0..=at_ms)
+        if !evidence.invitations.was_invited(&user, conversation, 0..=at_ms)
             || !joins_after(log, &user, ver)
         {
             violations.push(format!("{user} received ver {ver} of {conversation} as a non-member"));
@@ -297,7 +298,7 @@ fn check_residency(evidence: &Evidence<'_>) -> Vec<String> {
         let Some(zone) = world.zone(tenant.zone) else { continue };
         let needle = marker(world, &tenant.id);
         for region in world.regions.iter().filter(|region| !zone.regions.contains(&region.id)) {
-            if evidence.cluster.store.holds(region.id, needle.as_bytes()) {
+            if evidence.cluster.store.contains_bytes(region.id, needle.as_bytes()) {
                 outside.push(format!("data of zone {} is stored in {}", zone.name, region.name));
             }
         }

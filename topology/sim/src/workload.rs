@@ -72,7 +72,7 @@ pub struct Workload {
     /// Interval in milliseconds at which each client reconnects, or `None` to stay connected.
     pub flap: watch::Receiver<Option<u64>>,
     resources: Arc<NodeResources>,
-    began: Instant,
+    started: Instant,
 }
 
 impl Workload {
@@ -93,14 +93,14 @@ impl Workload {
             phase,
             flap,
             resources: Arc::clone(resources),
-            began: Instant::now(),
+            started: Instant::now(),
         }
     }
 
     /// Returns the virtual milliseconds since the start of the run.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        millis(self.began.elapsed())
+        millis(self.started.elapsed())
     }
 
     /// Returns the URLs of the edges that may serve this tenant, nearest region first.
@@ -110,13 +110,13 @@ impl Workload {
             return Vec::new();
         };
         let serving: Vec<RegionId> = self.world.regions.iter().map(|region| region.id).collect();
-        let mut near = self.world.nearest_first(self.region, &serving);
-        near.retain(|region| self.world.edge_serves(*region, zone) == ServeDecision::Yes);
+        let mut regions = self.world.nearest_first(self.region, &serving);
+        regions.retain(|region| self.world.edge_serves(*region, zone) == ServeDecision::Yes);
         // Prefer regions inside the zone.
-        near.sort_by_key(|region| {
+        regions.sort_by_key(|region| {
             !self.world.zone(zone).is_some_and(|zone| zone.regions.contains(region))
         });
-        let nodes = near
+        let nodes = regions
             .iter()
             .filter_map(|region| self.world.region(*region))
             .flat_map(|region| region.nodes());
@@ -136,8 +136,8 @@ impl Workload {
         let (workload, tenant, rotation) = (self.clone(), tenant.clone(), Arc::clone(rotation));
         Arc::new(move || {
             let mut edges = workload.edges(&tenant);
-            let by = rotation.load(Ordering::Relaxed) % edges.len().max(1);
-            edges.rotate_left(by);
+            let offset = rotation.load(Ordering::Relaxed) % edges.len().max(1);
+            edges.rotate_left(offset);
             std::future::ready(edges)
         })
     }
@@ -180,10 +180,10 @@ impl Workload {
         Http::new(&self.options(tenant, user, &Arc::default(), seed))
     }
 
-    /// Waits until the run reaches `wanted` or a later phase.
-    pub async fn wait_for(&self, wanted: Phase) {
+    /// Waits until the run reaches `target` or a later phase.
+    pub async fn wait_for(&self, target: Phase) {
         // This cannot fail, because the run that holds the sender outlives its clients.
-        let _ = self.phase.clone().wait_for(|phase| *phase >= wanted).await;
+        let _ = self.phase.clone().wait_for(|phase| *phase >= target).await;
     }
 }
 

@@ -13,7 +13,7 @@ use hearth_sim::draw;
 use hearth_sim::mutant::{Mutant, SEEDS_MAX};
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::shipped;
-use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_kept};
+use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_retention};
 use topology::World;
 use topology::world::Fence;
 
@@ -22,13 +22,13 @@ use topology::world::Fence;
 fn every_mutant_is_detected() {
     let mut undetected = Vec::new();
     for &mutant in Mutant::value_variants() {
-        Mutant::arm(Some(mutant)).unwrap();
-        match caught(mutant) {
+        Mutant::enable(Some(mutant)).unwrap();
+        match detect(mutant) {
             Some(output) => println!("{mutant}: {output}"),
             None => undetected.push(mutant.to_string()),
         }
     }
-    Mutant::arm(None).unwrap();
+    Mutant::enable(None).unwrap();
     assert!(
         undetected.is_empty(),
         "not detected by any seed from 1 to {SEEDS_MAX}: {}",
@@ -58,32 +58,33 @@ fn last_caught_by(mutant: Mutant) -> u64 {
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }
 
-fn explored(scenario: &str) -> Scenario {
-    let world = |_: &str| Ok(World::clone(&draw::explored()));
+fn in_small_world(scenario: &str) -> Scenario {
+    let world = |_: &str| Ok(World::clone(&draw::small_world()));
     Scenario::parse(scenario, &world).unwrap()
 }
 
-fn caught(mutant: Mutant) -> Option<String> {
+fn detect(mutant: Mutant) -> Option<String> {
     let scenario_of = move |seed| {
         let scenario = match mutant {
             // Only zones with timed leases exercise this mutant.
             Mutant::LeaseNotWaitedFor => {
-                let drawn = draw::of_seed(seed);
+                let drawn = draw::from_seed(seed);
                 Scenario { world: Arc::new(with_fence(&drawn.world, Fence::Lease)), ..drawn }
             }
             Mutant::TrimsWhatIsRead => {
-                let world =
-                    |_: &str| Ok(with_log_kept(&draw::explored(), Duration::from_millis(300)));
+                let world = |_: &str| {
+                    Ok(with_log_retention(&draw::small_world(), Duration::from_millis(300)))
+                };
                 Scenario::parse(include_str!("slow-rows.toml"), &world).unwrap()
             }
-            Mutant::CursorMovesBack => explored(include_str!("old-pages.toml")),
-            Mutant::NoRewrite => explored(include_str!("torn-tails.toml")),
-            Mutant::SealNotConditional => explored(include_str!("slow-claims.toml")),
+            Mutant::CursorMovesBack => in_small_world(include_str!("old-pages.toml")),
+            Mutant::NoRewrite => in_small_world(include_str!("torn-tails.toml")),
+            Mutant::SealNotConditional => in_small_world(include_str!("slow-claims.toml")),
             Mutant::EditOvertakesDelete | Mutant::ReactionCountedTwice => {
-                explored(include_str!("second-thoughts.toml"))
+                in_small_world(include_str!("second-thoughts.toml"))
             }
             Mutant::GhostsStay => {
-                let world = |_: &str| Ok(with_edges(&draw::explored(), 2));
+                let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()
             }
             // Few random scenarios trigger these mutants.
@@ -92,7 +93,7 @@ fn caught(mutant: Mutant) -> Option<String> {
             Mutant::OwnClockIsEnough => shipped("wrong-clock").unwrap(),
             Mutant::LiarIsBelieved => shipped("liar").unwrap(),
             Mutant::HereIsEverywhere => shipped("moving-out-of-a-lost-region").unwrap(),
-            _ => draw::of_seed(seed),
+            _ => draw::from_seed(seed),
         };
         (scenario, RunOptions { seed, mutant: Some(mutant), ..RunOptions::default() })
     };
@@ -100,7 +101,7 @@ fn caught(mutant: Mutant) -> Option<String> {
     let mut seeds = [first].into_iter().chain((1..=SEEDS_MAX).filter(|seed| *seed != first));
     seeds.find_map(|seed| {
         let (scenario, options) = scenario_of(seed);
-        let broken = run(&scenario, &options).ok()?.broken.into_iter().next()?;
-        Some(format!("seed {seed} violates {}: {}", broken.invariant, broken.what))
+        let violation = run(&scenario, &options).ok()?.broken.into_iter().next()?;
+        Some(format!("seed {seed} violates {}: {}", violation.invariant, violation.what))
     })
 }

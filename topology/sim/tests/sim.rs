@@ -16,7 +16,7 @@ use hearth_sim::fault::Fault;
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::{SHIPPED, shipped};
-use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_kept, with_max_rpo};
+use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_retention, with_max_rpo};
 use hearth_sim::{draw, report};
 use topology::world::Fence;
 
@@ -81,13 +81,13 @@ const REGRESSIONS_MOVES: &[(u64, &str)] = &[
 /// Duration of the exploration in minutes, unless `HEARTH_SIM_MINUTES` is set.
 const DEFAULT_MINUTES: f64 = 1.0;
 /// A log retention that is longer than any run, so that nothing is trimmed.
-const LOG_KEPT: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+const LOG_RETENTION: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Seeds for the failover and failback test.
-const FAILED_OVER: RangeInclusive<u64> = 2..=9;
+const FAILOVER_SEEDS: RangeInclusive<u64> = 2..=9;
 /// The fixed seeds that every test run explores.
-const EXPLORED: RangeInclusive<u64> = 1..=40;
+const FIXED_SEEDS: RangeInclusive<u64> = 1..=40;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
-const RELAYED: RangeInclusive<u64> = 100..=107;
+const RELAY_SEEDS: RangeInclusive<u64> = 100..=107;
 /// Regression seeds: the edges of a region disagreed on which of them was the presence hub.
 const TWO_HUBS: [u64; 2] = [6, 23];
 /// Regression seed: a relayed change overtook the owner's response to a watch, and a waiting `sync`
@@ -103,7 +103,7 @@ const REBUILT_TAIL: u64 = 28_000_552;
 /// received.
 const STALE_OWNER: u64 = 31_002_087;
 
-fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
+fn run_seed(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
 }
 
@@ -131,7 +131,7 @@ fn a_seed_reproduces_the_same_run_in_two_processes() {
 
 #[test]
 fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
-    let scenario_of = |seed| (draw::of_seed(seed), RunOptions { seed, ..RunOptions::default() });
+    let scenario_of = |seed| (draw::from_seed(seed), RunOptions { seed, ..RunOptions::default() });
     let mut hashes: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
     let seeds = [21, 22, 21, 23, 22, 22, 23, 21].into_iter();
     let tally = explore::explore(seeds, 4, None, scenario_of, |(seed, result), _| {
@@ -144,36 +144,37 @@ fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
 
 #[test]
 fn regression_seeds_pass() {
-    for (seed, found) in REGRESSIONS_PLAIN {
-        println!("seed {seed}: {found}");
-        assert_passed(&run_of(&draw::plain(*seed), *seed));
+    for (seed, bug) in REGRESSIONS_PLAIN {
+        println!("seed {seed}: {bug}");
+        assert_passed(&run_seed(&draw::base_from_seed(*seed), *seed));
     }
-    for (seed, found) in REGRESSIONS_SCENES {
-        println!("seed {seed}: {found}");
-        let drawn =
-            without_failovers(without_region_moves(without_later_variations(draw::of_seed(*seed))));
+    for (seed, bug) in REGRESSIONS_SCENES {
+        println!("seed {seed}: {bug}");
+        let drawn = without_failovers(without_region_moves(without_later_variations(
+            draw::from_seed(*seed),
+        )));
         let world = Arc::new(with_fence(&drawn.world, Fence::Read));
-        assert_passed(&run_of(&Scenario { world, ..drawn }, *seed));
+        assert_passed(&run_seed(&Scenario { world, ..drawn }, *seed));
     }
-    for (seed, found) in REGRESSIONS_TIMED_LEASES {
-        println!("seed {seed}: {found}");
-        assert_passed(&run_of(
-            &without_failovers(without_region_moves(without_later_variations(draw::of_seed(
+    for (seed, bug) in REGRESSIONS_TIMED_LEASES {
+        println!("seed {seed}: {bug}");
+        assert_passed(&run_seed(
+            &without_failovers(without_region_moves(without_later_variations(draw::from_seed(
                 *seed,
             )))),
             *seed,
         ));
     }
-    for (seed, found) in REGRESSIONS_FAILOVERS {
-        println!("seed {seed}: {found}");
-        assert_passed(&run_of(
-            &without_region_moves(without_later_variations(draw::of_seed(*seed))),
+    for (seed, bug) in REGRESSIONS_FAILOVERS {
+        println!("seed {seed}: {bug}");
+        assert_passed(&run_seed(
+            &without_region_moves(without_later_variations(draw::from_seed(*seed))),
             *seed,
         ));
     }
-    for (seed, found) in REGRESSIONS_MOVES {
-        println!("seed {seed}: {found}");
-        assert_passed(&run_of(&without_later_variations(draw::of_seed(*seed)), *seed));
+    for (seed, bug) in REGRESSIONS_MOVES {
+        println!("seed {seed}: {bug}");
+        assert_passed(&run_seed(&without_later_variations(draw::from_seed(*seed)), *seed));
     }
 }
 
@@ -185,7 +186,7 @@ fn without_region_moves(mut scenario: Scenario) -> Scenario {
 /// Removes the variations that were added after the regression seeds were found: isolated cores,
 /// false gossip, log trimming, amendments, channels and a second edge per region.
 fn without_later_variations(mut scenario: Scenario) -> Scenario {
-    scenario.world = Arc::new(with_edges(&with_log_kept(&scenario.world, LOG_KEPT), 1));
+    scenario.world = Arc::new(with_edges(&with_log_retention(&scenario.world, LOG_RETENTION), 1));
     scenario.load.amendments_per_s = 0.0;
     scenario.load.channel_share = 0.0;
     scenario.faults.retain(|planned| !planned.fault.is_membership_fault());
@@ -220,9 +221,9 @@ fn every_built_in_scenario_passes_and_produces_a_report() {
 #[test]
 fn a_failover_loses_no_message_permanently() {
     let mut scenario = shipped("region-failover").unwrap();
-    for seed in FAILED_OVER {
+    for seed in FAILOVER_SEEDS {
         scenario.load.channel_share = (seed % 2) as f64;
-        let outcome = run_of(&scenario, seed);
+        let outcome = run_seed(&scenario, seed);
         assert_passed(&outcome);
         let missing = outcome.counts.recovered;
         println!("seed {seed}: {missing} messages were missing until the region returned");
@@ -232,29 +233,29 @@ fn a_failover_loses_no_message_permanently() {
 
 #[test]
 fn presence_converges_when_edges_fail_and_users_switch_edges() {
-    let world = |_: &str| Ok(with_edges(&draw::explored(), 2));
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
     for file in [include_str!("two-edges.toml"), include_str!("cut-off-again.toml")] {
         let scenario = Scenario::parse(file, &world).unwrap();
         for seed in 1..=3 {
             println!("{}, seed {seed}", scenario.name);
-            assert_passed(&run_of(&scenario, seed));
+            assert_passed(&run_seed(&scenario, seed));
         }
     }
 }
 
 #[test]
 fn a_fixed_range_of_random_scenarios_passes() {
-    assert_seeds_pass(EXPLORED, None, draw::of_seed);
+    assert_seeds_pass(FIXED_SEEDS, None, draw::from_seed);
 }
 
 #[test]
 fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
-    TWO_HUBS.iter().for_each(|seed| assert_passed(&run_of(&two_edges(*seed), *seed)));
+    TWO_HUBS.iter().for_each(|seed| assert_passed(&run_seed(&two_edges(*seed), *seed)));
     for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER] {
-        assert_passed(&run_of(&draw::of_seed(seed), seed));
+        assert_passed(&run_seed(&draw::from_seed(seed), seed));
     }
-    assert_seeds_pass(RELAYED, None, two_edges);
+    assert_seeds_pass(RELAY_SEEDS, None, two_edges);
 }
 
 #[test]
@@ -265,7 +266,7 @@ fn invariants_hold_for_fresh_seeds() {
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let first =
         std::env::var("HEARTH_SEED").map_or(clock.as_secs() * 1_000, |seed| seed.parse().unwrap());
-    assert_seeds_pass(first..=u64::MAX, Some(explore::in_minutes(minutes)), draw::of_seed);
+    assert_seeds_pass(first..=u64::MAX, Some(explore::in_minutes(minutes)), draw::from_seed);
 }
 
 fn assert_seeds_pass(

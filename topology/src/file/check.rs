@@ -1,5 +1,5 @@
-//! Validates a world file and builds the [`World`]. An invalid section is reported but still used as
-//! far as possible, so that it causes no follow-up errors in the sections that refer to it.
+//! Validates a world file and builds the [`World`]. An invalid section is reported but still used
+//! as far as possible, so that it causes no follow-up errors in the sections that refer to it.
 
 mod issuer;
 mod tenant;

@@ -112,22 +112,22 @@ section! {
 section! {
     /// An OpenID Connect identity provider that issues tokens for a tenant.
     pub(super) struct Issuer {
-        /// The exact `iss` claim of the provider's tokens. Unless `jwks_file` or `jwks` is set, edges
-        /// fetch the keys from this URL with OpenID Connect Discovery.
+        /// The exact `iss` claim of the provider's tokens. Unless `jwks_file` or `jwks` is set,
+        /// edges fetch the keys from this URL with OpenID Connect Discovery.
         url: Option<Text> = required(r#""https://id.example.org/realms/acme""#),
         /// Tenant that the tokens belong to. If a provider serves several tenants, add one
         /// `[[issuer]]` for each.
         tenant: Option<Text> = required(r#""demo""#),
         keys: Keys = inline(),
-        /// Accepted values of the `aud` claim. Defaults to `hearth`, or to any value if `clients` is
-        /// set.
+        /// Accepted values of the `aud` claim. Defaults to `hearth`, or to any value if `clients`
+        /// is set.
         audience: Option<Vec<String>> = optional(r#"["hearth"]"#),
         /// Accepts only tokens that were issued to one of these OAuth clients.
         clients: Option<Vec<String>> = optional(r#"["hearth-web"]"#),
         /// Claim that is compared with `clients`. Defaults to `client_id`.
         client_claim: Option<Text> = optional(r#""azp""#),
-        /// Claims that a token must have, each with a value or a list of allowed values. A name that
-        /// starts with / is a JSON pointer.
+        /// Claims that a token must have, each with a value or a list of allowed values. A name
+        /// that starts with / is a JSON pointer.
         require: ClaimValues = default("{}") => claim_values,
         /// Claim that holds the user ID. Users must not be able to change it.
         user_claim: String = default(r#""sub""#),
@@ -153,8 +153,8 @@ section! {
 section! {
     /// The OAuth client of the web page.
     pub(super) struct PublicClient {
-        /// Public OAuth client that the web client signs in with. If set, `GET /v1/config` lists the
-        /// provider and the tenant without authentication.
+        /// Public OAuth client that the web client signs in with. If set, `GET /v1/config` lists
+        /// the provider and the tenant without authentication.
         client_id: Option<Text> = optional(r#""hearth-web""#),
         /// Scopes that the web client requests. Defaults to `openid`.
         scopes: Option<Text> = optional(r#""openid offline_access""#),

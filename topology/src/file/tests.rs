@@ -51,7 +51,7 @@ fn errors(text: &str) -> Vec<String> {
 }
 
 /// Returns the single error that results from replacing `from` with `to` in [`GOOD`].
-fn broken(from: &str, to: &str) -> String {
+fn error_after_replace(from: &str, to: &str) -> String {
     assert!(GOOD.contains(from), "{from}");
     let errors = errors(&GOOD.replacen(from, to, 1));
     assert_eq!(errors.len(), 1, "{from} -> {to}: {errors:#?}");
@@ -240,7 +240,7 @@ fn every_error_names_its_line_and_a_hint() {
         ),
     ];
     for (from, to, expected) in cases {
-        let error = broken(from, to);
+        let error = error_after_replace(from, to);
         assert!(error.starts_with(expected), "\n got {error}\nwant {expected}");
         assert!(error.contains("; "), "no hint: {error}");
     }
@@ -292,8 +292,8 @@ fn invalid_toml_produces_only_a_syntax_error() {
 #[test]
 fn an_empty_file_reports_every_missing_part() {
     let errors = errors("");
-    for lacking in ["missing key \"name\"", "no region", "no zone", "no tenant"] {
-        assert!(errors.iter().any(|error| error.contains(lacking)), "{lacking}: {errors:?}");
+    for missing in ["missing key \"name\"", "no region", "no zone", "no tenant"] {
+        assert!(errors.iter().any(|error| error.contains(missing)), "{missing}: {errors:?}");
     }
 }
 

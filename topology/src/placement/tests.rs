@@ -15,12 +15,12 @@ fn world(cores: u16, shards: u16) -> World {
     world
 }
 
-fn all(world: &World) -> LiveNodes {
+fn all_live(world: &World) -> LiveNodes {
     LiveNodes::new(world.nodes())
 }
 
-fn without(live: &LiveNodes, gone: impl Fn(&NodeId) -> bool) -> LiveNodes {
-    LiveNodes::new(live.cores().filter(|core| !gone(core)).cloned())
+fn without(live: &LiveNodes, is_down: impl Fn(&NodeId) -> bool) -> LiveNodes {
+    LiveNodes::new(live.cores().filter(|core| !is_down(core)).cloned())
 }
 
 fn shard(home: u16, durability: Durability) -> ShardId {
@@ -34,7 +34,7 @@ fn node(text: &str) -> NodeId {
 #[test]
 fn a_healthy_shard_is_served_at_home() {
     let world = World::default_world();
-    let live = all(&world);
+    let live = all_live(&world);
     for shard in world.all_shards() {
         let owner = owner(&world, &shard, &live).unwrap();
         assert_eq!((owner.region, owner.role), (shard.home, NodeRole::Core));
@@ -53,7 +53,7 @@ fn placement_is_the_same_in_every_process_of_every_build() {
     let owners: Vec<String> = world
         .all_shards()
         .iter()
-        .map(|shard| owner(&world, shard, &all(&world)).unwrap().name.as_str().to_owned())
+        .map(|shard| owner(&world, shard, &all_live(&world)).unwrap().name.as_str().to_owned())
         .collect();
     assert_eq!(owners.concat(), "1222112122221221112221122121");
 }
@@ -61,10 +61,10 @@ fn placement_is_the_same_in_every_process_of_every_build() {
 #[test]
 fn the_owner_table_matches_the_owner_function() {
     let world = world(3, 16);
-    let live = without(&all(&world), |core| core.region == RegionId(1));
+    let live = without(&all_live(&world), |core| core.region == RegionId(1));
     let owners = Owners::compute(&world, &live);
     for shard in world.all_shards() {
-        assert_eq!(owners.of(&shard).cloned(), owner(&world, &shard, &live), "{shard}");
+        assert_eq!(owners.get(&shard).cloned(), owner(&world, &shard, &live), "{shard}");
     }
 }
 
@@ -72,7 +72,7 @@ fn the_owner_table_matches_the_owner_function() {
 fn shards_of_a_lost_core_move_within_its_region() {
     let world = World::default_world();
     let shard = shard(1, Durability::Region);
-    let live = all(&world);
+    let live = all_live(&world);
     let first = owner(&world, &shard, &live).unwrap();
     let second = owner(&world, &shard, &without(&live, |core| *core == first)).unwrap();
     assert_ne!(first, second);
@@ -84,8 +84,8 @@ fn shards_of_a_lost_core_move_within_its_region() {
 fn multi_region_shards_of_a_lost_region_move_to_the_first_live_successor() {
     let world = World::default_world();
     let shard = shard(1, Durability::MultiRegion);
-    assert_eq!(region_order(&world, &shard, &all(&world)), [1, 2, 3].map(RegionId));
-    let live = without(&all(&world), |core| core.region == RegionId(1));
+    assert_eq!(region_order(&world, &shard, &all_live(&world)), [1, 2, 3].map(RegionId));
+    let live = without(&all_live(&world), |core| core.region == RegionId(1));
     let successor = owner(&world, &shard, &live).unwrap();
     assert_eq!(successor.region, RegionId(2));
     assert!(may_claim(&world, &shard, &successor, &live));
@@ -100,7 +100,7 @@ fn multi_region_shards_of_a_lost_region_move_to_the_first_live_successor() {
 fn single_region_shards_wait_for_their_lost_home() {
     let world = World::default_world();
     let shard = shard(1, Durability::Region);
-    let live = without(&all(&world), |core| core.region == RegionId(1));
+    let live = without(&all_live(&world), |core| core.region == RegionId(1));
     assert_eq!(candidates(&world, &shard, &live), []);
     assert!(world.nodes().iter().all(|node| !may_claim(&world, &shard, node, &live)));
 }
@@ -108,28 +108,28 @@ fn single_region_shards_wait_for_their_lost_home() {
 #[test]
 fn shards_of_a_failed_over_region_move_to_its_successor_even_if_it_is_alive() {
     let world = World::default_world();
-    let (ours, other) = (shard(1, Durability::Region), shard(2, Durability::Region));
-    let failed_over = FailedOver::from([(ours.zone, ours.home)]);
-    let lost = without(&all(&world), |core| core.region == RegionId(1))
+    let (failed, other) = (shard(1, Durability::Region), shard(2, Durability::Region));
+    let failed_over = FailedOver::from([(failed.zone, failed.home)]);
+    let lost = without(&all_live(&world), |core| core.region == RegionId(1))
         .with_failed_over(failed_over.clone());
-    let successor = owner(&world, &ours, &lost).unwrap();
+    let successor = owner(&world, &failed, &lost).unwrap();
     assert_eq!(successor.region, RegionId(2));
-    assert!(may_claim(&world, &ours, &successor, &lost));
-    let back = all(&world).with_failed_over(failed_over);
-    assert_eq!(owner(&world, &ours, &back), Some(successor.clone()));
-    assert!(candidates(&world, &ours, &back).iter().all(|core| core.region != RegionId(1)));
+    assert!(may_claim(&world, &failed, &successor, &lost));
+    let restored = all_live(&world).with_failed_over(failed_over);
+    assert_eq!(owner(&world, &failed, &restored), Some(successor.clone()));
+    assert!(candidates(&world, &failed, &restored).iter().all(|core| core.region != RegionId(1)));
     assert_eq!(
-        owner(&world, &other, &back),
-        owner(&world, &other, &all(&world)),
+        owner(&world, &other, &restored),
+        owner(&world, &other, &all_live(&world)),
         "the failover does not affect other home regions"
     );
     // A node that is unaware of the failover contacts the new owner, or a core that knows of it.
-    let blind = without(&all(&world), |core| core.region == RegionId(1));
-    assert_eq!(request_target(&world, &ours, &blind), Some(successor));
-    assert_eq!(request_target(&world, &ours, &all(&world)).unwrap().region, RegionId(1));
+    let unaware = without(&all_live(&world), |core| core.region == RegionId(1));
+    assert_eq!(request_target(&world, &failed, &unaware), Some(successor));
+    assert_eq!(request_target(&world, &failed, &all_live(&world)).unwrap().region, RegionId(1));
     assert_eq!(
-        Owners::to_ask(&world, &blind).of(&ours).cloned(),
-        request_target(&world, &ours, &blind)
+        Owners::request_targets(&world, &unaware).get(&failed).cloned(),
+        request_target(&world, &failed, &unaware)
     );
 }
 
@@ -137,7 +137,7 @@ fn shards_of_a_failed_over_region_move_to_its_successor_even_if_it_is_alive() {
 fn an_isolated_home_region_may_still_claim_its_own_shards() {
     let world = World::default_world();
     let shard = shard(1, Durability::MultiRegion);
-    let alone = without(&all(&world), |core| core.region != RegionId(1));
+    let alone = without(&all_live(&world), |core| core.region != RegionId(1));
     let home = owner(&world, &shard, &alone).unwrap();
     assert!(may_claim(&world, &shard, &home, &alone));
 }
@@ -147,7 +147,7 @@ fn a_draining_core_is_not_a_candidate() {
     let world = World::default_world();
     let nodes = world.nodes();
     let live = LiveNodes::from_view(nodes.iter().map(|node| (node, node.region == RegionId(1))));
-    assert_eq!(live.of_region(RegionId(1)).count(), 0);
+    assert_eq!(live.in_region(RegionId(1)).count(), 0);
     assert_eq!(live.cores().count(), 4, "edges are not counted");
     assert_eq!(
         owner(&world, &shard(1, Durability::MultiRegion), &live).unwrap().region,
@@ -160,12 +160,12 @@ fn a_region_outside_the_zone_is_never_a_candidate() {
     let world = World::shipped("six-regions").unwrap();
     let shard =
         ShardId { zone: ZoneId(2), home: RegionId(4), durability: Durability::MultiRegion, n: 1 };
-    let names: Vec<String> = region_order(&world, &shard, &all(&world))
+    let names: Vec<String> = region_order(&world, &shard, &all_live(&world))
         .iter()
         .map(|id| world.region_name(*id))
         .collect();
     assert_eq!(names, ["eu-west", "eu-central", "eu-north"]);
-    let outside = without(&all(&world), |core| core.region.0 > 3);
+    let outside = without(&all_live(&world), |core| core.region.0 > 3);
     assert_eq!(candidates(&world, &shard, &outside), []);
 }
 
@@ -173,10 +173,11 @@ fn a_region_outside_the_zone_is_never_a_candidate() {
 fn unlisted_successors_are_ordered_nearest_first() {
     let mut world = World::default_world();
     world.regions[2].successors.clear();
-    let names: Vec<String> = region_order(&world, &shard(3, Durability::MultiRegion), &all(&world))
-        .iter()
-        .map(|id| world.region_name(*id))
-        .collect();
+    let names: Vec<String> =
+        region_order(&world, &shard(3, Durability::MultiRegion), &all_live(&world))
+            .iter()
+            .map(|id| world.region_name(*id))
+            .collect();
     assert_eq!(names, ["ap-south", "eu-west", "us-east"]);
 }
 
@@ -185,21 +186,21 @@ fn an_unknown_shard_has_no_owner() {
     let world = World::default_world();
     let mut unknown = shard(1, Durability::MultiRegion);
     unknown.n = 99;
-    assert_eq!(owner(&world, &unknown, &all(&world)), None);
+    assert_eq!(owner(&world, &unknown, &all_live(&world)), None);
     unknown = ShardId { zone: ZoneId(9), ..shard(1, Durability::Region) };
-    assert_eq!(owner(&world, &unknown, &all(&world)), None);
-    assert!(!may_claim(&world, &unknown, &node("r1/core/1"), &all(&world)));
+    assert_eq!(owner(&world, &unknown, &all_live(&world)), None);
+    assert!(!may_claim(&world, &unknown, &node("r1/core/1"), &all_live(&world)));
 }
 
 #[test]
 fn the_shards_of_a_region_are_spread_over_its_cores() {
     for cores in [2, 3, 5, 8] {
         let world = world(cores, 256);
-        let live = all(&world);
+        let live = all_live(&world);
         let mut served: BTreeMap<NodeId, usize> = BTreeMap::new();
         let owners = Owners::compute(&world, &live);
         for shard in world.all_shards() {
-            *served.entry(owners.of(&shard).unwrap().clone()).or_default() += 1;
+            *served.entry(owners.get(&shard).unwrap().clone()).or_default() += 1;
         }
         let (least, most) = (served.values().min().unwrap(), served.values().max().unwrap());
         assert_eq!(served.len(), usize::from(cores) * 3);
@@ -213,13 +214,13 @@ fn the_shards_of_a_region_are_spread_over_its_cores() {
 /// determines the bounds.
 fn a_newcomer_takes_only_its_share(cores: u16, newcomer: &str) -> Result<(), TestCaseError> {
     let world = world(cores, 256);
-    let before = all(&world);
+    let before = all_live(&world);
     let newcomer = node(newcomer);
     let after = LiveNodes::new(before.cores().cloned().chain([newcomer.clone()]));
     let (old, new) = (Owners::compute(&world, &before), Owners::compute(&world, &after));
     let mut moved = 0;
     for shard in world.all_shards() {
-        let (from, to) = (old.of(&shard).unwrap(), new.of(&shard).unwrap());
+        let (from, to) = (old.get(&shard).unwrap(), new.get(&shard).unwrap());
         if from != to {
             prop_assert_eq!(to, &newcomer, "{} moved between two existing cores", shard);
             moved += 1;

@@ -13,9 +13,9 @@ impl World {
     /// public keys of identity providers, edit windows, link delays and loss rates, or log
     /// retention.
     #[must_use]
-    pub fn claim(&self) -> WorldDigests {
+    pub fn digests(&self) -> WorldDigests {
         let mut founding: Vec<(ZoneId, u64)> =
-            self.zones.iter().map(|zone| (zone.id, digest([zone.founding()]))).collect();
+            self.zones.iter().map(|zone| (zone.id, digest([zone.founding_line()]))).collect();
         founding.sort_unstable();
         let mut lines: Vec<String> = self.zones.iter().map(zone_line).collect();
         lines.extend(self.regions.iter().map(|region| {
@@ -27,10 +27,10 @@ impl World {
             let super::Tenant { known_members_only, directory, limits, .. } = tenant;
             let issuers: BTreeSet<String> = providers.iter().map(|it| it.issuer.clone()).collect();
             let issuer = issuers.into_iter().reduce(|all, next| all + " " + &next);
-            let known = if *known_members_only { " known" } else { "" };
-            let found = if *directory { " found" } else { "" };
+            let known_flag = if *known_members_only { " known" } else { "" };
+            let directory_flag = if *directory { " found" } else { "" };
             format!(
-                "tenant {id} {zone:?} {durability} {home:?} {issuer:?} {limits:?}{known}{found}"
+                "tenant {id} {zone:?} {durability} {home:?} {issuer:?} {limits:?}{known_flag}{directory_flag}"
             )
         }));
         lines.sort_unstable();
@@ -41,7 +41,7 @@ impl World {
 impl Zone {
     /// Formats the zone's immutable settings as one line, which the store persists.
     #[must_use]
-    pub fn founding(&self) -> String {
+    pub fn founding_line(&self) -> String {
         let regions: Vec<String> =
             self.founding_regions.iter().map(|region| region.0.to_string()).collect();
         format!("regions {}, shards {}", regions.join(" "), self.founding_shards)
@@ -52,7 +52,7 @@ fn zone_line(zone: &Zone) -> String {
     let Zone { id, name, transit, shards, fence, max_rpo, .. } = zone;
     let mut regions = zone.regions.clone();
     regions.sort_unstable();
-    let founding = zone.founding();
+    let founding = zone.founding_line();
     format!("zone {id:?} {name} {regions:?} {transit:?} {shards} {fence:?} {max_rpo:?} {founding}")
 }
 
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn the_order_in_the_file_does_not_affect_the_digests() {
-        assert_eq!(reordered().claim(), World::default_world().claim());
+        assert_eq!(reordered().digests(), World::default_world().digests());
     }
 
     #[test]
@@ -92,10 +92,10 @@ mod tests {
         let world = World::default_world();
         let (mut shards, mut limit) = (world.clone(), world.clone());
         shards.zones[0].founding_shards += 1;
-        assert_ne!(shards.claim().founding, world.claim().founding);
+        assert_ne!(shards.digests().founding, world.digests().founding);
         limit.tenants[0].limits.sends_burst += 1;
-        assert_eq!(limit.claim().founding, world.claim().founding);
-        assert_ne!(limit.claim().digest, world.claim().digest);
+        assert_eq!(limit.digests().founding, world.digests().founding);
+        assert_ne!(limit.digests().digest, world.digests().digest);
     }
 
     /// Regression test: an edge whose file listed a zone's regions in a different order mapped
@@ -120,6 +120,6 @@ mod tests {
                 other.user_stream_id(tenant, &users[0])
             );
         }
-        assert_eq!(world.claim(), other.claim());
+        assert_eq!(world.digests(), other.digests());
     }
 }

@@ -10,13 +10,13 @@ use super::{World, Zone};
 
 impl World {
     /// Returns the default home region of a new group: the tenant's configured home, or else the
-    /// region of the tenant's zone that is nearest to `asked_in`, the region that received the
+    /// region of the tenant's zone that is nearest to `origin`, the region that received the
     /// request. Returns `None` if the tenant is unknown.
     #[must_use]
-    pub fn birth_home(&self, tenant: &TenantId, asked_in: RegionId) -> Option<RegionId> {
+    pub fn default_home(&self, tenant: &TenantId, origin: RegionId) -> Option<RegionId> {
         let zone = self.zone_of(tenant)?;
-        let chosen = self.tenancy(tenant)?.home;
-        chosen.or_else(|| self.nearest_first(asked_in, &zone.regions).first().copied())
+        let configured = self.tenancy(tenant)?.home;
+        configured.or_else(|| self.nearest_first(origin, &zone.regions).first().copied())
     }
 
     /// Returns the ID of a new group. `random` must be 16 unpredictable bytes. Returns `None` if
@@ -85,13 +85,14 @@ impl World {
     ) -> Option<ConversationId> {
         let durability = self.tenancy(tenant)?.durability;
         let zone = self.zone_of(tenant)?;
-        let shard = ShardId { zone: zone.id, home: birth_region(zone, &unique), durability, n: 0 };
+        let shard =
+            ShardId { zone: zone.id, home: initial_region(zone, &unique), durability, n: 0 };
         let n = remainder(&unique[8..], zone.founding_shards);
         Some(ConversationId { kind, shard: ShardId { n, ..shard }, unique })
     }
 }
 
-fn birth_region(zone: &Zone, unique: &[u8; 16]) -> RegionId {
+fn initial_region(zone: &Zone, unique: &[u8; 16]) -> RegionId {
     let regions =
         u16::try_from(zone.founding_regions.len()).expect("a world has at most 64 regions");
     zone.founding_regions[usize::from(remainder(&unique[..8], regions))]

@@ -57,8 +57,8 @@ impl World {
 
 /// Returns the great-circle distance in kilometres, using the haversine formula.
 fn great_circle_km(a: &Region, b: &Region) -> f64 {
-    let half = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
-    let h = half(a.lat, b.lat)
-        + a.lat.to_radians().cos() * b.lat.to_radians().cos() * half(a.lon, b.lon);
+    let haversine = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
+    let h = haversine(a.lat, b.lat)
+        + a.lat.to_radians().cos() * b.lat.to_radians().cos() * haversine(a.lon, b.lon);
     2.0 * EARTH_KM * h.sqrt().min(1.0).asin()
 }

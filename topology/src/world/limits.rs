@@ -23,7 +23,8 @@ config::section! {
         members_added_per_hour: u16 = default("10000") in POSITIVE,
         /// HTTP requests per user per minute. Also the burst size.
         requests_per_minute: u16 = default("600") in POSITIVE,
-        /// Stream frames other than messages per user per second. The burst size is four times this.
+        /// Stream frames other than messages per user per second. The burst size is four times
+        /// this.
         frames_per_second: u16 = default("50") in POSITIVE,
         /// Concurrent sessions per user and device type at one edge. The device type is the part of
         /// `device_id` before the first digit, hyphen or underscore.
@@ -40,9 +41,9 @@ config::section! {
 }
 
 impl TenantLimits {
-    /// The limits that hold for a bot.
+    /// Returns the limits that apply to a bot.
     #[must_use]
-    pub fn of_bots(&self) -> Self {
+    pub fn for_bots(&self) -> Self {
         Self {
             sends_per_second: self.bot_sends_per_second,
             sends_burst: self.bot_sends_burst,

@@ -22,14 +22,14 @@ impl World {
     ///
     /// # Errors
     /// Fails if the text is malformed or the region is not in the world.
-    pub fn node_named(&self, text: &str) -> Result<NodeId, NodeNameError> {
-        let form = || NodeNameError::Form(text.to_owned());
-        let (name, rest) = text.split_once('/').ok_or_else(form)?;
+    pub fn parse_node_name(&self, text: &str) -> Result<NodeId, NodeNameError> {
+        let malformed = || NodeNameError::Form(text.to_owned());
+        let (name, rest) = text.split_once('/').ok_or_else(malformed)?;
         let Some(region) = self.region_by_name(name) else {
             let known: Vec<_> = self.regions.iter().map(|region| region.name.as_str()).collect();
             return Err(NodeNameError::Region { region: name.to_owned(), known: known.join(", ") });
         };
-        format!("r{}/{rest}", region.id.0).parse().map_err(|_| form())
+        format!("r{}/{rest}", region.id.0).parse().map_err(|_| malformed())
     }
 
     /// Returns the human-readable name of a node, such as `eu-west/core/1`.
@@ -49,11 +49,11 @@ mod tests {
     fn node_names_round_trip() {
         let world = World::default_world();
         for node in world.nodes() {
-            assert_eq!(world.node_named(&world.name_of(&node)), Ok(node));
+            assert_eq!(world.parse_node_name(&world.name_of(&node)), Ok(node));
         }
         let west = world.regions[0].name.clone();
         assert_eq!(
-            world.node_named(&format!("{west}/edge/spare")).unwrap().to_string(),
+            world.parse_node_name(&format!("{west}/edge/spare")).unwrap().to_string(),
             "r1/edge/spare"
         );
     }
@@ -61,8 +61,12 @@ mod tests {
     #[test]
     fn invalid_node_names_are_rejected_with_a_reason() {
         let world = World::default_world();
-        let why = |text: &str| world.node_named(text).unwrap_err().to_string();
-        assert!(why("atlantis/core/1").contains("it has: "), "{}", why("atlantis/core/1"));
+        let error_of = |text: &str| world.parse_node_name(text).unwrap_err().to_string();
+        assert!(
+            error_of("atlantis/core/1").contains("it has: "),
+            "{}",
+            error_of("atlantis/core/1")
+        );
         let west = &world.regions[0].name;
         for wrong in [
             "",
@@ -72,7 +76,7 @@ mod tests {
             &format!("{west}/core"),
             &format!("{west}/core/1/2"),
         ] {
-            assert!(why(wrong).contains("region/core/name"), "{wrong}: {}", why(wrong));
+            assert!(error_of(wrong).contains("region/core/name"), "{wrong}: {}", error_of(wrong));
         }
     }
 }

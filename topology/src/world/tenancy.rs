@@ -29,7 +29,7 @@ pub struct Tenancy {
 }
 
 impl Tenancy {
-    fn of(tenant: &Tenant) -> Self {
+    fn from_tenant(tenant: &Tenant) -> Self {
         let Tenant { zone, durability, home, known_members_only, directory, edit_window_s, .. } =
             *tenant;
         Self { zone, durability, home, known_members_only, directory, edit_window_s }
@@ -50,7 +50,7 @@ pub struct TenantMoved(pub TenantId);
 pub(crate) struct ReloadedTenants(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
 
 impl ReloadedTenants {
-    fn now(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
+    fn current(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
         self.0.read().clone()
     }
 }
@@ -58,13 +58,13 @@ impl ReloadedTenants {
 /// A clone is independent: later reloads of the original do not affect it.
 impl Clone for ReloadedTenants {
     fn clone(&self) -> Self {
-        Self(RwLock::new(self.now()))
+        Self(RwLock::new(self.current()))
     }
 }
 
 impl PartialEq for ReloadedTenants {
     fn eq(&self, other: &Self) -> bool {
-        self.now() == other.now()
+        self.current() == other.current()
     }
 }
 
@@ -72,17 +72,18 @@ impl World {
     /// Returns a tenant's current settings, or `None` if the tenant is unknown.
     #[must_use]
     pub fn tenancy(&self, tenant: &TenantId) -> Option<Tenancy> {
-        match self.reloaded.now() {
-            Some(reread) => reread.get(tenant).map(Tenancy::of),
-            None => self.tenant(tenant).map(Tenancy::of),
+        match self.reloaded.current() {
+            Some(reloaded) => reloaded.get(tenant).map(Tenancy::from_tenant),
+            None => self.tenant(tenant).map(Tenancy::from_tenant),
         }
     }
 
     /// Returns the tenants from the latest load of the world file, in no particular order.
     #[must_use]
     pub fn current_tenants(&self) -> Vec<Tenant> {
-        let reread = self.reloaded.now();
-        reread.map_or_else(|| self.tenants.clone(), |reread| reread.values().cloned().collect())
+        let reloaded = self.reloaded.current();
+        reloaded
+            .map_or_else(|| self.tenants.clone(), |reloaded| reloaded.values().cloned().collect())
     }
 
     /// Returns the issuers that web pages can sign in with, each with its client, sorted by the
@@ -98,17 +99,17 @@ impl World {
     }
 
     /// Discards reloaded tenants and reverts to those that were first loaded.
-    pub fn forget_tenants(&mut self) {
+    pub fn reset_tenants(&mut self) {
         self.reloaded = ReloadedTenants::default();
     }
 
-    /// Replaces the tenants with those of the reloaded world `later`, for everything that shares
+    /// Replaces the tenants with those of the reloaded world `updated`, for everything that shares
     /// this world. Lookups of a removed tenant then return `None`.
     ///
     /// # Errors
     /// Fails if an existing tenant's zone or durability would change.
-    pub fn take_tenants(&self, later: &Self) -> Result<(), TenantMoved> {
-        let moved = later.tenants.iter().find(|tenant| {
+    pub fn reload_tenants(&self, updated: &Self) -> Result<(), TenantMoved> {
+        let moved = updated.tenants.iter().find(|tenant| {
             self.tenancy(&tenant.id).is_some_and(|known| {
                 (known.zone, known.durability) != (tenant.zone, tenant.durability)
             })
@@ -116,9 +117,9 @@ impl World {
         if let Some(moved) = moved {
             return Err(TenantMoved(moved.id.clone()));
         }
-        let tenants = later.tenants.iter();
-        let reread = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
-        *self.reloaded.0.write() = Some(Arc::new(reread));
+        let tenants = updated.tenants.iter();
+        let reloaded = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
+        *self.reloaded.0.write() = Some(Arc::new(reloaded));
         Ok(())
     }
 }
@@ -140,7 +141,7 @@ mod tests {
         let issuer = "issuer = 'https://id.example'\njwks_file = 'keys.json'";
         let world = with(issuer).unwrap();
         assert!(world.sign_ins().is_empty());
-        world.take_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap()).unwrap();
+        world.reload_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap()).unwrap();
         let client = PublicClient {
             name: "demo".into(),
             client_id: "web".into(),
@@ -158,22 +159,22 @@ mod tests {
         let world = World::default_world();
         let [demo, new] = ["demo", "new"].map(|name| TenantId::new(name).unwrap());
         assert_eq!(world.tenancy(&demo).unwrap().zone, ZoneId(1));
-        let mut later = world.clone();
-        later.tenants.push(Tenant { id: new.clone(), ..world.tenants[1].clone() });
-        later.tenants[0].home = Some(RegionId(2));
-        later.tenants[0].known_members_only = true;
-        later.tenants[0].edit_window_s = Some(60);
-        world.take_tenants(&later).unwrap();
+        let mut updated = world.clone();
+        updated.tenants.push(Tenant { id: new.clone(), ..world.tenants[1].clone() });
+        updated.tenants[0].home = Some(RegionId(2));
+        updated.tenants[0].known_members_only = true;
+        updated.tenants[0].edit_window_s = Some(60);
+        world.reload_tenants(&updated).unwrap();
         assert_eq!(world.tenancy(&demo).unwrap().edit_window_s, Some(60));
         assert_eq!(world.tenancy(&new).unwrap().zone, world.tenants[1].zone);
-        assert_eq!(world.birth_home(&demo, RegionId(1)), Some(RegionId(2)));
+        assert_eq!(world.default_home(&demo, RegionId(1)), Some(RegionId(2)));
         assert!(world.tenancy(&demo).unwrap().known_members_only);
         assert_eq!(world.zone_of(&new).unwrap().id, world.tenants[1].zone);
-        let mut moved = later.clone();
+        let mut moved = updated.clone();
         moved.tenants[0].zone = ZoneId(2);
-        assert_eq!(world.take_tenants(&moved), Err(TenantMoved(demo.clone())));
-        later.tenants.remove(0);
-        world.take_tenants(&later).unwrap();
+        assert_eq!(world.reload_tenants(&moved), Err(TenantMoved(demo.clone())));
+        updated.tenants.remove(0);
+        world.reload_tenants(&updated).unwrap();
         assert_eq!(world.tenancy(&demo), None);
         assert_eq!(
             world.direct_id(

@@ -93,11 +93,11 @@ fn a_delay_is_configured_or_estimated_from_coordinates() {
     without_links.links.clear();
     // The estimate is within 25% of the measured delay.
     for (a, b) in [(eu, us), (eu, ap), (us, ap)] {
-        let (given, computed) =
+        let (configured, estimated) =
             (world.delay(a, b).as_secs_f64(), without_links.delay(a, b).as_secs_f64());
         assert!(
-            (computed / given - 1.0).abs() < 0.25,
-            "{a:?}-{b:?}: {given} given, {computed} computed"
+            (estimated / configured - 1.0).abs() < 0.25,
+            "{a:?}-{b:?}: {configured} given, {estimated} computed"
         );
     }
 }
@@ -173,7 +173,7 @@ fn a_new_group_needs_a_home_and_durability_that_its_zone_offers() {
     assert!(world.new_group_id(&demo, us, Durability::Region, [7; 16]).is_some());
     assert!(world.new_group_id(&demo_eu, us, Durability::Region, [7; 16]).is_none());
     assert!(world.new_group_id(&demo_eu, eu, Durability::MultiRegion, [7; 16]).is_none());
-    assert_eq!(world.birth_home(&demo, us), Some(us));
-    assert_eq!(world.birth_home(&demo_eu, us), Some(eu));
-    assert_eq!(world.birth_home(&tenant("nobody"), us), None);
+    assert_eq!(world.default_home(&demo, us), Some(us));
+    assert_eq!(world.default_home(&demo_eu, us), Some(eu));
+    assert_eq!(world.default_home(&tenant("nobody"), us), None);
 }

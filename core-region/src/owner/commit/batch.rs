@@ -42,7 +42,7 @@ pub(crate) struct OnCommit {
 
 /// A frame that has not been sent to the log yet.
 #[derive(Default)]
-struct Open {
+struct OpenFrame {
     changes: Vec<Recorded>,
     bytes: usize,
     /// The bytes used by changes to user streams.
@@ -64,8 +64,8 @@ pub(crate) struct Pending {
     /// The slot of the first in-flight frame or, if there is none, of the next frame to launch.
     first: Slot,
     in_flight: VecDeque<InFlight>,
-    full: VecDeque<Open>,
-    open: Open,
+    full: VecDeque<OpenFrame>,
+    open: OpenFrame,
     /// The total number of changes in all frames.
     changes: usize,
     last_ts_ms: u64,
@@ -80,7 +80,7 @@ impl Pending {
             first: start,
             in_flight: VecDeque::new(),
             full: VecDeque::new(),
-            open: Open::default(),
+            open: OpenFrame::default(),
             changes: 0,
             last_ts_ms,
         }
@@ -114,7 +114,7 @@ impl Pending {
 
     /// Returns whether the open frame accepts more changes to user streams. These are limited to a
     /// share of each frame, so that a burst of them does not delay messages.
-    pub(crate) fn has_room_for_notes(&self) -> bool {
+    pub(crate) fn accepts_notes(&self) -> bool {
         !self.is_backed_up() && self.open.note_bytes < NOTE_BYTES_MAX
     }
 
@@ -129,7 +129,7 @@ impl Pending {
     }
 
     /// Reserves space for changes that must share a frame, and returns the slot of that frame.
-    pub(crate) fn make_room(&mut self, changes: &[Recorded]) -> Slot {
+    pub(crate) fn reserve(&mut self, changes: &[Recorded]) -> Slot {
         let bytes: usize = changes.iter().map(change_bytes).sum();
         if !self.open.changes.is_empty()
             && FRAME_OVERHEAD_BYTES + self.open.bytes + bytes > LOG_FRAME_BYTES
@@ -156,13 +156,13 @@ impl Pending {
     /// Sends a reply once the slot `after` is committed. Sends it immediately if that slot is
     /// already committed or `after` is `None`.
     pub(crate) fn reply_after(&mut self, after: Option<Slot>, reply: PendingReply) {
-        let Some(ahead) = after.and_then(|after| after.0.checked_sub(self.first.0)) else {
+        let Some(offset) = after.and_then(|after| after.0.checked_sub(self.first.0)) else {
             return reply.send();
         };
-        let ahead = usize::try_from(ahead).unwrap_or(usize::MAX);
-        let on_commit = if let Some(in_flight) = self.in_flight.get_mut(ahead) {
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+        let on_commit = if let Some(in_flight) = self.in_flight.get_mut(offset) {
             &mut in_flight.on_commit
-        } else if let Some(full) = self.full.get_mut(ahead - self.in_flight.len()) {
+        } else if let Some(full) = self.full.get_mut(offset - self.in_flight.len()) {
             &mut full.on_commit
         } else {
             &mut self.open.on_commit
@@ -173,9 +173,9 @@ impl Pending {
     /// Fails all pending replies with `refusal`. The decided changes stay pending, so a retry finds
     /// them whether or not they have been committed.
     pub(crate) fn fail_pending_replies(&mut self, refusal: &Refusal) {
-        let flying = self.in_flight.iter_mut().map(|flying| &mut flying.on_commit);
+        let in_flight = self.in_flight.iter_mut().map(|in_flight| &mut in_flight.on_commit);
         let full = self.full.iter_mut().map(|full| &mut full.on_commit);
-        for on_commit in flying.chain(full).chain([&mut self.open.on_commit]) {
+        for on_commit in in_flight.chain(full).chain([&mut self.open.on_commit]) {
             for PendingReply { to, rid, .. } in on_commit.replies.drain(..) {
                 to.reply(rid, Err(refusal.clone()));
             }
@@ -253,7 +253,7 @@ mod tests {
     }
 
     fn put(pending: &mut Pending, change: Recorded) -> Slot {
-        let slot = pending.make_room(std::slice::from_ref(&change));
+        let slot = pending.reserve(std::slice::from_ref(&change));
         pending.push(change, None);
         slot
     }
@@ -277,7 +277,7 @@ mod tests {
     fn user_stream_changes_are_limited_to_a_share_of_a_frame() {
         let mut pending = Pending::new(Epoch(1), Slot(0), 0);
         let mut notes = 0;
-        while pending.has_room_for_notes() {
+        while pending.accepts_notes() {
             let mut note = (*change(1, 100)).clone();
             note.conversation.kind = ConversationKind::User;
             put(&mut pending, note.into());
@@ -291,7 +291,7 @@ mod tests {
             notes + 1,
             "a message still fits in the same frame"
         );
-        assert!(pending.has_room_for_notes());
+        assert!(pending.accepts_notes());
     }
 
     #[test]
@@ -306,14 +306,14 @@ mod tests {
         pending.reply_after(Some(second), reply(2));
         pending.reply_after(Some(first), reply(3));
         pending.reply_after(None, reply(4));
-        assert_eq!(outbox.waiting(), 1);
+        assert_eq!(outbox.queued(), 1);
         let committed = pending.commit().unwrap();
         assert_eq!(
             committed.on_commit.replies.iter().map(|reply| reply.rid).collect::<Vec<_>>(),
             [1, 3]
         );
         pending.reply_after(Some(first), reply(5));
-        assert_eq!(outbox.waiting(), 2, "a reply for a committed slot is sent immediately");
+        assert_eq!(outbox.queued(), 2, "a reply for a committed slot is sent immediately");
         assert_eq!((pending.committed(), pending.changes()), (Slot(1), 1));
     }
 
@@ -328,7 +328,7 @@ mod tests {
         let second = put(&mut pending, change(2, 10));
         pending.reply_after(Some(second), reply(2));
         pending.fail_pending_replies(&Refusal::new(wire::ErrorCode::HomeUnavailable, "full"));
-        assert_eq!(outbox.waiting(), 2);
+        assert_eq!(outbox.queued(), 2);
         assert!(
             pending.commit().unwrap().on_commit.replies.is_empty(),
             "no request gets two replies"

@@ -29,12 +29,12 @@ impl Committed {
     }
 
     /// Publishes the next committed frame and queues it for projection.
-    pub(in crate::owner) fn take(&mut self, frame: Arc<LogFrame>) {
+    pub(in crate::owner) fn push(&mut self, frame: Arc<LogFrame>) {
         self.changes_unprojected += frame.weight();
         self.unprojected.push_back(frame.clone());
         // Publish before the projector advances the committed mark. See `LogTail::next`.
         self.publisher.publish(&frame);
-        self.projector.take(frame);
+        self.projector.push(frame);
     }
 
     /// Returns the number of committed but unprojected changes, as of the last call to

@@ -23,13 +23,13 @@ use crate::lease_renewal::TimedLease;
 /// on each retry.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Maximum number of times that [`RETRY_BACKOFF`] is doubled.
-const DOUBLINGS: u32 = 4;
+const DOUBLINGS_MAX: u32 = 4;
 /// Target number of frames in flight when commits are fast.
-const PACE: f64 = 4.0;
+const TARGET_IN_FLIGHT: f64 = 4.0;
 /// Maximum pacing delay of a frame when commits are slow.
-const GAP_MAX: Duration = Duration::from_millis(10);
+const PACING_DELAY_MAX: Duration = Duration::from_millis(10);
 /// Weight of the newest sample in the moving average of the commit latency.
-const NEWEST: f64 = 0.2;
+const LATENCY_EWMA_WEIGHT: f64 = 0.2;
 
 /// Retry delay suggested to clients while the store rejects writes. The store checks once per
 /// second whether it can accept writes again.
@@ -39,7 +39,7 @@ const REFUSED_RETRY_MS: u64 = 2_000;
 pub(in crate::owner) struct AppendResult {
     slot: Slot,
     /// The number of previous attempts to append the row.
-    repeated: u32,
+    retries: u32,
     outcome: Result<(), StoreError>,
 }
 
@@ -74,13 +74,13 @@ pub(in crate::owner) struct Pipeline {
     store: Arc<dyn Store>,
     shard: ShardId,
     /// The timed lease of this process in the shard's zone, or `None` if the term does not use one.
-    pub(in crate::owner) held: Option<watch::Receiver<TimedLease>>,
+    pub(in crate::owner) lease: Option<watch::Receiver<TimedLease>>,
     in_flight_max: usize,
     /// Appends in progress.
     pub(in crate::owner) appends: FuturesUnordered<Operation<AppendResult>>,
     /// Fence reads in progress.
     pub(in crate::owner) fence_reads: FuturesUnordered<Operation<FenceResult>>,
-    launched: Option<Instant>,
+    last_launch: Option<Instant>,
     /// The number of consecutive failed fence reads.
     fence_failures: u32,
     /// Moving average of the commit latency, in seconds.
@@ -101,7 +101,7 @@ impl Pipeline {
         term: &Term,
         store: Arc<dyn Store>,
         shard: ShardId,
-        held: Option<watch::Receiver<TimedLease>>,
+        lease: Option<watch::Receiver<TimedLease>>,
         in_flight_max: usize,
     ) -> Self {
         let label = shard.to_string();
@@ -109,11 +109,11 @@ impl Pipeline {
             owner: Owner::new(term),
             store,
             shard,
-            held: held.filter(|_| term.ack_by != AckBy::Fence),
+            lease: lease.filter(|_| term.ack_by != AckBy::Fence),
             in_flight_max: in_flight_max.max(1),
             appends: FuturesUnordered::new(),
             fence_reads: FuturesUnordered::new(),
-            launched: None,
+            last_launch: None,
             fence_failures: 0,
             commit_seconds: 0.0,
             metrics: PipelineMetrics {
@@ -135,10 +135,11 @@ impl Pipeline {
         if in_flight >= self.in_flight_max {
             return Launch::AfterCommit;
         }
-        let Some(launched) = self.launched.filter(|_| in_flight > 0 && !eager) else {
+        let Some(launched) = self.last_launch.filter(|_| in_flight > 0 && !eager) else {
             return Launch::Now;
         };
-        let gap = Duration::from_secs_f64(self.commit_seconds / PACE).min(GAP_MAX);
+        let gap =
+            Duration::from_secs_f64(self.commit_seconds / TARGET_IN_FLIGHT).min(PACING_DELAY_MAX);
         let next = launched + gap;
         if Instant::now() >= next { Launch::Now } else { Launch::At(next) }
     }
@@ -148,36 +149,37 @@ impl Pipeline {
         let row = self.owner.append(frame.to_bytes())?;
         debug_assert_eq!(row.at, frame.at());
         self.write(row, 0);
-        self.launched = Some(Instant::now());
+        self.last_launch = Some(Instant::now());
         self.metrics.in_flight.set(self.owner.in_flight() as f64);
         Ok(())
     }
 
-    fn write(&self, row: LogRow, repeated: u32) {
+    fn write(&self, row: LogRow, retries: u32) {
         let (store, shard) = (self.store.clone(), self.shard);
         self.appends.push(Box::pin(async move {
-            if repeated > 0 {
-                tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((repeated - 1).min(DOUBLINGS))).await;
+            if retries > 0 {
+                tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((retries - 1).min(DOUBLINGS_MAX)))
+                    .await;
             }
             let outcome = store.append(shard, row.at, row.frame).await;
-            AppendResult { slot: row.at.slot, repeated, outcome }
+            AppendResult { slot: row.at.slot, retries, outcome }
         }));
     }
 
     /// Handles the result of an append, and retries it if the outcome is unknown.
-    pub(in crate::owner) fn on_append(&mut self, answer: AppendResult) -> Result<(), Stopped> {
-        let appended = match answer.outcome {
+    pub(in crate::owner) fn on_append(&mut self, result: AppendResult) -> Result<(), Stopped> {
+        let appended = match result.outcome {
             Ok(()) => Appended::Durable,
             Err(error) => {
-                if answer.repeated == 0 {
-                    tracing::warn!(%error, slot = answer.slot.0, "append outcome unknown, retrying");
+                if result.retries == 0 {
+                    tracing::warn!(%error, slot = result.slot.0, "append outcome unknown, retrying");
                 }
                 self.metrics.retries.increment(1);
                 Appended::Unknown
             }
         };
-        if let Some(row) = self.owner.on_append(answer.slot, appended)? {
-            self.write(row, answer.repeated + 1);
+        if let Some(row) = self.owner.on_append(result.slot, appended)? {
+            self.write(row, result.retries + 1);
         }
         self.read_fence();
         Ok(())
@@ -206,9 +208,9 @@ impl Pipeline {
     /// order.
     pub(in crate::owner) fn on_fence(
         &mut self,
-        answer: FenceResult,
+        result: FenceResult,
     ) -> Result<Range<u64>, Stopped> {
-        let fence = match answer.fence {
+        let fence = match result.fence {
             Ok(fence) => {
                 self.fence_failures = 0;
                 Some(fence)
@@ -221,7 +223,7 @@ impl Pipeline {
                 None
             }
         };
-        let acked = match answer.ticket {
+        let acked = match result.ticket {
             Some(ticket) => self.owner.on_fence(ticket, fence)?,
             None => {
                 self.owner.on_idle_fence(fence)?;
@@ -235,16 +237,16 @@ impl Pipeline {
     /// Reads the clock if the state machine needs to validate its timed lease. Returns the slots
     /// that may now be acknowledged, in order.
     pub(in crate::owner) fn on_clock(&mut self) -> Result<Range<u64>, Stopped> {
-        let held = self.held.as_ref().map_or(TimedLease::default(), |held| *held.borrow());
+        let lease = self.lease.as_ref().map_or(TimedLease::default(), |lease| *lease.borrow());
         let Some(read) = self.owner.start_clock_read() else { return Ok(0..0) };
-        self.owner.on_clock(read, clock::now(), held.hold)
+        self.owner.on_clock(read, clock::now(), lease.grant)
     }
 
     /// Handles a change of the timed lease. If the lease was revoked, the term stops.
-    pub(in crate::owner) fn on_renewed(&mut self) -> Result<(), Stopped> {
-        let held =
-            self.held.as_mut().map_or(TimedLease::default(), |held| *held.borrow_and_update());
-        if held.incarnation.map(|incarnation| incarnation.nonce) == self.owner.incarnation() {
+    pub(in crate::owner) fn on_lease_change(&mut self) -> Result<(), Stopped> {
+        let lease =
+            self.lease.as_mut().map_or(TimedLease::default(), |lease| *lease.borrow_and_update());
+        if lease.incarnation.map(|incarnation| incarnation.nonce) == self.owner.incarnation() {
             return Ok(());
         }
         self.owner.stop();
@@ -254,8 +256,8 @@ impl Pipeline {
     /// Returns the error for new commands while the store rejects writes, or `None` if it accepts
     /// them.
     pub(in crate::owner) fn refusal(&self) -> Option<Refusal> {
-        let why = self.store.refuses(self.shard)?;
-        let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, format!("{why}; try again"));
+        let reason = self.store.rejects_writes(self.shard)?;
+        let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, format!("{reason}; try again"));
         refusal.retry_after_ms = Some(REFUSED_RETRY_MS);
         Some(refusal)
     }
@@ -267,22 +269,26 @@ impl Pipeline {
     }
 
     /// Records the latency of a commit, for metrics and pacing.
-    pub(in crate::owner) fn committed(&mut self, frame: &LogFrame, launched: std::time::Instant) {
-        let took = launched.elapsed();
-        self.commit_seconds += NEWEST * (took.as_secs_f64() - self.commit_seconds);
+    pub(in crate::owner) fn record_commit(
+        &mut self,
+        frame: &LogFrame,
+        launched: std::time::Instant,
+    ) {
+        let elapsed = launched.elapsed();
+        self.commit_seconds += LATENCY_EWMA_WEIGHT * (elapsed.as_secs_f64() - self.commit_seconds);
         self.metrics.commits.increment(1);
         self.metrics.changes.record(frame.changes.len() as f64);
-        self.metrics.seconds.record(took);
+        self.metrics.seconds.record(elapsed);
         self.metrics.in_flight.set(self.owner.in_flight() as f64);
     }
 }
 
 /// Resolves when the timed lease changes. Never resolves if the term does not use a timed lease.
 /// Cancel safe.
-pub(in crate::owner) async fn renewed(held: &mut Option<watch::Receiver<TimedLease>>) {
-    let Some(held) = held else { return std::future::pending().await };
+pub(in crate::owner) async fn lease_changed(lease: &mut Option<watch::Receiver<TimedLease>>) {
+    let Some(lease) = lease else { return std::future::pending().await };
     // The channel closes only when the core stops.
-    if held.changed().await.is_err() {
+    if lease.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
 }
@@ -296,7 +302,7 @@ fn fence(
 ) -> Operation<FenceResult> {
     Box::pin(async move {
         if failures > 0 {
-            tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((failures - 1).min(DOUBLINGS))).await;
+            tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((failures - 1).min(DOUBLINGS_MAX))).await;
         }
         let fence = store.fence(shard).await;
         FenceResult { ticket, fence }

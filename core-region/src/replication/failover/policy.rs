@@ -21,20 +21,20 @@ const LOSS_GRACE: Duration = Duration::from_secs(2);
 /// One core's observations of the regions that it monitors.
 #[derive(Default)]
 pub(super) struct Policy {
-    seen: BTreeSet<RegionId>,
+    seen_alive: BTreeSet<RegionId>,
     losses: BTreeMap<(ZoneId, RegionId), Loss>,
 }
 
 struct Loss {
-    noticed: Instant,
-    noticed_ms: u64,
+    detected_at: Instant,
+    detected_ms: u64,
     /// Whether the region has been failed over or left to operators.
-    is_settled: bool,
+    is_handled: bool,
 }
 
 impl Policy {
-    /// Evaluates the policy. `known` contains the regions that are already failed over.
-    pub(super) async fn evaluate(&mut self, failover: &Failover, known: &FailedOver) {
+    /// Evaluates the policy. `failed_over` contains the regions that are already failed over.
+    pub(super) async fn evaluate(&mut self, failover: &Failover, failed_over: &FailedOver) {
         let world = failover.world.clone();
         for zone in world.zones.iter().filter(|zone| zone.regions.contains(&failover.node.region)) {
             let Some(max_rpo) = zone.max_rpo else { continue };
@@ -42,24 +42,24 @@ impl Policy {
                 zone.regions.iter().copied().filter(|region| *region != failover.node.region)
             {
                 if failover.is_alive(region) {
-                    self.seen.insert(region);
+                    self.seen_alive.insert(region);
                 }
-                let is_lost = self.seen.contains(&region) && !failover.is_alive(region);
+                let is_lost = self.seen_alive.contains(&region) && !failover.is_alive(region);
                 if !is_lost
-                    || known.contains(&(zone.id, region))
+                    || failed_over.contains(&(zone.id, region))
                     || !is_monitor_of(failover, zone, region)
                 {
                     self.losses.remove(&(zone.id, region));
                     continue;
                 }
                 let loss = self.losses.entry((zone.id, region)).or_insert_with(|| Loss {
-                    noticed: Instant::now(),
-                    noticed_ms: clock::unix_ms(),
-                    is_settled: false,
+                    detected_at: Instant::now(),
+                    detected_ms: clock::unix_ms(),
+                    is_handled: false,
                 });
-                if !loss.is_settled && loss.noticed.elapsed() >= LOSS_GRACE {
-                    match decide(failover, zone, region, loss.noticed_ms, max_rpo).await {
-                        Ok(()) => loss.is_settled = true,
+                if !loss.is_handled && loss.detected_at.elapsed() >= LOSS_GRACE {
+                    match decide(failover, zone, region, loss.detected_ms, max_rpo).await {
+                        Ok(()) => loss.is_handled = true,
                         Err(error) => {
                             tracing::debug!(%error, region = region.0, "failed to evaluate the automatic failover, retrying")
                         }
@@ -77,9 +77,9 @@ fn is_monitor_of(failover: &Failover, zone: &Zone, region: RegionId) -> bool {
     let lost = live.clone().with_failed_over(FailedOver::from([(zone.id, region)]));
     let successor = placement::region_order(&failover.world, &shard, &lost)
         .into_iter()
-        .find(|other| live.of_region(*other).next().is_some());
+        .find(|other| live.in_region(*other).next().is_some());
     successor == Some(failover.node.region)
-        && live.of_region(failover.node.region).next() == Some(&failover.node)
+        && live.in_region(failover.node.region).next() == Some(&failover.node)
 }
 
 fn shards(failover: &Failover, zone: &Zone, region: RegionId) -> Vec<ShardId> {
@@ -93,17 +93,17 @@ async fn decide(
     failover: &Failover,
     zone: &Zone,
     region: RegionId,
-    noticed_ms: u64,
+    detected_ms: u64,
     max_rpo: Duration,
 ) -> Result<(), FailoverError> {
     let shards = shards(failover, zone, region);
-    let mut since_ms = Some(noticed_ms);
+    let mut since_ms = Some(detected_ms);
     for shard in &shards {
         let ShardLossEstimate { since_ms: since, .. } = failover.estimate(*shard).await?;
         since_ms = since_ms.min(since);
     }
     let missing =
-        since_ms.map(|since_ms| Duration::from_millis(noticed_ms.saturating_sub(since_ms)));
+        since_ms.map(|since_ms| Duration::from_millis(detected_ms.saturating_sub(since_ms)));
     if missing.is_some_and(|missing| missing <= max_rpo) {
         failover.record_decision(&shards, region, true).await?;
         metrics::counter!("hearth_failovers_by_policy_total").increment(1);

@@ -13,10 +13,10 @@ pub(super) struct Changes<'a> {
     pub(super) world: &'a World,
     pub(super) node: &'a NodeId,
     pub(super) before: &'a Observation,
-    pub(super) now: &'a Observation,
+    pub(super) current: &'a Observation,
     /// The regions in which this node has previously seen a member. Only these can be reported as
     /// returned.
-    pub(super) met: &'a BTreeSet<RegionId>,
+    pub(super) seen_regions: &'a BTreeSet<RegionId>,
     /// Whether a term was fenced between the two observations.
     pub(super) fenced: bool,
 }
@@ -26,7 +26,7 @@ impl Changes<'_> {
     pub(super) fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         self.members(&mut events);
-        events.extend(self.now.links.iter().filter_map(|link| self.link(link)));
+        events.extend(self.current.links.iter().filter_map(|link| self.link(link)));
         self.failovers(&mut events);
         self.shards(&mut events);
         events.extend(self.drain());
@@ -38,63 +38,66 @@ impl Changes<'_> {
     }
 
     fn members(&self, events: &mut Vec<Event>) {
-        for node in self.before.members.symmetric_difference(&self.now.members) {
-            let how = if self.now.members.contains(node) { "up" } else { "down" };
-            let text = format!("{} is {how}", self.world.name_of(node));
-            events.push(self.event(&format!("node.{how}"), node.region, text));
+        for node in self.before.members.symmetric_difference(&self.current.members) {
+            let status = if self.current.members.contains(node) { "up" } else { "down" };
+            let text = format!("{} is {status}", self.world.name_of(node));
+            events.push(self.event(&format!("node.{status}"), node.region, text));
         }
-        for &region in self.met {
-            let lives = |seen: &Observation| seen.members.iter().any(|node| node.region == region);
-            let (kind, what) = match (lives(self.before), lives(self.now)) {
+        for &region in self.seen_regions {
+            let is_alive = |observation: &Observation| {
+                observation.members.iter().any(|node| node.region == region)
+            };
+            let (kind, description) = match (is_alive(self.before), is_alive(self.current)) {
                 (true, false) => ("region.lost", "is lost: none of its nodes responds"),
                 (false, true) => ("region.returned", "is back"),
                 (true, true) | (false, false) => continue,
             };
-            let text = format!("{} {what}", self.world.region_name(region));
+            let text = format!("{} {description}", self.world.region_name(region));
             events.push(self.event(kind, region, text));
         }
     }
 
     fn link(&self, link: &Link) -> Option<Event> {
-        let way = |link: &Link| (link.rtt_us.is_some(), link.relayed_via);
+        let route = |link: &Link| (link.rtt_us.is_some(), link.relayed_via);
         let before = self.before.links.iter().find(|before| before.to == link.to)?;
-        if way(before) == way(link) || !self.met.contains(&link.to) {
+        if route(before) == route(link) || !self.seen_regions.contains(&link.to) {
             return None;
         }
         let name = |region| self.world.region_name(region);
-        let (kind, how) = match way(link) {
+        let (kind, status) = match route(link) {
             (_, Some(via)) => ("link.relayed", format!("relayed via {}", name(via))),
             (true, None) => ("link.up", "up".to_owned()),
             (false, None) => ("link.down", "down".to_owned()),
         };
         let text =
-            format!("the link from {} to {} is {how}", name(self.node.region), name(link.to));
+            format!("the link from {} to {} is {status}", name(self.node.region), name(link.to));
         Some(self.event(kind, link.to, text))
     }
 
     fn failovers(&self, events: &mut Vec<Event>) {
-        for decision in self.before.failed_over.symmetric_difference(&self.now.failed_over) {
+        for decision in self.before.failed_over.symmetric_difference(&self.current.failed_over) {
             let (_, region) = *decision;
-            let way = if self.now.failed_over.contains(decision) { "over" } else { "back" };
-            let text = format!("{} is failed {way}", self.world.region_name(region));
+            let direction =
+                if self.current.failed_over.contains(decision) { "over" } else { "back" };
+            let text = format!("{} is failed {direction}", self.world.region_name(region));
             events.push(self.event("failover.decided", region, text));
         }
     }
 
     fn shards(&self, events: &mut Vec<Event>) {
-        let mut record_event = |kind, term: &Shard, what: &str| {
-            let text = format!("{} {what} {}", self.world.name_of(self.node), term.shard);
+        let mut record_event = |kind, term: &Shard, description: &str| {
+            let text = format!("{} {description} {}", self.world.name_of(self.node), term.shard);
             let (shard, epoch) = (Some(term.shard.to_string()), Some(term.epoch));
             events.push(Event { shard, epoch, ..self.event(kind, term.shard.home, text) });
         };
-        for ended in self.before.served().filter(|term| same_term(self.now, term).is_none()) {
+        for ended in self.before.served().filter(|term| same_term(self.current, term).is_none()) {
             if self.fenced {
                 record_event("shard.fenced", ended, "was fenced out of");
             } else {
                 record_event("shard.handed-over", ended, "has handed over");
             }
         }
-        for term in self.now.served() {
+        for term in self.current.served() {
             let before = same_term(self.before, term);
             if before.is_none() {
                 record_event("shard.claimed", term, "has claimed");
@@ -113,8 +116,8 @@ impl Changes<'_> {
     }
 
     fn drain(&self) -> Option<Event> {
-        let before = Some(self.before.state).filter(|before| *before != self.now.state)?;
-        let (kind, what) = match self.now.state {
+        let before = Some(self.before.state).filter(|before| *before != self.current.state)?;
+        let (kind, description) = match self.current.state {
             State::Draining | State::Ending => ("drain.started", "started draining"),
             State::Drained => ("drain.done", "is drained"),
             State::Serving if before.is_leaving() => ("drain.cancelled", "stopped draining"),
@@ -123,11 +126,11 @@ impl Changes<'_> {
         Some(self.event(
             kind,
             self.node.region,
-            format!("{} {what}", self.world.name_of(self.node)),
+            format!("{} {description}", self.world.name_of(self.node)),
         ))
     }
 }
 
-fn same_term<'a>(seen: &'a Observation, term: &Shard) -> Option<&'a Shard> {
-    seen.served().find(|other| (other.shard, other.epoch) == (term.shard, term.epoch))
+fn same_term<'a>(observation: &'a Observation, term: &Shard) -> Option<&'a Shard> {
+    observation.served().find(|other| (other.shard, other.epoch) == (term.shard, term.epoch))
 }

@@ -23,17 +23,17 @@ pub(super) struct Collector {
 
 /// The collected state of one node.
 pub(super) struct NodeRecord {
-    pub(super) now: Result<Observation, NoReport>,
+    pub(super) latest: Result<Observation, NoReport>,
     /// Time of the node's last response, in Unix milliseconds.
-    pub(super) at_ms: Option<u64>,
+    pub(super) last_seen_ms: Option<u64>,
     pub(super) cursor: Cursor,
     events: Ring<Entry, EVENTS_MAX>,
 }
 
 impl Default for NodeRecord {
     fn default() -> Self {
-        let now = Err(NoReport::Silent);
-        Self { now, at_ms: None, cursor: Cursor::default(), events: Ring::default() }
+        let latest = Err(NoReport::Silent);
+        Self { latest, last_seen_ms: None, cursor: Cursor::default(), events: Ring::default() }
     }
 }
 
@@ -50,32 +50,36 @@ pub(super) struct Entry {
 }
 
 impl Collector {
-    pub(super) fn take(&mut self, world: &World, node: &NodeId, mut report: Report, now_ms: u64) {
-        report.confine(node, world, now_ms);
+    pub(super) fn add_report(
+        &mut self,
+        world: &World,
+        node: &NodeId,
+        mut report: Report,
+        now_ms: u64,
+    ) {
+        report.sanitize(node, world, now_ms);
         self.history.add(&world.region_name(node.region), &report.samples, now_ms / 1_000);
-        let node_reports = self.nodes.entry(node.clone()).or_default();
-        (node_reports.now, node_reports.at_ms, node_reports.cursor) =
+        let record = self.nodes.entry(node.clone()).or_default();
+        (record.latest, record.last_seen_ms, record.cursor) =
             (Ok(report.now), Some(now_ms), report.next);
         for event in report.events {
             self.last_id += 1;
-            node_reports.events.push(Entry { id: self.last_id, node: world.name_of(node), event });
+            record.events.push(Entry { id: self.last_id, node: world.name_of(node), event });
         }
     }
 
-    pub(super) fn miss(&mut self, node: &NodeId, why: NoReport) {
-        self.nodes.entry(node.clone()).or_default().now = Err(why);
+    pub(super) fn record_failure(&mut self, node: &NodeId, reason: NoReport) {
+        self.nodes.entry(node.clone()).or_default().latest = Err(reason);
     }
 
-    pub(super) fn note(&mut self, node: String, event: Event) {
+    pub(super) fn add_event(&mut self, node: String, event: Event) {
         self.last_id += 1;
         self.own_events.push(Entry { id: self.last_id, node, event });
     }
 
     /// Returns the nodes that responded to the latest request, with their observations.
-    pub(super) fn answering(&self) -> impl Iterator<Item = (&NodeId, &Observation)> {
-        self.nodes
-            .iter()
-            .filter_map(|(node, node_reports)| Some((node, node_reports.now.as_ref().ok()?)))
+    pub(super) fn responsive(&self) -> impl Iterator<Item = (&NodeId, &Observation)> {
+        self.nodes.iter().filter_map(|(node, record)| Some((node, record.latest.as_ref().ok()?)))
     }
 
     pub(super) fn last_id(&self) -> u64 {
@@ -85,8 +89,7 @@ impl Collector {
     /// Returns up to `limit` events with IDs above `after`, in ID order. Without `after`, returns
     /// the newest events, in time order.
     pub(super) fn events(&self, after: Option<u64>, limit: usize) -> Vec<Entry> {
-        let rings =
-            self.nodes.values().map(|node_reports| &node_reports.events).chain([&self.own_events]);
+        let rings = self.nodes.values().map(|record| &record.events).chain([&self.own_events]);
         let is_new = |entry: &&Entry| Some(entry.id) > after;
         let mut all: Vec<_> =
             rings.flat_map(|ring| ring.iter().rev().take_while(is_new).enumerate()).collect();
@@ -110,7 +113,7 @@ mod tests {
     #[test]
     fn an_event_flood_from_one_node_keeps_older_events_of_other_nodes() {
         let mut collector = Collector::default();
-        collector.note("honest".to_owned(), Event::default());
+        collector.add_event("honest".to_owned(), Event::default());
         let liar = collector.nodes.entry("r1/edge/1".parse().unwrap()).or_default();
         for id in (2..).take(2 * EVENTS_MAX) {
             liar.events.push(Entry { id, node: "liar".to_owned(), event: Event::default() });

@@ -22,7 +22,7 @@ pub trait Deployment: CommandHandler {
     fn is_cut(&self, a: RegionId, b: RegionId) -> bool;
 
     /// Returns the supported kinds of admin commands.
-    fn can(&self) -> &'static [&'static str];
+    fn supported_commands(&self) -> &'static [&'static str];
 
     /// Validates a command without executing it. For a failover, returns the possible data loss.
     async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String>;

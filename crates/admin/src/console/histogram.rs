@@ -62,8 +62,8 @@ impl Histogram {
         self.max_us = self.max_us.max(other.max_us);
         for &(bucket, count) in other.buckets.iter().filter(|(n, _)| usize::from(*n) < BUCKETS) {
             match self.buckets.binary_search_by_key(&bucket, |(bucket, _)| *bucket) {
-                Ok(at) => self.buckets[at].1 = self.buckets[at].1.saturating_add(count),
-                Err(at) => self.buckets.insert(at, (bucket, count)),
+                Ok(index) => self.buckets[index].1 = self.buckets[index].1.saturating_add(count),
+                Err(index) => self.buckets.insert(index, (bucket, count)),
             }
         }
     }

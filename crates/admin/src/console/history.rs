@@ -10,7 +10,7 @@ use super::report::{HISTORY_S, LATENCY_S, LIST_MAX, Sample};
 /// Number of most recent seconds that are omitted, because some nodes have not reported them yet.
 const INCOMPLETE_S: u64 = 2;
 /// Samples that are more than this many seconds in the future are dropped.
-const AHEAD_S_MAX: u64 = 60;
+const FUTURE_S_MAX: u64 = 60;
 
 /// An edge's region and a home region.
 type Path = (String, String);
@@ -56,7 +56,7 @@ pub(super) struct Latency {
 impl History {
     /// Adds the samples of a node in region `from`, and evicts expired samples.
     pub(super) fn add(&mut self, from: &str, samples: &[Sample], now_s: u64) {
-        for sample in samples.iter().filter(|sample| sample.at_s <= now_s + AHEAD_S_MAX) {
+        for sample in samples.iter().filter(|sample| sample.at_s <= now_s + FUTURE_S_MAX) {
             add(self.sums.entry(sample.at_s).or_default(), sample);
             let paths = self.paths.entry(sample.at_s).or_default();
             for (home, ack) in &sample.ack_by_home {

@@ -15,7 +15,7 @@ use super::histogram::AtomicHistogram;
 use super::report::Sample;
 
 thread_local! {
-    static OF_THREAD: OnceCell<Arc<Meters>> = const { OnceCell::new() };
+    static THREAD_METERS: OnceCell<Arc<Meters>> = const { OnceCell::new() };
 }
 
 /// The metrics that one node has accumulated since its last sample.
@@ -33,19 +33,20 @@ impl Meters {
     /// Returns the meters attached to this thread, or else the process-wide meters.
     #[must_use]
     pub fn current() -> Arc<Self> {
-        static OF_PROCESS: LazyLock<Arc<Meters>> = LazyLock::new(Arc::default);
-        OF_THREAD.with(|own| Arc::clone(own.get().unwrap_or(&OF_PROCESS)))
+        static PROCESS_METERS: LazyLock<Arc<Meters>> = LazyLock::new(Arc::default);
+        THREAD_METERS.with(|cell| Arc::clone(cell.get().unwrap_or(&PROCESS_METERS)))
     }
 
     /// Directs this thread's metrics to these meters. Nodes that share a process each attach their
     /// own threads.
     pub fn attach_thread(self: &Arc<Self>) {
-        OF_THREAD.with(|own| _ = own.set(Arc::clone(self)));
+        THREAD_METERS.with(|cell| _ = cell.set(Arc::clone(self)));
     }
 
     /// Returns the accumulated metrics as a sample and resets them.
     pub(super) fn take(&self) -> Sample {
-        let durations = |of: &AtomicHistogram| Some(of.take()).filter(|taken| !taken.is_empty());
+        let durations =
+            |histogram: &AtomicHistogram| Some(histogram.take()).filter(|taken| !taken.is_empty());
         let mut sample = Sample {
             commit: self.commit.take(),
             behind: self.behind.swap(0, Relaxed),
@@ -70,7 +71,7 @@ impl Meters {
 struct Labelled<T>(Mutex<BTreeMap<String, Arc<T>>>);
 
 impl<T: Default> Labelled<T> {
-    fn of(&self, label: &str) -> Arc<T> {
+    fn get_or_create(&self, label: &str) -> Arc<T> {
         let mut all = self.0.lock();
         Arc::clone(all.entry(label.to_owned()).or_default())
     }
@@ -87,7 +88,7 @@ pub(crate) struct MirrorRecorder<R>(pub(crate) R);
 impl<R: Recorder> Recorder for MirrorRecorder<R> {
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         let counter = self.0.register_counter(key, metadata);
-        let refused = |code| Meters::current().refused.of(code);
+        let refused = |code| Meters::current().refused.get_or_create(code);
         let copy = match key.name() {
             "hearth_edge_behind_total" => Arc::clone(&Meters::current().behind),
             "hearth_terms_fenced_total" => Arc::clone(&Meters::current().fenced),
@@ -105,8 +106,8 @@ impl<R: Recorder> Recorder for MirrorRecorder<R> {
         let histogram = self.0.register_histogram(key, metadata);
         let copy = match key.name() {
             "hearth_commit_seconds" => Arc::clone(&Meters::current().commit),
-            "hearth_edge_ack_seconds" => Meters::current().ack.of(label(key)),
-            "hearth_edge_deliver_seconds" => Meters::current().deliver.of(label(key)),
+            "hearth_edge_ack_seconds" => Meters::current().ack.get_or_create(label(key)),
+            "hearth_edge_deliver_seconds" => Meters::current().deliver.get_or_create(label(key)),
             _ => return histogram,
         };
         Histogram::from_arc(Arc::new(Mirrored(histogram, copy)))

@@ -33,8 +33,9 @@ impl Plan {
     pub(super) fn new(view: &View<'_>, command: &AdminCommand, failover: Option<Value>) -> Self {
         let mut sessions = 0;
         if let AdminCommand::Drain(target) | AdminCommand::Kill(target) = command {
-            let leaving = view.node_reports.answering().filter(|(node, _)| target.contains(node));
-            sessions = leaving.filter_map(|(_, now)| now.sessions).fold(0, u64::saturating_add);
+            let leaving = view.node_reports.responsive().filter(|(node, _)| target.contains(node));
+            sessions =
+                leaving.filter_map(|(_, observed)| observed.sessions).fold(0, u64::saturating_add);
         }
         Self { moves: moves(view, command), sessions, failover }
     }
@@ -49,18 +50,19 @@ fn moves(view: &View<'_>, command: &AdminCommand) -> Vec<Move> {
     }
     let (before, after) = (placement(view, None), placement(view, Some(command)));
     let shards = view.world.all_shards().into_iter();
-    let moved = shards.filter(|it| after.of(it) != before.of(it) && after.of(it) != owner(it));
+    let moved = shards.filter(|it| after.get(it) != before.get(it) && after.get(it) != owner(it));
     let moves = moved.map(|shard| Move {
         shard: shard.to_string(),
         from: name(owner(&shard)),
-        to: name(after.of(&shard)),
+        to: name(after.get(&shard)),
     });
     moves.collect()
 }
 
 /// Computes the intended owner of each shard, either now or after `command`.
 fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
-    let staying = view.node_reports.answering().filter(|(_, now)| !now.state.is_leaving());
+    let staying =
+        view.node_reports.responsive().filter(|(_, observed)| !observed.state.is_leaving());
     let mut nodes: BTreeSet<&NodeId> = staying.map(|(node, _)| node).collect();
     let mut failed_over = view.failed_over.clone();
     match command {

@@ -29,7 +29,7 @@ pub struct Recorder {
 #[derive(Default)]
 struct Records {
     last: Observation,
-    met: BTreeSet<RegionId>,
+    seen_regions: BTreeSet<RegionId>,
     events: Ring<Event, EVENTS_MAX>,
     samples: Ring<Sample, HISTORY_S>,
 }
@@ -53,14 +53,14 @@ impl Recorder {
             world: &self.world,
             node: &self.node,
             before: &records.last,
-            now: &now,
-            met: &records.met,
+            current: &now,
+            seen_regions: &records.seen_regions,
             fenced: self.meters.take_fenced() > 0,
         };
         let mut events = changes.events();
-        records.met.extend(now.members.iter().map(|node| node.region));
+        records.seen_regions.extend(now.members.iter().map(|node| node.region));
         records.last = now;
-        if records.samples.aged(0).is_none_or(|last| last.at_s != now_ms / 1_000) {
+        if records.samples.nth_newest(0).is_none_or(|last| last.at_s != now_ms / 1_000) {
             events.extend(records.sample(Sample { at_s: now_ms / 1_000, ..self.meters.take() }));
         }
         events.into_iter().for_each(|event| records.events.push(Event { at_ms: now_ms, ..event }));
@@ -78,7 +78,7 @@ impl Recorder {
         Report { now, events, samples, next: Cursor { started_ms, event, sample } }
     }
 
-    pub(super) fn note(&self, event: Event) {
+    pub(super) fn add_event(&self, event: Event) {
         self.records.lock().events.push(event);
     }
 }
@@ -88,9 +88,9 @@ impl Records {
     fn sample(&mut self, mut sample: Sample) -> Vec<Event> {
         sample.sessions = self.last.sessions.unwrap_or(0);
         sample.lag = self.last.followers.iter().map(|follower| follower.lacks).max().unwrap_or(0);
-        let pauses = self.samples.aged(0).map(|before| pauses(before, &sample));
+        let pauses = self.samples.nth_newest(0).map(|before| pauses(before, &sample));
         self.samples.push(sample);
-        if let Some(old) = self.samples.aged(LATENCY_S) {
+        if let Some(old) = self.samples.nth_newest(LATENCY_S) {
             (old.ack_by_home, old.deliver_by_home) = Default::default();
         }
         pauses.unwrap_or_default()
@@ -100,10 +100,11 @@ impl Records {
 /// Returns events for slow home regions. A region that stays slow is reported again only if its
 /// latency has doubled.
 fn pauses(before: &Sample, now: &Sample) -> Vec<Event> {
-    let is_reported =
-        |home, ms| slow_homes(before).any(|(was, reported_ms)| was == home && ms < 2 * reported_ms);
-    let begun = slow_homes(now).filter(|(home, waited_ms)| !is_reported(*home, *waited_ms));
-    let events = begun.map(|(home, waited_ms)| {
+    let is_reported = |home, ms| {
+        slow_homes(before).any(|(slow_home, reported_ms)| slow_home == home && ms < 2 * reported_ms)
+    };
+    let new_pauses = slow_homes(now).filter(|(home, waited_ms)| !is_reported(*home, *waited_ms));
+    let events = new_pauses.map(|(home, waited_ms)| {
         let text = format!("messages to {home} waited up to {:.1} s", waited_ms as f64 / 1e3);
         Event { waited_ms: Some(waited_ms), ..Event::new("ack.paused", home.clone(), text) }
     });

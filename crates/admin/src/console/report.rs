@@ -2,7 +2,7 @@
 //! have defaults, so different versions interoperate.
 //!
 //! A report does not name its author: it is attributed to the node from which it was requested. It
-//! is untrusted until [`Report::confine`] has applied the size limits and removed the data for
+//! is untrusted until [`Report::sanitize`] has applied the size limits and removed the data for
 //! which that node is not authoritative.
 
 use std::collections::BTreeSet;
@@ -215,11 +215,12 @@ impl Report {
     }
 
     /// Applies the size limits and removes the data for which `author` is not authoritative.
-    pub(super) fn confine(&mut self, author: &NodeId, world: &World, now_ms: u64) {
-        self.now.confine(author, world);
+    pub(super) fn sanitize(&mut self, author: &NodeId, world: &World, now_ms: u64) {
+        self.now.sanitize(author, world);
         let is_core = author.role == NodeRole::Core;
-        let of_cores = ["shard.", "salvage.", "failover."];
-        self.events.retain(|it| is_core || !of_cores.iter().any(|kind| it.kind.starts_with(kind)));
+        let core_only_kinds = ["shard.", "salvage.", "failover."];
+        self.events
+            .retain(|it| is_core || !core_only_kinds.iter().any(|kind| it.kind.starts_with(kind)));
         for event in &mut self.events {
             event.at_ms = event.at_ms.min(now_ms);
             let names = event.region.iter_mut().chain(&mut event.shard).chain([&mut event.kind]);
@@ -245,7 +246,7 @@ impl Observation {
         self.shards.iter().filter(|shard| shard.stage != Stage::Claiming)
     }
 
-    fn confine(&mut self, author: &NodeId, world: &World) {
+    fn sanitize(&mut self, author: &NodeId, world: &World) {
         shorten(&mut self.version, NAME_CHARS_MAX);
         self.reasons.truncate(LIST_MAX);
         self.reasons.iter_mut().for_each(|reason| shorten(reason, TEXT_CHARS_MAX));
@@ -263,8 +264,10 @@ impl Observation {
 
 /// Deserializes at most one page of entries. Without the limit, a frame full of `{}` would expand
 /// to sixty times its size in memory.
-fn page<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Vec<T>, D::Error> {
-    let entries = Vec::<&RawValue>::deserialize(from)?.into_iter().take(PAGE);
+fn page<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    let entries = Vec::<&RawValue>::deserialize(deserializer)?.into_iter().take(PAGE);
     entries.map(|entry| serde_json::from_str(entry.get()).map_err(D::Error::custom)).collect()
 }
 

@@ -61,7 +61,7 @@ impl Request {
             let Some(name) = name else { return Ok(None) };
             Ok(Some(world.region_by_name(name).ok_or(format!("there is no region {name:?}"))?.id))
         };
-        let node = self.node.as_deref().map(|name| world.node_named(name)).transpose();
+        let node = self.node.as_deref().map(|name| world.parse_node_name(name)).transpose();
         let target = match (region(&self.region)?, node.map_err(|error| error.to_string())?) {
             (Some(_), Some(_)) => return Err("specify a region or a node, not both".into()),
             (region, node) => region.map(Target::Region).or(node.map(Target::Node)),
@@ -79,8 +79,8 @@ impl Request {
             }
             ("cut", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Cut(a, b),
             ("heal", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Heal(a, b),
-            ("move", None, Some(to), Some(conversation)) => movement(world, conversation, to)?,
-            (kind, ..) => return Err(format!("{kind} requires {}", fields_of(kind))),
+            ("move", None, Some(to), Some(conversation)) => move_command(world, conversation, to)?,
+            (kind, ..) => return Err(format!("{kind} requires {}", required_fields(kind))),
         })
     }
 
@@ -98,7 +98,7 @@ impl Request {
     }
 }
 
-fn fields_of(kind: &str) -> &'static str {
+fn required_fields(kind: &str) -> &'static str {
     match kind {
         "failover" | "failback" => "`region`",
         "cut" | "heal" => "`region`, and another region as `to`",
@@ -107,7 +107,7 @@ fn fields_of(kind: &str) -> &'static str {
     }
 }
 
-fn movement(world: &World, id: &str, to: RegionId) -> Result<AdminCommand, String> {
+fn move_command(world: &World, id: &str, to: RegionId) -> Result<AdminCommand, String> {
     let conversation: ConversationId =
         id.parse().map_err(|_| format!("{id:?} is not a valid conversation ID"))?;
     if !world.has_shard(&ShardId { home: to, ..conversation.shard }) {

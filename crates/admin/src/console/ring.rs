@@ -35,9 +35,9 @@ impl<T: Clone, const MAX: usize> Ring<T, MAX> {
         self.entries.iter()
     }
 
-    /// Returns the entry that is `newer` positions before the newest.
-    pub(super) fn aged(&mut self, newer: usize) -> Option<&mut T> {
-        self.entries.iter_mut().nth_back(newer)
+    /// Returns the entry that is `offset` positions before the newest.
+    pub(super) fn nth_newest(&mut self, offset: usize) -> Option<&mut T> {
+        self.entries.iter_mut().nth_back(offset)
     }
 }
 

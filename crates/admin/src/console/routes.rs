@@ -63,7 +63,7 @@ async fn page(State(console): Shared, file: Option<Path<String>>, headers: Heade
 }
 
 async fn mesh(State(console): Shared) -> impl IntoResponse {
-    let node_reports = console.look().await;
+    let node_reports = console.reports().await;
     Json(console.mesh(&node_reports))
 }
 
@@ -99,7 +99,7 @@ async fn events(
     State(console): Shared,
     Query(Paging { after, limit }): Query<Paging>,
 ) -> impl IntoResponse {
-    Json(console.look().await.events(after, limit.unwrap_or(EVENTS_MAX).min(EVENTS_MAX)))
+    Json(console.reports().await.events(after, limit.unwrap_or(EVENTS_MAX).min(EVENTS_MAX)))
 }
 
 #[derive(Deserialize)]
@@ -109,11 +109,11 @@ struct Window {
 
 async fn history(State(console): Shared, Query(window): Query<Window>) -> impl IntoResponse {
     let window_s = window.window_s.unwrap_or(HISTORY_S as u64);
-    Json(console.look().await.history.seconds(window_s, unix_time().as_secs()))
+    Json(console.reports().await.history.seconds(window_s, unix_time().as_secs()))
 }
 
 async fn latency(State(console): Shared) -> impl IntoResponse {
-    Json(console.look().await.history.latencies(unix_time().as_secs()))
+    Json(console.reports().await.history.latencies(unix_time().as_secs()))
 }
 
 async fn records(State(console): Shared) -> impl IntoResponse {
@@ -129,26 +129,29 @@ async fn record(State(console): Shared, Path(id): Path<u64>) -> Response {
 
 async fn submit_command(
     State(console): Shared,
-    ConnectInfo(Caller(who)): ConnectInfo<Caller>,
+    ConnectInfo(Caller(client_ip)): ConnectInfo<Caller>,
     request: Result<Json<Request>, JsonRejection>,
 ) -> Response {
     let request = match request {
         Ok(Json(request)) => request,
-        Err(why) => return problem(StatusCode::BAD_REQUEST, &why.body_text()),
+        Err(error) => return problem(StatusCode::BAD_REQUEST, &error.body_text()),
     };
-    let can = console.options.deployment.can();
-    if !can.contains(&request.kind.as_str()) {
-        let why =
-            format!("{} supports only these orders: {}", console.options.name, can.join(", "));
-        return problem(StatusCode::BAD_REQUEST, &why);
+    let supported = console.options.deployment.supported_commands();
+    if !supported.contains(&request.kind.as_str()) {
+        let error = format!(
+            "{} supports only these orders: {}",
+            console.options.name,
+            supported.join(", ")
+        );
+        return problem(StatusCode::BAD_REQUEST, &error);
     }
     match request.command(&console.options.world) {
-        Err(why) => problem(StatusCode::BAD_REQUEST, &why),
+        Err(error) => problem(StatusCode::BAD_REQUEST, &error),
         Ok(command) if request.dry_run => match console.dry_run(&command).await {
             Ok(plan) => Json(json!({ "plan": plan })).into_response(),
-            Err(why) => problem(StatusCode::CONFLICT, &why),
+            Err(error) => problem(StatusCode::CONFLICT, &error),
         },
-        Ok(command) => match console.begin(request, command, who.to_string()) {
+        Ok(command) => match console.submit(request, command, client_ip.to_string()) {
             Some(record) => {
                 (StatusCode::ACCEPTED, Json(json!({ "order": record }))).into_response()
             }

@@ -58,28 +58,28 @@ pub struct Console {
     pub(super) options: ConsoleOptions,
     collector: Mutex<Collector>,
     /// The time at which the last round of collection ended. Locked during a round.
-    collected: tokio::sync::Mutex<Option<Instant>>,
+    collected_at: tokio::sync::Mutex<Option<Instant>>,
     records: Mutex<BTreeMap<u64, CommandRecord>>,
 }
 
 impl Console {
     #[must_use]
     pub fn new(options: ConsoleOptions) -> Arc<Self> {
-        let (collector, collected, records) = Default::default();
-        Arc::new(Self { options, collector, collected, records })
+        let (collector, collected_at, records) = Default::default();
+        Arc::new(Self { options, collector, collected_at, records })
     }
 
     /// Returns the reports of all nodes, collecting them first if the cached ones have expired.
     /// Cancel safe.
-    pub(super) async fn look(&self) -> MutexGuard<'_, Collector> {
-        let mut collected = self.collected.lock().await;
-        if collected.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
+    pub(super) async fn reports(&self) -> MutexGuard<'_, Collector> {
+        let mut collected_at = self.collected_at.lock().await;
+        if collected_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
             // Set the time first, so that a cancelled round also counts.
-            *collected = Some(Instant::now());
+            *collected_at = Some(Instant::now());
             let nodes = self.options.deployment.nodes();
             self.collector.lock().nodes.retain(|node, _| nodes.contains(node));
             join_all(nodes.iter().map(|node| self.collect(node))).await;
-            *collected = Some(Instant::now());
+            *collected_at = Some(Instant::now());
         }
         self.collector.lock()
     }
@@ -89,15 +89,18 @@ impl Console {
         for page in 0..PAGES_MAX {
             let cursor =
                 self.collector.lock().nodes.get(node).map(|node_reports| node_reports.cursor);
-            let asked = self.options.deployment.report(node, cursor.unwrap_or_default());
-            let report = match timeout_at(deadline, asked).await.unwrap_or(Err(NoReport::Silent)) {
+            let response = self.options.deployment.report(node, cursor.unwrap_or_default());
+            let report = match timeout_at(deadline, response).await.unwrap_or(Err(NoReport::Silent))
+            {
                 Ok(report) => report,
-                Err(why) if page == 0 => return self.collector.lock().miss(node, why),
+                Err(error) if page == 0 => {
+                    return self.collector.lock().record_failure(node, error);
+                }
                 // The node has responded to an earlier page. The next round reads the rest.
                 Err(_) => return,
             };
             let has_more = report.is_full();
-            self.collector.lock().take(&self.options.world, node, report, unix_ms());
+            self.collector.lock().add_report(&self.options.world, node, report, unix_ms());
             if !has_more {
                 return;
             }
@@ -111,18 +114,18 @@ impl Console {
         mesh["at_ms"] = json!(unix_ms());
         mesh["asked"] = json!(name);
         mesh["version"] = json!(env!("CARGO_PKG_VERSION"));
-        mesh["can"] = json!(if secret.is_some() { deployment.can() } else { &[] });
+        mesh["can"] = json!(if secret.is_some() { deployment.supported_commands() } else { &[] });
         mesh
     }
 
     pub(super) async fn dry_run(&self, command: &AdminCommand) -> Result<Plan, String> {
         let failover = self.options.deployment.dry_run(command).await?;
-        let node_reports = self.look().await;
+        let node_reports = self.reports().await;
         Ok(Plan::new(&View::new(&self.options.world, &node_reports), command, failover))
     }
 
     /// Records a command and starts executing it. Returns `None` if too many are running.
-    pub(super) fn begin(
+    pub(super) fn submit(
         self: &Arc<Self>,
         request: Request,
         command: AdminCommand,
@@ -152,7 +155,9 @@ impl Console {
         let step;
         (step, record.state, record.result) = match outcome {
             Ok(result) => ("done".to_owned(), Progress::Done, result),
-            Err(why) => (format!("failed: {why}"), Progress::Failed, json!({ "message": why })),
+            Err(error) => {
+                (format!("failed: {error}"), Progress::Failed, json!({ "message": error }))
+            }
         };
         self.audit(&mut record, step);
         self.records().insert(record.id, record);
@@ -179,8 +184,8 @@ impl Console {
         };
         record.steps.push(Step { at_ms: event.at_ms, text: step });
         match &self.options.recorder {
-            Some(recorder) => recorder.note(event),
-            None => self.collector.lock().note(self.options.name.clone(), event),
+            Some(recorder) => recorder.add_event(event),
+            None => self.collector.lock().add_event(self.options.name.clone(), event),
         }
     }
 

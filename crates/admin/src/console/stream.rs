@@ -54,7 +54,7 @@ pub(super) fn frames(
 
 impl StreamPosition {
     async fn mesh_and_events(&mut self, console: &Console) -> Vec<Frame> {
-        let node_reports = console.look().await;
+        let node_reports = console.reports().await;
         let (mesh, events) =
             (console.mesh(&node_reports), node_reports.events(self.event, EVENTS_MAX));
         let first = if let Some(before) = &self.mesh {

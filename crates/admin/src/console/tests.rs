@@ -30,7 +30,7 @@ fn serving_all(epoch: u64) -> Observation {
     serde_json::from_value(json!({ "shards": shards.collect::<Value>(), "newer": 1 })).unwrap()
 }
 
-fn seeing(members: &[&str]) -> Observation {
+fn with_members(members: &[&str]) -> Observation {
     Observation { members: members.iter().copied().map(id).collect(), ..Observation::default() }
 }
 
@@ -48,10 +48,10 @@ fn a_region_is_lost_with_its_last_node_and_returns_with_its_first() {
         (&[], &[]),
         (&["r2/core/1"], &["node.up", "region.returned"]),
     ];
-    for (members, wanted) in steps {
-        recorder.observe(seeing(members), NOW_MS);
+    for (members, expected) in steps {
+        recorder.observe(with_members(members), NOW_MS);
         let report = recorder.report(cursor, None);
-        assert_eq!(kinds(&report), wanted);
+        assert_eq!(kinds(&report), expected);
         cursor = report.next;
     }
 }
@@ -60,7 +60,7 @@ fn a_region_is_lost_with_its_last_node_and_returns_with_its_first() {
 fn a_restarted_node_is_read_from_its_first_record() {
     let mut cursor = Cursor::default();
     for recorder in [recorder(1), recorder(2)] {
-        recorder.observe(seeing(&["r1/core/1"]), NOW_MS);
+        recorder.observe(with_members(&["r1/core/1"]), NOW_MS);
         let report = recorder.report(cursor, None);
         assert_eq!((report.events.len(), report.samples.len()), (1, 1));
         cursor = report.next;
@@ -72,9 +72,9 @@ fn the_latest_term_owns_a_shard_ignoring_edges_foreign_cores_and_silent_nodes() 
     let (world, mut node_reports) = (World::default_world(), Collector::default());
     for (node, epoch) in [("r1/core/1", 1), ("r2/core/1", 2), ("r1/edge/1", 9), ("r1/core/2", 9)] {
         let report = Report { now: serving_all(epoch), ..Report::default() };
-        node_reports.take(&world, &id(node), report, NOW_MS);
+        node_reports.add_report(&world, &id(node), report, NOW_MS);
     }
-    node_reports.miss(&id("r1/core/2"), NoReport::Silent);
+    node_reports.record_failure(&id("r1/core/2"), NoReport::Silent);
     let mesh = View::new(&world, &node_reports).to_json(|_, _| false);
     for shard in mesh["shards"].as_array().unwrap() {
         let owner = if shard["zone"] == "eu" { "eu-west/core/1" } else { "us-east/core/1" };
@@ -88,7 +88,7 @@ fn a_flood_from_one_node_is_bounded_and_displaces_no_other_records() {
     let (world, mut node_reports) = (World::default_world(), Collector::default());
     let event = |kind, text: &str| Event::new(kind, "eu-west".into(), text.into());
     let honest = Report { events: vec![event("node.up", "true")], ..Report::default() };
-    node_reports.take(&world, &id("r1/core/1"), honest, NOW_MS);
+    node_reports.add_report(&world, &id("r1/core/1"), honest, NOW_MS);
     for round in 0..10 {
         let mut events = vec![event("node.up", &"x".repeat(2_000)); 200];
         events[0] = event("shard.claimed", "forged");
@@ -102,7 +102,7 @@ fn a_flood_from_one_node_is_bounded_and_displaces_no_other_records() {
         let flood = Report { events, samples: samples.into(), ..Report::default() };
         let flood: Report = serde_json::from_slice(&serde_json::to_vec(&flood).unwrap()).unwrap();
         assert_eq!(flood.events.len(), PAGE);
-        node_reports.take(&world, &id("r2/edge/1"), flood, NOW_MS);
+        node_reports.add_report(&world, &id("r2/edge/1"), flood, NOW_MS);
     }
     let events: Vec<_> =
         node_reports.events(Some(0), usize::MAX).iter().map(|it| json!(it)).collect();
@@ -117,7 +117,7 @@ fn a_flood_from_one_node_is_bounded_and_displaces_no_other_records() {
 #[test]
 fn an_invalid_command_is_rejected_with_a_hint() {
     let world = World::default_world();
-    for (order, hint) in [
+    for (body, hint) in [
         (json!({"kind": "kill", "region": "eu-west"}), "a reason is required"),
         (json!({"kind": "kill", "region": "eu-west", "reason": "a\nb"}), "one line"),
         (json!({"kind": "kill", "region": "eu-west", "dryrun": true}), "unknown field"),
@@ -125,7 +125,7 @@ fn an_invalid_command_is_rejected_with_a_hint() {
         (json!({"kind": "failover", "node": "eu-west/core/1", "reason": "r"}), "requires `region`"),
         (json!({"kind": "cut", "region": "eu-west", "to": "eu-west", "reason": "r"}), "another"),
     ] {
-        let request = serde_json::from_value::<Request>(order).map_err(|error| error.to_string());
+        let request = serde_json::from_value::<Request>(body).map_err(|error| error.to_string());
         let why = request.and_then(|request| request.command(&world)).unwrap_err();
         assert!(why.contains(hint), "{why}");
     }

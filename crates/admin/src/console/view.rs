@@ -24,9 +24,9 @@ pub(super) struct View<'a> {
 impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, node_reports: &'a Collector) -> Self {
         let (mut claims, mut failed_over) = (Vec::new(), FailedOver::new());
-        for (node, now) in node_reports.answering() {
-            claims.extend(now.shards.iter().map(|shard| (node, shard)));
-            failed_over.extend(&now.failed_over);
+        for (node, observed) in node_reports.responsive() {
+            claims.extend(observed.shards.iter().map(|shard| (node, shard)));
+            failed_over.extend(&observed.failed_over);
         }
         claims.sort_by_key(|(_, shard)| (shard.stage != Stage::Claiming, shard.epoch));
         let mut owners = BTreeMap::new();
@@ -77,8 +77,8 @@ impl<'a> View<'a> {
     }
 
     fn region(&self, region: RegionId) -> Value {
-        let here = self.owners.iter().filter(|(_, (owner, _))| owner.region == region);
-        let homes: BTreeSet<_> = here.map(|(shard, _)| shard.home).collect();
+        let in_region = self.owners.iter().filter(|(_, (owner, _))| owner.region == region);
+        let homes: BTreeSet<_> = in_region.map(|(shard, _)| shard.home).collect();
         json!({
             "name": self.world.region_name(region),
             "state": self.region_state(region),
@@ -88,45 +88,49 @@ impl<'a> View<'a> {
     }
 
     fn region_state(&self, region: RegionId) -> &'static str {
-        let here = self.node_reports.nodes.iter().filter(|(node, _)| node.region == region);
-        let nodes = || here.clone().map(|(_, node_reports)| node_reports.now.as_ref());
+        let in_region = self.node_reports.nodes.iter().filter(|(node, _)| node.region == region);
+        let nodes = || in_region.clone().map(|(_, record)| record.latest.as_ref());
         if nodes().next().is_none() {
             "empty"
-        } else if nodes().all(|now| matches!(now, Err(NoReport::Killed))) {
+        } else if nodes().all(|observed| matches!(observed, Err(NoReport::Killed))) {
             "killed"
-        } else if nodes().all(|now| matches!(now, Err(NoReport::Silent))) {
+        } else if nodes().all(|observed| matches!(observed, Err(NoReport::Silent))) {
             "lost"
-        } else if nodes().all(|now| now.is_ok_and(|now| now.state == State::Drained)) {
+        } else if nodes()
+            .all(|observed| observed.is_ok_and(|observed| observed.state == State::Drained))
+        {
             "drained"
-        } else if nodes().all(|now| now.is_ok_and(|now| now.state.is_leaving())) {
+        } else if nodes().all(|observed| observed.is_ok_and(|observed| observed.state.is_leaving()))
+        {
             "draining"
-        } else if nodes().all(|now| now.is_ok_and(|now| now.ready)) {
+        } else if nodes().all(|observed| observed.is_ok_and(|observed| observed.ready)) {
             "up"
         } else {
             "degraded"
         }
     }
 
-    fn node(&self, node: &NodeId, node_reports: &NodeRecord) -> Value {
-        let now = node_reports.now.as_ref().ok();
+    fn node(&self, node: &NodeId, record: &NodeRecord) -> Value {
+        let observed = record.latest.as_ref().ok();
         json!({
             "node": self.world.name_of(node),
             "region": self.world.region_name(node.region),
             "role": node.role,
-            "version": now.map(|now| &now.version),
-            "minor": now.and_then(|now| now.version.split('.').nth(1)?.parse::<u32>().ok()),
-            "state": node_reports.now.as_ref().map_or_else(|why| json!(why), |now| json!(now.state)),
-            "ready": now.is_some_and(|now| now.ready),
-            "reasons": now.map_or(&[][..], |now| &now.reasons),
-            "heard_ms": node_reports.at_ms,
-            "sessions": now.and_then(|now| now.sessions),
-            "presence": now.and_then(|now| now.presence),
+            "version": observed.map(|observed| &observed.version),
+            "minor": observed.and_then(|observed| observed.version.split('.').nth(1)?.parse::<u32>().ok()),
+            "state": record.latest.as_ref().map_or_else(|reason| json!(reason), |observed| json!(observed.state)),
+            "ready": observed.is_some_and(|observed| observed.ready),
+            "reasons": observed.map_or(&[][..], |observed| &observed.reasons),
+            "heard_ms": record.last_seen_ms,
+            "sessions": observed.and_then(|observed| observed.sessions),
+            "presence": observed.and_then(|observed| observed.presence),
         })
     }
 
     fn link(&self, from: RegionId, to: RegionId, cut: bool) -> Value {
-        let here = self.node_reports.answering().filter(|(node, _)| node.region == from);
-        let links = here.flat_map(|(_, now)| &now.links).filter(|link| link.to == to);
+        let in_region = self.node_reports.responsive().filter(|(node, _)| node.region == from);
+        let links =
+            in_region.flat_map(|(_, observed)| &observed.links).filter(|link| link.to == to);
         let best = links.min_by_key(|link| link.rank());
         let rtt_us = best.and_then(|link| link.rtt_us);
         json!({
@@ -157,8 +161,9 @@ impl<'a> View<'a> {
     }
 
     fn followers(&self) -> Value {
-        let nodes = self.node_reports.answering();
-        let all = nodes.flat_map(|(node, now)| now.followers.iter().map(move |it| (node, it)));
+        let nodes = self.node_reports.responsive();
+        let all =
+            nodes.flat_map(|(node, observed)| observed.followers.iter().map(move |it| (node, it)));
         list(all, |(node, follower)| {
             json!({
                 "shard": follower.shard.to_string(),

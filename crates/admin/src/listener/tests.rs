@@ -13,13 +13,13 @@ use super::*;
 use crate::command::{AdminCommand, CommandHandler};
 use crate::operator::{Operator, ReloadOutcome};
 
-async fn started(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Admin {
-    started_with(readiness, None).await
+async fn start(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Admin {
+    start_with(readiness, None).await
 }
 
-async fn started_with(
+async fn start_with(
     readiness: impl Fn() -> Readiness + Send + Sync + 'static,
-    steering: Option<NodeControl>,
+    control: Option<NodeControl>,
 ) -> Admin {
     let listener = net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let status = Arc::new(|| serde_json::json!({"node": "eu-west/core/1"}));
@@ -27,7 +27,7 @@ async fn started_with(
         listener,
         readiness: Arc::new(readiness),
         status,
-        steering,
+        control,
         console: None,
         hosts: Vec::new(),
     })
@@ -35,10 +35,15 @@ async fn started_with(
 }
 
 async fn fetch(admin: &Admin, path: &str) -> (u16, String) {
-    ask(admin, "GET", path, None).await
+    http_request(admin, "GET", path, None).await
 }
 
-async fn ask(admin: &Admin, method: &str, path: &str, token: Option<&str>) -> (u16, String) {
+async fn http_request(
+    admin: &Admin,
+    method: &str,
+    path: &str,
+    token: Option<&str>,
+) -> (u16, String) {
     let client: Client<HttpConnector, Empty<Bytes>> =
         Client::builder(TokioExecutor::new()).build_http();
     let mut request = hyper::Request::builder()
@@ -56,11 +61,11 @@ async fn ask(admin: &Admin, method: &str, path: &str, token: Option<&str>) -> (u
 #[tokio::test]
 async fn readiness_is_evaluated_for_each_request() {
     let draining = Arc::new(AtomicBool::new(false));
-    let asked = draining.clone();
-    let admin = started(move || {
+    let is_draining = draining.clone();
+    let admin = start(move || {
         let reasons =
-            if asked.load(Ordering::SeqCst) { vec!["draining".to_owned()] } else { vec![] };
-        Readiness::unless(reasons)
+            if is_draining.load(Ordering::SeqCst) { vec!["draining".to_owned()] } else { vec![] };
+        Readiness::from_reasons(reasons)
     })
     .await;
     assert_eq!(fetch(&admin, "/readyz").await, (200, r#"{"ready":true,"reasons":[]}"#.into()));
@@ -76,7 +81,7 @@ async fn readiness_is_evaluated_for_each_request() {
 
 #[tokio::test]
 async fn metrics_can_be_scraped_from_every_listener_of_the_process() {
-    let (one, other) = (started(Readiness::default).await, started(Readiness::default).await);
+    let (one, other) = (start(Readiness::default).await, start(Readiness::default).await);
     metrics::counter!("hearth_test_events_total", "region" => "eu-west").increment(3);
     metrics::histogram!("hearth_test_seconds").record(0.002);
     metrics::counter!("hearth_commits_total").increment(1);
@@ -92,7 +97,7 @@ async fn metrics_can_be_scraped_from_every_listener_of_the_process() {
 
 #[tokio::test]
 async fn a_stopped_listener_closes_before_the_deadline() {
-    let admin = started(Readiness::default).await;
+    let admin = start(Readiness::default).await;
     assert_eq!(fetch(&admin, "/readyz").await.0, 503, "the default is not ready");
     assert_eq!(admin.stop(Duration::from_secs(60)).await, Stopped::InTime);
     assert!(net::OsNet.connect(admin.local_addr()).await.is_err());
@@ -101,7 +106,7 @@ async fn a_stopped_listener_closes_before_the_deadline() {
 /// Records the calls that it receives.
 #[derive(Default)]
 struct FakeOperator {
-    asked: std::sync::Mutex<Vec<&'static str>>,
+    calls: std::sync::Mutex<Vec<&'static str>>,
     refuses: AtomicBool,
 }
 
@@ -111,24 +116,24 @@ impl CommandHandler for FakeOperator {
         let AdminCommand::Move { conversation, to } = command else {
             return Err("unsupported".into());
         };
-        self.asked.lock().unwrap().push("move");
+        self.calls.lock().unwrap().push("move");
         Ok(serde_json::json!([conversation, World::default_world().region_name(*to)]))
     }
 }
 
 impl Operator for FakeOperator {
     fn drain(&self) -> Result<(), String> {
-        self.asked.lock().unwrap().push("drain");
+        self.calls.lock().unwrap().push("drain");
         if self.refuses.load(Ordering::SeqCst) { Err("it is starting".into()) } else { Ok(()) }
     }
 
     fn undrain(&self) -> Result<(), String> {
-        self.asked.lock().unwrap().push("undrain");
+        self.calls.lock().unwrap().push("undrain");
         Ok(())
     }
 
     fn reload(&self) -> ReloadOutcome {
-        self.asked.lock().unwrap().push("reload");
+        self.calls.lock().unwrap().push("reload");
         let refused =
             if self.refuses.load(Ordering::SeqCst) { vec!["the world".into()] } else { vec![] };
         ReloadOutcome { taken: vec!["the certificate".into()], refused }
@@ -141,8 +146,8 @@ async fn admin_commands_require_the_correct_token() {
     let world = Arc::new(World::default_world());
     let shard = world.all_shards()[0];
     let id = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
-    let steering = NodeControl { operator: operator.clone(), world, token: Some("secret".into()) };
-    let admin = started_with(Readiness::default, Some(steering)).await;
+    let control = NodeControl { operator: operator.clone(), world, token: Some("secret".into()) };
+    let admin = start_with(Readiness::default, Some(control)).await;
     for token in [None, Some("wrong"), Some("")] {
         for path in [
             "/drain",
@@ -151,50 +156,51 @@ async fn admin_commands_require_the_correct_token() {
             "/conversations/cnv_x/move/eu-west",
             "/regions/x/failover",
         ] {
-            let (status, text) = ask(&admin, "POST", path, token).await;
+            let (status, text) = http_request(&admin, "POST", path, token).await;
             assert!(status == 401 && text.contains("token_file"), "{status} {text}");
         }
     }
-    assert!(operator.asked.lock().unwrap().is_empty());
+    assert!(operator.calls.lock().unwrap().is_empty());
     assert_eq!(
-        ask(&admin, "POST", "/drain", Some("secret")).await,
+        http_request(&admin, "POST", "/drain", Some("secret")).await,
         (202, r#"{"draining":true}"#.into())
     );
     let moved =
-        ask(&admin, "POST", &format!("/conversations/{id}/move/eu-west"), Some("secret")).await;
+        http_request(&admin, "POST", &format!("/conversations/{id}/move/eu-west"), Some("secret"))
+            .await;
     assert_eq!(moved, (200, format!(r#"["{id}","eu-west"]"#)));
     for path in
         ["/conversations/cnv_x/move/eu-west", "/regions/x/failover", "/regions/eu-west/failback"]
     {
-        assert_eq!(ask(&admin, "POST", path, Some("secret")).await.0, 409, "{path}");
+        assert_eq!(http_request(&admin, "POST", path, Some("secret")).await.0, 409, "{path}");
     }
     assert_eq!(
-        ask(&admin, "POST", "/undrain", Some("secret")).await,
+        http_request(&admin, "POST", "/undrain", Some("secret")).await,
         (200, r#"{"draining":false}"#.into())
     );
-    let (status, text) = ask(&admin, "POST", "/reload", Some("secret")).await;
+    let (status, text) = http_request(&admin, "POST", "/reload", Some("secret")).await;
     assert_eq!((status, text.as_str()), (200, r#"{"taken":["the certificate"],"refused":[]}"#));
     operator.refuses.store(true, Ordering::SeqCst);
     assert_eq!(
-        ask(&admin, "POST", "/reload", Some("secret")).await.0,
+        http_request(&admin, "POST", "/reload", Some("secret")).await.0,
         409,
         "part of the reload was rejected"
     );
-    let refused = ask(&admin, "POST", "/drain", Some("secret")).await;
+    let refused = http_request(&admin, "POST", "/drain", Some("secret")).await;
     assert_eq!(refused, (409, r#"{"message":"it is starting"}"#.into()));
     assert_eq!(
-        *operator.asked.lock().unwrap(),
+        *operator.calls.lock().unwrap(),
         ["drain", "move", "undrain", "reload", "reload", "drain"]
     );
-    assert_eq!(ask(&admin, "GET", "/drain", Some("secret")).await.0, 405);
+    assert_eq!(http_request(&admin, "GET", "/drain", Some("secret")).await.0, 405);
 }
 
 #[tokio::test]
 async fn a_node_without_a_token_rejects_commands_with_a_hint() {
     let world = Arc::new(World::default_world());
-    let steering = NodeControl { operator: Arc::new(FakeOperator::default()), world, token: None };
-    let admin = started_with(Readiness::default, Some(steering)).await;
-    let (status, text) = ask(&admin, "POST", "/drain", Some("anything")).await;
+    let control = NodeControl { operator: Arc::new(FakeOperator::default()), world, token: None };
+    let admin = start_with(Readiness::default, Some(control)).await;
+    let (status, text) = http_request(&admin, "POST", "/drain", Some("anything")).await;
     assert!(status == 403 && text.contains("[admin] token_file"), "{status} {text}");
     assert_eq!(fetch(&admin, "/healthz").await.0, 200);
 }

@@ -81,9 +81,12 @@ fn the_error_identifies_a_malformed_weak_or_private_key() {
         (with(rsa(), "e", ""), "e is not an odd number from 3"),
         (ed(), "has the same kid as an earlier key"),
     ];
-    for (bad, why) in cases {
+    for (bad, reason) in cases {
         let error = parse(&[ed(), bad]).unwrap_err().to_string();
-        assert!(error.contains("key 2: ") && error.contains(why), "expected {why}, got {error}");
+        assert!(
+            error.contains("key 2: ") && error.contains(reason),
+            "expected {reason}, got {error}"
+        );
     }
 }
 

@@ -5,21 +5,21 @@ use super::*;
 #[test]
 fn keys_are_created_once_and_readable_only_by_their_owner() {
     let data = tempfile::tempdir().unwrap();
-    let folder = data.path().join("keys");
-    let made = Keys::load_or_create(&folder).unwrap();
-    let again = Keys::load_or_create(&folder).unwrap();
-    assert_eq!(made.dev.public_key(), again.dev.public_key());
-    assert_eq!(made.stream.public_key(), again.stream.public_key());
-    assert_ne!(made.dev.public_key(), made.stream.public_key());
+    let dir = data.path().join("keys");
+    let created = Keys::load_or_create(&dir).unwrap();
+    let reloaded = Keys::load_or_create(&dir).unwrap();
+    assert_eq!(created.dev.public_key(), reloaded.dev.public_key());
+    assert_eq!(created.stream.public_key(), reloaded.stream.public_key());
+    assert_ne!(created.dev.public_key(), created.stream.public_key());
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    assert_eq!(mode(&folder), 0o700);
-    let mut files: Vec<String> = fs::read_dir(&folder)
+    assert_eq!(mode(&dir), 0o700);
+    let mut files: Vec<String> = fs::read_dir(&dir)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     files.sort();
     assert_eq!(files, ["dev.pem", "stream.pem"], "no temporary file remains");
-    assert!(files.iter().all(|file| mode(&folder.join(file)) == 0o600));
+    assert!(files.iter().all(|file| mode(&dir.join(file)) == 0o600));
 }
 
 #[test]
@@ -56,9 +56,9 @@ fn a_missing_or_corrupt_key_is_reported() {
 
 #[test]
 fn debug_output_does_not_reveal_the_private_key() {
-    let shown = format!(
+    let output = format!(
         "{:?}",
         Keys { dev: DevIssuer::from_seed([5; 32]), stream: StreamKey::from_seed([6; 32]) }
     );
-    assert!(!shown.contains("[5, 5") && !shown.contains("private"), "{shown}");
+    assert!(!output.contains("[5, 5") && !output.contains("private"), "{output}");
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 #[test]
 fn roles_are_only_read_from_an_array() {
-    let roles = |said| mesh().check(&acme(&claims_with("roles", said))).unwrap().roles;
+    let roles = |claim| mesh().check(&acme(&claims_with("roles", claim))).unwrap().roles;
     assert_eq!(roles(json!(["moderator", 7])), ["moderator"]);
     assert!(roles(json!({"moderator": false})).is_empty());
 }

@@ -33,7 +33,7 @@ fn verifier(tenants: &[(&str, ClaimMapping)]) -> Verifier {
 }
 
 /// Verifies a token with valid claims plus `more`, and returns `tenant/user`.
-fn who(tenants: &[(&str, ClaimMapping)], more: Value) -> Result<String, AuthError> {
+fn identify(tenants: &[(&str, ClaimMapping)], more: Value) -> Result<String, AuthError> {
     let (mut verifier, mut claims) = (verifier(tenants), claims_with("tenant", Value::Null));
     verifier.set_fetched(ACME, Some(keys()));
     claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -48,17 +48,17 @@ fn requiring(claim: &str, value: &str) -> ClaimMapping {
 #[test]
 fn the_issuer_determines_the_tenant_regardless_of_the_tenant_claim() {
     let tenants = [("acme", ClaimMapping::default())];
-    assert_eq!(who(&tenants, json!({"tenant": "globex"})).unwrap(), "acme/ann");
+    assert_eq!(identify(&tenants, json!({"tenant": "globex"})).unwrap(), "acme/ann");
 }
 
 #[test]
 fn a_claim_must_select_exactly_one_tenant_of_its_issuer() {
     let tenants = [("acme", requiring("/org/ids", "a")), ("globex", requiring("/org/ids", "g"))];
-    let of = |ids| who(&tenants, json!({"org": {"ids": ids}}));
-    assert_eq!(of(json!("a")).unwrap(), "acme/ann");
-    assert_eq!(of(json!(["x", "g"])).unwrap(), "globex/ann");
+    let identify_with = |ids| identify(&tenants, json!({"org": {"ids": ids}}));
+    assert_eq!(identify_with(json!("a")).unwrap(), "acme/ann");
+    assert_eq!(identify_with(json!(["x", "g"])).unwrap(), "globex/ann");
     for ids in [json!(["a", "g"]), json!("x a"), json!(null), json!({"a": "a"})] {
-        assert_eq!(of(ids), Err(AuthError::Issuer));
+        assert_eq!(identify_with(ids), Err(AuthError::Issuer));
     }
 }
 
@@ -66,27 +66,35 @@ fn a_claim_must_select_exactly_one_tenant_of_its_issuer() {
 fn the_user_claim_is_configurable() {
     let (user_claim, user_prefix) = ("oid".to_owned(), "entra:".to_owned());
     let tenants = [("acme", ClaimMapping { user_claim, user_prefix, ..requiring("scp", "chat") })];
-    assert_eq!(who(&tenants, json!({"oid": "7", "scp": "mail chat"})).unwrap(), "acme/entra:7");
-    let nameless = who(&tenants, json!({"oid": "", "scp": "chat"}));
+    assert_eq!(
+        identify(&tenants, json!({"oid": "7", "scp": "mail chat"})).unwrap(),
+        "acme/entra:7"
+    );
+    let nameless = identify(&tenants, json!({"oid": "", "scp": "chat"}));
     assert_eq!(nameless, Err(AuthError::Claim("identifying the user")));
 }
 
 #[test]
 fn the_client_id_can_replace_the_audience() {
     let mapping = ClaimMapping { recipient: values("azp", "web"), ..ClaimMapping::default() };
-    let of = |azp, aud| who(&[("acme", mapping.clone())], json!({"azp": azp, "aud": aud}));
-    assert!(of("web", "account").is_ok());
-    assert_eq!(of("other", "hearth"), Err(AuthError::Claim("identifying the client")));
-    assert_eq!(of("web", "web"), Err(AuthError::NoAccessToken));
+    let identify_with =
+        |azp, aud| identify(&[("acme", mapping.clone())], json!({"azp": azp, "aud": aud}));
+    assert!(identify_with("web", "account").is_ok());
+    assert_eq!(identify_with("other", "hearth"), Err(AuthError::Claim("identifying the client")));
+    assert_eq!(identify_with("web", "web"), Err(AuthError::NoAccessToken));
 }
 
 #[test]
 fn an_id_token_is_rejected_even_if_its_audience_matches() {
     let tenants = [("acme", ClaimMapping::default())];
     for (name, value) in [("typ", "ID"), ("token_use", "id"), ("nonce", "n"), ("at_hash", "h")] {
-        assert_eq!(who(&tenants, json!({name: value})), Err(AuthError::NoAccessToken), "{name}");
+        assert_eq!(
+            identify(&tenants, json!({name: value})),
+            Err(AuthError::NoAccessToken),
+            "{name}"
+        );
     }
-    assert!(who(&tenants, json!({"typ": "Bearer", "nonce": "n"})).is_ok());
+    assert!(identify(&tenants, json!({"typ": "Bearer", "nonce": "n"})).is_ok());
 }
 
 #[test]

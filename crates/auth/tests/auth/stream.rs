@@ -68,8 +68,8 @@ fn a_token_bound_to_a_device_stays_bound() {
     let bound = identity(&mesh, Some(&device("phone")), 3600);
     let other = mesh.verifier.issue_stream(&bound, Some(device("tablet")), 60, NOW_MS).unwrap_err();
     assert_eq!((other, other.code()), (AuthError::Device, ErrorCode::Forbidden));
-    for asked in [None, Some(device("phone"))] {
-        let issued = mesh.verifier.issue_stream(&bound, asked, 60, NOW_MS).unwrap();
+    for requested in [None, Some(device("phone"))] {
+        let issued = mesh.verifier.issue_stream(&bound, requested, 60, NOW_MS).unwrap();
         assert_eq!(
             mesh.verifier.verify_any(&issued.token, NOW_MS).unwrap().device,
             Some(device("phone"))
@@ -91,16 +91,17 @@ fn stream_and_identity_tokens_are_not_interchangeable() {
     let mesh = mesh();
     let stream_kid = StreamKey::from_seed([2; 32]).public_key().kid();
     let dev_kid = mesh.dev.public_key().kid();
-    let mine = mesh.verifier.issue_stream(&identity(&mesh, None, 3600), None, 60, NOW_MS).unwrap();
-    let payload = mine.token.split('.').nth(1).unwrap();
+    let issued =
+        mesh.verifier.issue_stream(&identity(&mesh, None, 3600), None, 60, NOW_MS).unwrap();
+    let payload = issued.token.split('.').nth(1).unwrap();
     let payload = data_encoding::BASE64URL_NOPAD.decode(payload.as_bytes()).unwrap();
     let payload: serde_json::Value = serde_json::from_slice(&payload).unwrap();
-    let vouching = payload["signed_by"].as_u64().unwrap();
+    let signed_by = payload["signed_by"].as_u64().unwrap();
     let sign_as = |typ: &str, kid: &str, iss: &str, aud: &str, key_seed: u8| {
         let mut claims = claims_with("iss", json!(iss));
         claims["aud"] = json!(aud);
         claims["tenant"] = json!("demo");
-        claims["signed_by"] = json!(vouching);
+        claims["signed_by"] = json!(signed_by);
         claims["jti"] = json!("0f");
         let mut header = header(Algorithm::EdDSA, kid);
         header.typ = Some(typ.into());
@@ -135,20 +136,20 @@ fn stream_and_identity_tokens_are_not_interchangeable() {
 
 #[test]
 fn a_stream_token_from_another_mesh_is_rejected() {
-    let here = mesh();
-    let claims = identity(&here, None, 600);
-    let there = hearth_auth::Verifier::new(hearth_auth::VerifierOptions {
+    let local = mesh();
+    let claims = identity(&local, None, 600);
+    let foreign = hearth_auth::Verifier::new(hearth_auth::VerifierOptions {
         tenants: vec![tenant("demo")],
         issuers: vec![],
         dev: None,
         stream: StreamKey::from_seed([3; 32]),
     })
     .unwrap();
-    let issued = there.issue_stream(&claims, None, 60, NOW_MS).unwrap();
-    assert_eq!(here.verifier.verify_any(&issued.token, NOW_MS), Err(AuthError::Key));
-    let token = here.dev.issue(&tenant("demo"), &user("ann"), None, 60, NOW_MS);
+    let issued = foreign.issue_stream(&claims, None, 60, NOW_MS).unwrap();
+    assert_eq!(local.verifier.verify_any(&issued.token, NOW_MS), Err(AuthError::Key));
+    let token = local.dev.issue(&tenant("demo"), &user("ann"), None, 60, NOW_MS);
     assert_eq!(
-        there.verify_any(&token, NOW_MS),
+        foreign.verify_any(&token, NOW_MS),
         Err(AuthError::Issuer),
         "the other mesh has no development key"
     );

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | WebSocket upgrade | accepts, with TLS if enabled, and sends `hello` | storm, idle |
 //! | `message.send` | appends the pending batch to one file, calls `fdatasync` once, acks | throughput |
-//! | `message.send` to [`EVERYBODY`] | writes once to every socket, without disk I/O | fanout |
+//! | `message.send` to [`BROADCAST`] | writes once to every socket, without disk I/O | fanout |
 //! | any other | responds immediately | storm, idle |
 
 use std::fs::File;
@@ -29,7 +29,7 @@ use super::super::load::BODY;
 use super::super::sessions::{Frame, READ_BUFFER_BYTES};
 
 /// ID of the conversation that includes every session.
-pub(crate) const EVERYBODY: &str = "everybody";
+pub(crate) const BROADCAST: &str = "everybody";
 /// Padding that makes an event as long as Hearth's `message.new`.
 const ENVELOPE_BYTES: usize = 250;
 /// The same listen backlog as an edge.
@@ -102,7 +102,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             match event.token() {
                 STDIN => return Ok(()),
                 LISTENER => server.accept(&listener)?,
-                Token(at) => server.serve(at),
+                Token(index) => server.serve(index),
             }
         }
         server.commit()?;
@@ -112,14 +112,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 /// Returns a TLS configuration and its self-signed certificate in PEM format. The key is P-256,
 /// like that of a local edge.
 pub(crate) fn self_signed() -> anyhow::Result<(Arc<ServerConfig>, String)> {
-    let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
-    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let generated = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
+    let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
     let config =
         ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key.into())?;
-    Ok((Arc::new(config), made.cert.pem()))
+            .with_single_cert(vec![generated.cert.der().clone()], key.into())?;
+    Ok((Arc::new(config), generated.cert.pem()))
 }
 
 impl Server {
@@ -130,8 +130,9 @@ impl Server {
                 accepted => accepted?.0,
             };
             stream.set_nodelay(true)?;
-            let (at, both) = (self.connections.len(), Interest::READABLE | Interest::WRITABLE);
-            self.poll.registry().register(&mut stream, Token(at), both)?;
+            let (index, interest) =
+                (self.connections.len(), Interest::READABLE | Interest::WRITABLE);
+            self.poll.registry().register(&mut stream, Token(index), interest)?;
             let stream: Box<dyn Stream> = match &self.tls {
                 Some(tls) => {
                     Box::new(StreamOwned::new(ServerConnection::new(tls.clone())?, stream))
@@ -143,44 +144,44 @@ impl Server {
         }
     }
 
-    fn serve(&mut self, at: usize) {
-        let connection = match std::mem::replace(&mut self.connections[at], Connection::Closed) {
+    fn serve(&mut self, index: usize) {
+        let connection = match std::mem::replace(&mut self.connections[index], Connection::Closed) {
             Connection::Upgrading(handshake) => upgraded(handshake.handshake()),
             other @ (Connection::Open(_) | Connection::Closed) => other,
         };
-        self.connections[at] = connection;
-        while let Connection::Open(socket) = &mut self.connections[at] {
+        self.connections[index] = connection;
+        while let Connection::Open(socket) = &mut self.connections[index] {
             match socket.read() {
-                Ok(Message::Text(text)) => self.answer(at, &text),
+                Ok(Message::Text(text)) => self.handle_frame(index, &text),
                 Ok(_) => {}
                 Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => {
                     // Finish any write that found the socket full. The next read reports a failure.
                     let _ = socket.flush();
                     return;
                 }
-                Err(_) => self.connections[at] = Connection::Closed,
+                Err(_) => self.connections[index] = Connection::Closed,
             }
         }
     }
 
-    fn answer(&mut self, at: usize, text: &str) {
+    fn handle_frame(&mut self, index: usize, text: &str) {
         let Ok(frame) = serde_json::from_str::<Frame<'_>>(text) else { return };
         let id = frame.client_msg_id.or(frame.id).unwrap_or_default();
         let ack = Message::text(format!(r#"{{"type":"message.ack","re":"{id}"}}"#));
         match (frame.kind, frame.conversation_id) {
-            ("message.send", Some(EVERYBODY)) => {
+            ("message.send", Some(BROADCAST)) => {
                 let event = Message::text(format!(
                     r#"{{"type":"message.new","client_msg_id":"{id}","payload":{{"body":"{BODY}{:ENVELOPE_BYTES$}"}}}}"#,
                     ""
                 ));
-                self.connections[at].send(ack);
+                self.connections[index].send(ack);
                 self.connections.iter_mut().for_each(|connection| connection.send(event.clone()));
             }
             ("message.send", _) => {
                 self.batch.extend(text.as_bytes());
-                self.acks.push((at, ack));
+                self.acks.push((index, ack));
             }
-            _ => self.connections[at].send(ack),
+            _ => self.connections[index].send(ack),
         }
     }
 
@@ -189,7 +190,7 @@ impl Server {
             self.log.write_all(&self.batch)?;
             self.log.sync_data()?;
             self.batch.clear();
-            self.acks.drain(..).for_each(|(at, ack)| self.connections[at].send(ack));
+            self.acks.drain(..).for_each(|(index, ack)| self.connections[index].send(ack));
         }
         Ok(())
     }

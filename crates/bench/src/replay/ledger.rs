@@ -22,19 +22,19 @@ pub(super) struct Ledger {
     plan: Arc<Plan>,
     quiet_timeout: Duration,
     watchers: usize,
-    began: Mutex<Instant>,
+    started_at: Mutex<Instant>,
     /// Time at which each message was passed to its client, in microseconds since the start. 0 if
     /// it has not been sent.
     sent_us: Vec<AtomicU64>,
     /// The highest acknowledged seq of each file.
     heads: Vec<AtomicU64>,
     /// The highest seq that each watcher has received for each file.
-    seen: Vec<Vec<AtomicU64>>,
+    received: Vec<Vec<AtomicU64>>,
     acked: AtomicU64,
     delivered: AtomicU64,
     reconnects: AtomicU64,
     in_flight: AtomicI64,
-    moved_us: AtomicU64,
+    progress_us: AtomicU64,
     inner: Mutex<Inner>,
 }
 
@@ -43,7 +43,7 @@ struct Inner {
     checker: Checker,
     acks: Samples,
     deliveries: Samples,
-    troubles: Vec<String>,
+    errors: Vec<String>,
 }
 
 /// A snapshot of the replay's progress.
@@ -53,18 +53,18 @@ pub(super) struct Snapshot {
     delivered: u64,
     watchers: u64,
     reconnects: u64,
-    still_s: u64,
+    stalled_s: u64,
 }
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { planned, delivered, watchers, reconnects, still_s, .. } = self;
+        let Self { planned, delivered, watchers, reconnects, stalled_s, .. } = self;
         write!(f, "{delivered}/{} received by {watchers} watchers", planned * watchers)?;
         if *reconnects > 0 {
             write!(f, ", {reconnects} reconnects")?;
         }
-        if *still_s >= 2 {
-            write!(f, ", no progress for {still_s} s")?;
+        if *stalled_s >= 2 {
+            write!(f, ", no progress for {stalled_s} s")?;
         }
         Ok(())
     }
@@ -76,15 +76,15 @@ impl Ledger {
         Self {
             quiet_timeout,
             watchers,
-            began: Mutex::new(Instant::now()),
+            started_at: Mutex::new(Instant::now()),
             sent_us: zeros(plan.sends.len()),
             heads: zeros(plan.files.len()),
-            seen: (0..watchers).map(|_| zeros(plan.files.len())).collect(),
+            received: (0..watchers).map(|_| zeros(plan.files.len())).collect(),
             acked: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
             reconnects: AtomicU64::new(0),
             in_flight: AtomicI64::new(0),
-            moved_us: AtomicU64::new(0),
+            progress_us: AtomicU64::new(0),
             inner: Mutex::default(),
             plan,
         }
@@ -92,16 +92,16 @@ impl Ledger {
 
     /// Starts the clock.
     pub(super) fn begin(&self) {
-        *self.began.lock() = Instant::now();
-        self.moved_us.store(0, Relaxed);
+        *self.started_at.lock() = Instant::now();
+        self.progress_us.store(0, Relaxed);
     }
 
-    pub(super) fn began(&self) -> Instant {
-        *self.began.lock()
+    pub(super) fn started_at(&self) -> Instant {
+        *self.started_at.lock()
     }
 
     pub(super) fn elapsed(&self) -> Duration {
-        self.began().elapsed()
+        self.started_at().elapsed()
     }
 
     pub(super) fn quiet_timeout(&self) -> Duration {
@@ -112,17 +112,17 @@ impl Ledger {
         u64::try_from(self.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn moved(&self) {
-        self.moved_us.store(self.now_us(), Relaxed);
+    fn mark_progress(&self) {
+        self.progress_us.store(self.now_us(), Relaxed);
     }
 
     /// Records that message `n` is being passed to its author's client as the next message of
     /// `lane`.
-    pub(super) fn sending(&self, n: usize, lane: u64) {
+    pub(super) fn record_send(&self, n: usize, lane: u64) {
         let send = &self.plan.sends[n];
         // The first message in flight starts the stall timeout.
         if self.in_flight.fetch_add(1, Relaxed) == 0 {
-            self.moved();
+            self.mark_progress();
         }
         self.inner.lock().checker.sent(
             lane,
@@ -135,43 +135,43 @@ impl Ledger {
     }
 
     /// Records that message `n` was acknowledged.
-    pub(super) fn acked(&self, n: usize, ack: &Ack) {
+    pub(super) fn record_ack(&self, n: usize, ack: &Ack) {
         let send = &self.plan.sends[n];
-        let took = self.now_us().saturating_sub(self.sent_us[n].load(Relaxed));
+        let latency_us = self.now_us().saturating_sub(self.sent_us[n].load(Relaxed));
         let Ack { seq, ver, epoch, ts_ms, duplicate, .. } = *ack;
         let ver = ver.unwrap_or(0);
         let ack = wire::command::Ack { seq, epoch: Epoch(epoch), ts_ms, duplicate, ver };
         let mut inner = self.inner.lock();
         inner.checker.acked(self.plan.conversation(send), &send.author, &send.id, &ack);
-        inner.acks.record(Duration::from_micros(took));
+        inner.acks.record(Duration::from_micros(latency_us));
         drop(inner);
         self.heads[send.file].fetch_max(seq, Relaxed);
         self.in_flight.fetch_sub(1, Relaxed);
         self.acked.fetch_add(1, Relaxed);
-        self.moved();
+        self.mark_progress();
     }
 
     /// Records that message `n` failed permanently.
-    pub(super) fn refused(&self, n: usize, why: &client::SendError) {
+    pub(super) fn record_failure(&self, n: usize, error: &client::SendError) {
         let Send { author, file, .. } = &self.plan.sends[n];
         self.in_flight.fetch_sub(1, Relaxed);
-        self.trouble(format!("{author} in {}: {why}", self.plan.files[*file].file));
+        self.record_error(format!("{author} in {}: {error}", self.plan.files[*file].file));
     }
 
     /// Records an error to report if the run fails.
-    pub(super) fn trouble(&self, what: String) {
+    pub(super) fn record_error(&self, error: String) {
         let mut inner = self.inner.lock();
-        if inner.troubles.len() < ERRORS_MAX {
-            inner.troubles.push(what);
+        if inner.errors.len() < ERRORS_MAX {
+            inner.errors.push(error);
         }
     }
 
-    pub(super) fn reconnecting(&self) {
+    pub(super) fn record_reconnect(&self) {
         self.reconnects.fetch_add(1, Relaxed);
     }
 
     /// Records that a watcher received a message live.
-    pub(super) fn seen(
+    pub(super) fn record_delivery(
         &self,
         watcher: usize,
         name: &str,
@@ -180,14 +180,14 @@ impl Ledger {
     ) {
         let Some(file) = self.file_of(conversation) else { return };
         self.observe(name, conversation, message);
-        if let Some(n) = self.plan.send_of(&message.message_id) {
+        if let Some(n) = self.plan.send_index(&message.message_id) {
             let sent = self.sent_us[n].load(Relaxed);
-            let took = self.now_us().saturating_sub(sent);
-            self.inner.lock().deliveries.record(Duration::from_micros(took));
+            let latency_us = self.now_us().saturating_sub(sent);
+            self.inner.lock().deliveries.record(Duration::from_micros(latency_us));
         }
-        self.seen[watcher][file].fetch_max(message.seq, Relaxed);
+        self.received[watcher][file].fetch_max(message.seq, Relaxed);
         self.delivered.fetch_add(1, Relaxed);
-        self.moved();
+        self.mark_progress();
     }
 
     /// Records that an observer received a message, live or from history.
@@ -197,8 +197,8 @@ impl Ledger {
         conversation: ConversationId,
         message: &MessagePayload,
     ) {
-        let Some(observed) = Observed::of_payload(message) else {
-            self.trouble(format!(
+        let Some(observed) = Observed::from_payload(message) else {
+            self.record_error(format!(
                 "{observer}: message {} of {conversation} has an invalid ID",
                 message.seq
             ));
@@ -214,49 +214,49 @@ impl Ledger {
     /// Returns the files with acknowledged messages that this watcher has not received.
     pub(super) fn missing(&self, watcher: usize) -> Vec<usize> {
         let behind = |file: &usize| {
-            self.seen[watcher][*file].load(Relaxed) < self.heads[*file].load(Relaxed)
+            self.received[watcher][*file].load(Relaxed) < self.heads[*file].load(Relaxed)
         };
         (0..self.plan.files.len()).filter(behind).collect()
     }
 
     /// Returns the time since the last ack or delivery, counting only time during which one was
     /// expected.
-    pub(super) fn still(&self) -> Duration {
+    pub(super) fn stalled_for(&self) -> Duration {
         let waiting = self.in_flight.load(Relaxed) > 0
             || (0..self.watchers).any(|n| !self.missing(n).is_empty());
         if !waiting {
-            self.moved();
+            self.mark_progress();
         }
-        Duration::from_micros(self.now_us().saturating_sub(self.moved_us.load(Relaxed)))
+        Duration::from_micros(self.now_us().saturating_sub(self.progress_us.load(Relaxed)))
     }
 
     /// Returns an error once there has been no progress for `quiet_timeout`. Cancel safe.
-    pub(super) async fn stuck(&self) -> anyhow::Error {
-        while self.still() < self.quiet_timeout {
+    pub(super) async fn wait_for_stall(&self) -> anyhow::Error {
+        while self.stalled_for() < self.quiet_timeout {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
-        let Snapshot { planned, acked, .. } = self.now();
-        let trouble = self
+        let Snapshot { planned, acked, .. } = self.snapshot();
+        let last_error = self
             .inner
             .lock()
-            .troubles
+            .errors
             .last()
-            .map(|why| format!("; last error: {why}"))
+            .map(|error| format!("; last error: {error}"))
             .unwrap_or_default();
         anyhow::anyhow!(
-            "no progress for {} s: {acked} of {planned} messages acknowledged{trouble}",
+            "no progress for {} s: {acked} of {planned} messages acknowledged{last_error}",
             self.quiet_timeout.as_secs()
         )
     }
 
-    pub(super) fn now(&self) -> Snapshot {
+    pub(super) fn snapshot(&self) -> Snapshot {
         Snapshot {
             planned: self.plan.sends.len() as u64,
             acked: self.acked.load(Relaxed),
             delivered: self.delivered.load(Relaxed),
             watchers: self.watchers as u64,
             reconnects: self.reconnects.load(Relaxed),
-            still_s: self.still().as_secs(),
+            stalled_s: self.stalled_for().as_secs(),
         }
     }
 
@@ -280,8 +280,8 @@ impl Ledger {
             .map(|it| (it.p50().unwrap_or(0.0), it.p99().unwrap_or(0.0)))
     }
 
-    pub(super) fn troubles(&self) -> Vec<String> {
-        self.inner.lock().troubles.clone()
+    pub(super) fn errors(&self) -> Vec<String> {
+        self.inner.lock().errors.clone()
     }
 
     pub(super) fn reconnects(&self) -> u64 {

@@ -60,9 +60,9 @@ enum Parsed<'a> {
 
 /// The reason that a line is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Unreadable {
+enum LineError {
     #[error("is not `[HH:MM] <nick> text`")]
-    Form,
+    Format,
     #[error(
         "has a nick that is not a valid user ID: it is too long or contains control characters"
     )]
@@ -94,7 +94,7 @@ impl Log {
     pub fn parse(file: String, text: &str) -> anyhow::Result<Self> {
         let mut log = Self { file, lines: Vec::new(), skipped: Skipped::default() };
         let (mut midnight, mut last) = (0, 0);
-        let mut unreadable = Vec::new();
+        let mut errors = Vec::new();
         for (line, number) in text.lines().zip(1..) {
             match parse(line) {
                 Ok(Parsed::Message { minute, author, text }) => {
@@ -109,21 +109,21 @@ impl Log {
                 Ok(Parsed::Action) => log.skipped.actions += 1,
                 Ok(Parsed::Empty) => log.skipped.empty += 1,
                 Ok(Parsed::Blank) => {}
-                Err(why) => unreadable.push((number, why)),
+                Err(reason) => errors.push((number, reason)),
             }
         }
-        match unreadable[..] {
+        match errors[..] {
             [] => Ok(log),
-            [(line, why)] => anyhow::bail!("{}: line {line} {why}", log.file),
-            [(line, why), ..] => {
-                let more = unreadable.len() - 1;
-                anyhow::bail!("{}: line {line} {why} (and {more} more)", log.file)
+            [(line, reason)] => anyhow::bail!("{}: line {line} {reason}", log.file),
+            [(line, reason), ..] => {
+                let more = errors.len() - 1;
+                anyhow::bail!("{}: line {line} {reason} (and {more} more)", log.file)
             }
         }
     }
 }
 
-fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
+fn parse(line: &str) -> Result<Parsed<'_>, LineError> {
     let is_event = |text: &str| EVENTS.iter().any(|event| text.starts_with(event));
     if line.trim().is_empty() {
         return Ok(Parsed::Blank);
@@ -131,7 +131,7 @@ fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
     if is_event(line) {
         return Ok(Parsed::Event);
     }
-    let (minute, rest) = clock(line).ok_or(Unreadable::Form)?;
+    let (minute, rest) = parse_time(line).ok_or(LineError::Format)?;
     if is_event(rest) {
         return Ok(Parsed::Event);
     }
@@ -139,20 +139,20 @@ fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
         return Ok(Parsed::Action);
     }
     let nick_and_text = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'));
-    let (nick, text) = nick_and_text.ok_or(Unreadable::Form)?;
-    let author = UserId::new(nick).map_err(|_| Unreadable::Nick)?;
+    let (nick, text) = nick_and_text.ok_or(LineError::Format)?;
+    let author = UserId::new(nick).map_err(|_| LineError::Nick)?;
     match text.strip_prefix(' ') {
         Some("") => Ok(Parsed::Empty),
         None if text.is_empty() => Ok(Parsed::Empty),
-        None => Err(Unreadable::Form),
-        Some(text) if text.len() > limits::BODY_BYTES => Err(Unreadable::Length),
+        None => Err(LineError::Format),
+        Some(text) if text.len() > limits::BODY_BYTES => Err(LineError::Length),
         Some(text) => Ok(Parsed::Message { minute, author, text }),
     }
 }
 
 /// Parses a `[HH:MM] ` or `[HH:MM:SS] ` prefix. Returns the minute of the day and the rest of the
 /// line.
-fn clock(line: &str) -> Option<(u64, &str)> {
+fn parse_time(line: &str) -> Option<(u64, &str)> {
     let (clock, rest) = line.strip_prefix('[')?.split_once("] ")?;
     let number = |text: &str, below: u64| {
         let digits = text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -182,8 +182,8 @@ mod tests {
             let log = Log::parse("x".into(), &good).unwrap();
             let Skipped { events, actions, empty } = log.skipped;
             let blank = good.lines().filter(|line| line.trim().is_empty()).count() as u64;
-            let known = log.lines.len() as u64 + events + actions + empty;
-            prop_assert_eq!(known + blank, good.lines().count() as u64);
+            let counted = log.lines.len() as u64 + events + actions + empty;
+            prop_assert_eq!(counted + blank, good.lines().count() as u64);
             prop_assert!(log.lines.windows(2).all(|pair| pair[0].minute <= pair[1].minute));
         }
     }
@@ -199,7 +199,8 @@ mod tests {
     #[test]
     fn message_text_is_preserved_byte_for_byte() {
         let text = "[12:18] <|trey|> usual, quite stable though  :)\n[12:24] <a^b`c>  /dev/hdb1  <x> \n[12:24] <ü> ☃\n";
-        let message = |who: &str, what: &str, minute| (who.to_owned(), what.to_owned(), minute);
+        let message =
+            |author: &str, body: &str, minute| (author.to_owned(), body.to_owned(), minute);
         assert_eq!(
             lines(text),
             [
@@ -222,7 +223,7 @@ mod tests {
     #[test]
     fn an_invalid_line_is_rejected_with_its_line_number() {
         let long = format!("[10:00] <a> {}", "x".repeat(limits::BODY_BYTES + 1));
-        for (line, why) in [
+        for (line, reason) in [
             ("[24:00] <a> b", "line 2 is not"),
             ("[1:00] <a> b", "line 2 is not"),
             ("[10:00:61] <a> b", "line 2 is not"),
@@ -235,8 +236,8 @@ mod tests {
             ("hello\nhello", "(and 1 more)"),
         ] {
             let text = format!("[10:00] <a> b\n{line}\n[10:01] <a> b\n");
-            let refused = Log::parse("x".into(), &text).unwrap_err().to_string();
-            assert!(refused.starts_with("x: ") && refused.contains(why), "{refused}");
+            let error = Log::parse("x".into(), &text).unwrap_err().to_string();
+            assert!(error.starts_with("x: ") && error.contains(reason), "{error}");
         }
     }
 
@@ -261,10 +262,10 @@ mod tests {
     #[test]
     #[ignore = "soak: irc-logs"]
     fn real_logs_are_parsed_completely() {
-        let Some(folder) = std::env::var_os("HEARTH_IRC_LOGS").map(std::path::PathBuf::from) else {
+        let Some(dir) = std::env::var_os("HEARTH_IRC_LOGS").map(std::path::PathBuf::from) else {
             return eprintln!("SKIPPED: set HEARTH_IRC_LOGS to a directory of IRC logs");
         };
-        let entries = std::fs::read_dir(&folder).unwrap();
+        let entries = std::fs::read_dir(&dir).unwrap();
         let mut files = 0;
         for entry in entries
             .flatten()
@@ -279,6 +280,6 @@ mod tests {
             );
             files += 1;
         }
-        assert_ne!(files, 0, "no logs in {}", folder.display());
+        assert_ne!(files, 0, "no logs in {}", dir.display());
     }
 }

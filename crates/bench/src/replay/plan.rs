@@ -77,7 +77,7 @@ impl Plan {
                 file: log.file,
                 conversation: None,
             });
-            let dues = dues(&log.lines, speed);
+            let dues = due_times(&log.lines, speed);
             for (line, due) in log.lines.into_iter().zip(dues) {
                 let id = ClientMsgId::new(format!("replay-{run:016x}-{file}-{}", line.number))?;
                 sends.push(Send { file, author: line.author, text: line.text, id, due });
@@ -89,7 +89,7 @@ impl Plan {
     }
 
     /// Derives the ID of every message. Call this once every file has its conversation.
-    pub(super) fn name_messages(&mut self) {
+    pub(super) fn derive_message_ids(&mut self) {
         let ids = self.sends.iter().enumerate().filter_map(|(n, send)| {
             let conversation = self.files[send.file].conversation?;
             Some((MessageId::derive(&conversation, &send.author, &send.id).to_string(), n))
@@ -103,48 +103,49 @@ impl Plan {
     }
 
     /// Returns the index in [`Plan::sends`] of the message with this ID.
-    pub(super) fn send_of(&self, message_id: &str) -> Option<usize> {
+    pub(super) fn send_index(&self, message_id: &str) -> Option<usize> {
         self.by_message.get(message_id).copied()
     }
 }
 
-fn dues(lines: &[Line], speed: Option<f64>) -> Vec<Duration> {
+fn due_times(lines: &[Line], speed: Option<f64>) -> Vec<Duration> {
     let Some(speed) = speed else { return vec![Duration::ZERO; lines.len()] };
     let start = lines.first().map_or(0, |line| line.minute);
-    let mut dues = Vec::with_capacity(lines.len());
-    for same in lines.chunk_by(|a, b| a.minute == b.minute) {
-        for n in 0..same.len() {
-            let minutes = (same[0].minute - start) as f64 + n as f64 / same.len() as f64;
-            dues.push(
+    let mut due_times = Vec::with_capacity(lines.len());
+    for same_minute in lines.chunk_by(|a, b| a.minute == b.minute) {
+        for n in 0..same_minute.len() {
+            let minutes =
+                (same_minute[0].minute - start) as f64 + n as f64 / same_minute.len() as f64;
+            due_times.push(
                 Duration::try_from_secs_f64(minutes * 60.0 / speed).unwrap_or(Duration::MAX / 4),
             );
         }
     }
-    dues
+    due_times
 }
 
 fn authors(sends: &[Send], files: usize) -> Vec<Author> {
     let mut order: Vec<_> = (0..sends.len()).collect();
     // Without `--speed`, all messages are due at once, so interleave the files line by line.
-    let mut places = vec![0; files];
-    let turn: Vec<usize> = sends
+    let mut counts = vec![0; files];
+    let position: Vec<usize> = sends
         .iter()
         .map(|send| {
-            places[send.file] += 1;
-            places[send.file]
+            counts[send.file] += 1;
+            counts[send.file]
         })
         .collect();
-    order.sort_by_key(|&n| (sends[n].due, turn[n], n));
-    let mut found: BTreeMap<&UserId, usize> = BTreeMap::new();
+    order.sort_by_key(|&n| (sends[n].due, position[n], n));
+    let mut author_index: BTreeMap<&UserId, usize> = BTreeMap::new();
     let mut authors: Vec<(Author, BTreeMap<usize, Vec<usize>>)> = Vec::new();
     for n in order {
         let send = &sends[n];
-        let at = *found.entry(&send.author).or_insert_with(|| {
+        let index = *author_index.entry(&send.author).or_insert_with(|| {
             let author = Author { user: send.author.clone(), lanes: Vec::new(), due: send.due };
             authors.push((author, BTreeMap::new()));
             authors.len() - 1
         });
-        authors[at].1.entry(send.file).or_default().push(n);
+        authors[index].1.entry(send.file).or_default().push(n);
     }
     authors
         .into_iter()
@@ -211,8 +212,8 @@ mod tests {
     fn speed_compresses_time_and_spreads_messages_within_a_minute() {
         let logs = vec![log("a", &[(60, "ann"), (61, "bob"), (61, "ann"), (63, "ann")])];
         let plan = Plan::with_run(logs, Some(60.0), 7).unwrap();
-        let dues: Vec<_> = plan.sends.iter().map(|send| send.due.as_secs_f64()).collect();
-        assert_eq!(dues, [0.0, 1.0, 1.5, 3.0]);
+        let due_times: Vec<_> = plan.sends.iter().map(|send| send.due.as_secs_f64()).collect();
+        assert_eq!(due_times, [0.0, 1.0, 1.5, 3.0]);
         assert_eq!(plan.authors[1].due, Duration::from_secs(1));
     }
 

@@ -24,38 +24,38 @@ const CONNECT_AHEAD: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Fails if the mesh closes a client permanently.
-pub(super) async fn play(
+pub(super) async fn send_all(
     access: &Access,
     plan: &Arc<Plan>,
     ledger: &Arc<Ledger>,
 ) -> anyhow::Result<()> {
-    let seats = Arc::new(Semaphore::new(CONNECTED_MAX));
-    let mut playing = JoinSet::new();
+    let permits = Arc::new(Semaphore::new(CONNECTED_MAX));
+    let mut tasks = JoinSet::new();
     let regions = access.regions();
     for (n, author) in plan.authors.iter().enumerate() {
-        let seat = seats.clone();
+        let permit = permits.clone();
         let region = &regions[n % regions.len()];
         let options =
             client::Options { read: Read::Acks, ..access.options(&author.user, None, region) };
-        sleep_until(ledger.began() + author.due.saturating_sub(CONNECT_AHEAD)).await;
-        let seat = seat.acquire_owned().await?;
+        sleep_until(ledger.started_at() + author.due.saturating_sub(CONNECT_AHEAD)).await;
+        let permit = permit.acquire_owned().await?;
         let (plan, ledger) = (plan.clone(), ledger.clone());
-        playing.spawn(async move {
-            let outcome = author_plays(options, &plan, &ledger, n).await;
-            drop(seat);
+        tasks.spawn(async move {
+            let outcome = run_author(options, &plan, &ledger, n).await;
+            drop(permit);
             outcome
         });
-        while let Some(done) = playing.try_join_next() {
+        while let Some(done) = tasks.try_join_next() {
             done??;
         }
     }
-    while let Some(done) = playing.join_next().await {
+    while let Some(done) = tasks.join_next().await {
         done??;
     }
     Ok(())
 }
 
-async fn author_plays(
+async fn run_author(
     options: client::Options,
     plan: &Plan,
     ledger: &Ledger,
@@ -65,13 +65,13 @@ async fn author_plays(
     let (client, mut events) = Client::connect(options);
     let lanes = author.lanes.iter().enumerate().map(|(lane, sends)| {
         let lane = (n as u64) << 32 | lane as u64;
-        lane_plays(&client, plan, ledger, lane, sends)
+        run_lane(&client, plan, ledger, lane, sends)
     });
     let listening = async {
         while let Some(event) = events.next().await {
-            if let Event::Disconnected { why } = event {
-                ledger.reconnecting();
-                ledger.trouble(format!("{}: {why}", author.user));
+            if let Event::Disconnected { why: reason } = event {
+                ledger.record_reconnect();
+                ledger.record_error(format!("{}: {reason}", author.user));
             }
         }
         // The client has closed. Its sends report the reason.
@@ -86,7 +86,7 @@ async fn author_plays(
 }
 
 /// Sends one author's messages to one group in order, waiting for each ack before the next send.
-async fn lane_plays(
+async fn run_lane(
     client: &Client,
     plan: &Plan,
     ledger: &Ledger,
@@ -95,19 +95,19 @@ async fn lane_plays(
 ) -> anyhow::Result<()> {
     for &n in sends {
         let send = &plan.sends[n];
-        sleep_until(ledger.began() + send.due).await;
-        ledger.sending(n, lane);
+        sleep_until(ledger.started_at() + send.due).await;
+        ledger.record_send(n, lane);
         let payload = MessageContent::text(send.text.clone());
         let acked = match client.queue(plan.conversation(send), send.id.clone(), payload).await {
             Ok(pending) => pending.await,
             Err(error) => Err(error),
         };
         match acked {
-            Ok(ack) => ledger.acked(n, &ack),
-            Err(SendError::Closed(why)) => {
-                anyhow::bail!("the client of {} was closed: {why}", send.author)
+            Ok(ack) => ledger.record_ack(n, &ack),
+            Err(SendError::Closed(reason)) => {
+                anyhow::bail!("the client of {} was closed: {reason}", send.author)
             }
-            Err(error) => ledger.refused(n, &error),
+            Err(error) => ledger.record_failure(n, &error),
         }
     }
     Ok(())

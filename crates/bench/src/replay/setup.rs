@@ -14,7 +14,7 @@ use super::plan::Plan;
 ///
 /// # Errors
 /// Fails if the mesh rejects a request or does not respond within `quiet_timeout`.
-pub(super) async fn set(
+pub(super) async fn create_groups(
     access: &Access,
     mut plan: Plan,
     quiet_timeout: Duration,
@@ -35,8 +35,9 @@ pub(super) async fn set(
             home_region: Some(regions[n % regions.len()].clone()),
             ..CreateGroup::default()
         };
-        let made = http.create_group(&request).await;
-        let group = made.with_context(|| format!("{}: failed to create the group", file.file))?;
+        let created = http.create_group(&request).await;
+        let group =
+            created.with_context(|| format!("{}: failed to create the group", file.file))?;
         for batch in batches {
             let change = ChangeMembers { add: batch.to_vec(), ..ChangeMembers::default() };
             let changed = http.change_members(group.conversation_id, &change).await;
@@ -46,6 +47,6 @@ pub(super) async fn set(
         }
         file.conversation = Some(group.conversation_id);
     }
-    plan.name_messages();
+    plan.derive_message_ids();
     Ok(plan)
 }

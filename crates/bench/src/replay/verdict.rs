@@ -58,14 +58,14 @@ struct Percentiles {
 
 pub(super) struct Verdict {
     pub(super) summary: Summary,
-    clean: bool,
+    is_clean: bool,
 }
 
 /// Reads the history in every region and checks the invariants.
 ///
 /// # Errors
 /// Fails if the history cannot be read from a region that is up.
-pub(super) async fn reach(
+pub(super) async fn verify(
     access: &Access,
     dir: &Path,
     plan: &Plan,
@@ -84,17 +84,17 @@ pub(super) async fn reach(
             Ok(observer) => observers.push(observer),
             // The region failed during the read. The messages received so far are checked, but they
             // may be incomplete.
-            Err(why) if !is_up(dir, region).await => {
-                out::note(format_args!("{region} is no longer up: {why}"));
+            Err(error) if !is_up(dir, region).await => {
+                out::note(format_args!("{region} is no longer up: {error}"));
                 continue;
             }
-            Err(why) => return Err(why),
+            Err(error) => return Err(error),
         }
         regions.push(region.clone());
     }
     let report = ledger.report(&observers);
     Ok(Verdict {
-        clean: report.is_clean(),
+        is_clean: report.is_clean(),
         summary: summarise(access, plan, ledger, seconds, regions, &report),
     })
 }
@@ -153,7 +153,7 @@ fn summarise(
         .findings
         .iter()
         .map(|(conversation, finding)| format!("{conversation}: {finding:?}"));
-    let unacked = if report.acked < report.sent { ledger.troubles() } else { Vec::new() };
+    let unacked = if report.acked < report.sent { ledger.errors() } else { Vec::new() };
     Summary {
         files: files.collect(),
         sent: report.sent,
@@ -215,9 +215,9 @@ impl Verdict {
     ///
     /// # Errors
     /// Fails with the counts of violations or of unacknowledged messages.
-    pub(super) fn judge(&self) -> anyhow::Result<()> {
+    pub(super) fn check(&self) -> anyhow::Result<()> {
         let Summary { sent, acked, lost, duplicated, reordered, gaps, .. } = self.summary;
-        if !self.clean {
+        if !self.is_clean {
             anyhow::bail!(
                 "verification failed: {lost} lost, {duplicated} duplicated, {reordered} \
                  reordered, {gaps} gaps"

@@ -77,19 +77,20 @@ impl Watchers {
     /// # Errors
     /// Fails if a watcher was closed permanently.
     pub(super) async fn catch_up(&self) -> anyhow::Result<()> {
-        let mut nudged = Duration::ZERO;
+        let mut last_resync = Duration::ZERO;
         loop {
             let mut behind = false;
-            let still = self.ledger.still();
-            let nudge = still >= nudged + RESYNC_AFTER;
+            let stalled = self.ledger.stalled_for();
+            let resync = stalled >= last_resync + RESYNC_AFTER;
             for (n, (region, client)) in self.clients.iter().enumerate() {
                 let missing = self.ledger.missing(n);
                 behind |= !missing.is_empty();
-                if let (false, client::State::Closed { why }) = (missing.is_empty(), client.state())
+                if let (false, client::State::Closed { why: reason }) =
+                    (missing.is_empty(), client.state())
                 {
-                    anyhow::bail!("the client of {} was closed: {why}", name(region));
+                    anyhow::bail!("the client of {} was closed: {reason}", name(region));
                 }
-                if nudge && !missing.is_empty() {
+                if resync && !missing.is_empty() {
                     // Print a note, because live delivery should have delivered these messages.
                     out::note(format_args!(
                         "{} is missing messages from {} files; requesting them",
@@ -105,7 +106,7 @@ impl Watchers {
             if !behind {
                 return Ok(());
             }
-            nudged = if nudge { still } else { nudged.min(still) };
+            last_resync = if resync { stalled } else { last_resync.min(stalled) };
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -124,14 +125,14 @@ async fn watch(watcher: usize, region: String, mut events: Events, ledger: Arc<L
     while let Some(event) = events.next().await {
         match event {
             Event::Message { conversation, message } => {
-                ledger.seen(watcher, &name, conversation, &message)
+                ledger.record_delivery(watcher, &name, conversation, &message)
             }
-            Event::Disconnected { why } => {
-                ledger.reconnecting();
-                ledger.trouble(format!("{name}: {why}"));
+            Event::Disconnected { why: reason } => {
+                ledger.record_reconnect();
+                ledger.record_error(format!("{name}: {reason}"));
             }
             Event::Error(error) => {
-                ledger.trouble(format!("{name}: {}: {}", error.code, error.message))
+                ledger.record_error(format!("{name}: {}: {}", error.code, error.message))
             }
             _ => {}
         }

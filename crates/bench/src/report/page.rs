@@ -30,9 +30,9 @@ impl Matrix {
     }
 
     fn html(&self) -> String {
-        let heads = each(&self.regions, |to| format!("<th scope=col>{}</th>", escape(to)));
-        let rows = each(self.regions.iter().zip(&self.cells), |(from, cells)| {
-            let cells = each(cells, |&(p50, control)| match p50.zip(ratio(p50, control)) {
+        let headers = concat_map(&self.regions, |to| format!("<th scope=col>{}</th>", escape(to)));
+        let rows = concat_map(self.regions.iter().zip(&self.cells), |(from, cells)| {
+            let cells = concat_map(cells, |&(p50, control)| match p50.zip(ratio(p50, control)) {
                 Some((ms, ratio)) => {
                     let heat = HEAT.iter().filter(|bound| ratio > **bound).count();
                     let ms = number(ms);
@@ -44,7 +44,7 @@ impl Matrix {
         });
         format!(
             "<figure><figcaption>{}</figcaption><table class=matrix>\
-             <tr><td>from ↓ to →</td>{heads}</tr>{rows}</table></figure>",
+             <tr><td>from ↓ to →</td>{headers}</tr>{rows}</table></figure>",
             escape(&self.title)
         )
     }
@@ -63,16 +63,18 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
         true => ("trusted", "This run is reliable."),
         false => ("doubted", "This run is unreliable."),
     };
-    let why = list(&report.why);
-    write!(page, "<div class='verdict {class}'><strong>{verdict}</strong>{why}</div>")?;
+    let reasons = list(&report.why);
+    write!(page, "<div class='verdict {class}'><strong>{verdict}</strong>{reasons}</div>")?;
     page += &list(&report.notes);
     if !report.matrices.is_empty() {
         let bounds = HEAT.iter().map(|bound| format!("up to {bound}×")).chain(["more".into()]);
-        let key = each(bounds.enumerate(), |(at, it)| format!("<span class=heat{at}>{it}</span>"));
-        let all = each(&report.matrices, Matrix::html);
+        let legend = concat_map(bounds.enumerate(), |(index, it)| {
+            format!("<span class=heat{index}>{it}</span>")
+        });
+        let all = concat_map(&report.matrices, Matrix::html);
         write!(
             page,
-            "<h2>p50 relative to the control</h2><p class=key>{key}</p><div \
+            "<h2>p50 relative to the control</h2><p class=key>{legend}</p><div \
              class=cards>{all}</div>"
         )?;
     }
@@ -81,42 +83,44 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
     if !plots.is_empty() {
         write!(page, "<h2>Plots</h2><div class='cards wide'>{plots}</div>")?;
     }
-    let facts = each(&report.environment, |(name, fact)| format!("<dt>{name}<dd>{}", escape(fact)));
+    let entries =
+        concat_map(&report.environment, |(name, value)| format!("<dt>{name}<dd>{}", escape(value)));
     write!(
         page,
-        "<h2>All rows</h2>{}<h2>Environment</h2><dl>{facts}</dl></main></html>",
+        "<h2>All rows</h2>{}<h2>Environment</h2><dl>{entries}</dl></main></html>",
         table(report)
     )?;
     Ok(page)
 }
 
 fn figure(plot: &Plot) -> anyhow::Result<String> {
-    let key = each(plot.lines.iter().zip(COLOURS.iter().cycle()), |(line, colour)| {
+    let legend = concat_map(plot.lines.iter().zip(COLOURS.iter().cycle()), |(line, colour)| {
         let (red, green, blue, name) = (colour.0, colour.1, colour.2, escape(&line.name));
         format!("<span style='border-color:rgb({red} {green} {blue})'>{name}</span>")
     });
     let (title, svg) = (escape(&plot.title), plot.svg()?);
-    Ok(format!("<figure><figcaption>{title}</figcaption>{svg}<p class=lines>{key}</p></figure>"))
+    Ok(format!("<figure><figcaption>{title}</figcaption>{svg}<p class=lines>{legend}</p></figure>"))
 }
 
 fn table(report: &Report) -> String {
-    let class = |at: usize| if report.is_text(at) { " class=text" } else { "" };
-    let heads = each(report.columns.iter().enumerate(), |(at, (_, heading))| {
-        format!("<th scope=col{}>{heading}</th>", class(at))
+    let class = |index: usize| if report.is_text(index) { " class=text" } else { "" };
+    let headers = concat_map(report.columns.iter().enumerate(), |(index, (_, heading))| {
+        format!("<th scope=col{}>{heading}</th>", class(index))
     });
-    let rows = each(report.cells(), |cells| {
-        let cell = |(at, cell): (_, &String)| format!("<td{}>{}</td>", class(at), escape(cell));
-        format!("<tr>{}</tr>", each(cells.iter().enumerate(), cell))
+    let rows = concat_map(report.cells(), |cells| {
+        let cell =
+            |(index, cell): (_, &String)| format!("<td{}>{}</td>", class(index), escape(cell));
+        format!("<tr>{}</tr>", concat_map(cells.iter().enumerate(), cell))
     });
-    format!("<div class=rows tabindex=0><table><tr>{heads}</tr>{rows}</table></div>")
+    format!("<div class=rows tabindex=0><table><tr>{headers}</tr>{rows}</table></div>")
 }
 
 fn list(items: &[String]) -> String {
-    let items = each(items, |item| format!("<li>{}</li>", escape(item)));
+    let items = concat_map(items, |item| format!("<li>{}</li>", escape(item)));
     if items.is_empty() { items } else { format!("<ul>{items}</ul>") }
 }
 
-fn each<T>(items: impl IntoIterator<Item = T>, html: impl FnMut(T) -> String) -> String {
+fn concat_map<T>(items: impl IntoIterator<Item = T>, html: impl FnMut(T) -> String) -> String {
     items.into_iter().map(html).collect()
 }
 

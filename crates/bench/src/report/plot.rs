@@ -76,15 +76,16 @@ impl Plot {
 
     pub(super) fn svg(&self) -> anyhow::Result<String> {
         let is_log = self.scale == Scale::Logarithmic;
-        let place =
+        let project =
             |&(x, y): &(f64, f64)| if is_log { (x.log10(), y.max(0.01).log10()) } else { (x, y) };
-        let all = || self.lines.iter().flat_map(|line| &line.points).map(place);
+        let all = || self.lines.iter().flat_map(|line| &line.points).map(project);
         let xs = range(all().map(|(x, _)| x));
         let ys = range(all().map(|(_, y)| y).chain((!is_log).then_some(0.0)));
         let (xs, ys) =
             if is_log { (decades(xs), decades(ys)) } else { (xs, ys.start..ys.end * 1.08) };
-        let label = |value: &f64| plain(if is_log { 10_f64.powf(*value) } else { *value });
-        let percentile = |nines: &f64| format!("p{}", plain(100.0 - 10_f64.powf(2.0 - nines)));
+        let label = |value: &f64| format_number(if is_log { 10_f64.powf(*value) } else { *value });
+        let percentile =
+            |nines: &f64| format!("p{}", format_number(100.0 - 10_f64.powf(2.0 - nines)));
         let ticks = |range: &Range<f64>, is_whole| {
             if is_whole { (range.end - range.start) as usize + 1 } else { 7 }
         };
@@ -119,7 +120,7 @@ impl Plot {
                 let dots = if line.points.len() < 12 { 3 } else { 0 };
                 let style = colour.filled().stroke_width(2);
                 chart.draw_series(
-                    LineSeries::new(line.points.iter().map(place), style).point_size(dots),
+                    LineSeries::new(line.points.iter().map(project), style).point_size(dots),
                 )?;
             }
             for ((name, x), row) in self.marks.iter().zip(0..) {
@@ -145,6 +146,6 @@ fn decades(range: Range<f64>) -> Range<f64> {
 }
 
 /// Formats a number without trailing zeros.
-fn plain(number: f64) -> String {
+fn format_number(number: f64) -> String {
     ((number * 1e3).round() / 1e3 + 0.0).to_string()
 }

@@ -31,35 +31,40 @@ pub(super) struct TemporaryMesh {
     dir: TempDir,
     /// One tenant per fence mode, named after the mode.
     pub(super) tenants: Vec<String>,
-    pub(super) about: String,
+    pub(super) description: String,
 }
 
 impl TemporaryMesh {
     pub(super) async fn start(
         common: &Common,
-        needs: MeshDefaults,
+        defaults: MeshDefaults,
         tls: bool,
     ) -> anyhow::Result<Self> {
-        let own = &common.own;
-        let given = own.world.as_deref().unwrap_or(needs.world.as_ref());
-        let fences = common.fence.as_deref().map_or(needs.fences.to_vec(), |fence| vec![fence]);
-        let world =
-            for_load(&world_text(given)?, &fences).with_context(|| given.display().to_string())?;
+        let options = &common.own;
+        let world_path = options.world.as_deref().unwrap_or(defaults.world.as_ref());
+        let fences = common.fence.as_deref().map_or(defaults.fences.to_vec(), |fence| vec![fence]);
+        let world = with_bench_tenants(&world_text(world_path)?, &fences)
+            .with_context(|| world_path.display().to_string())?;
         let dir = tempfile::Builder::new().prefix("hearth-bench-").tempdir()?;
         // `hearth up` uses the world file that it finds in its data directory.
         std::fs::write(dir.path().join("world.toml"), world)?;
         let flags = [
-            (own.wan.unwrap_or(needs.wan), "--wan"),
+            (options.wan.unwrap_or(defaults.wan), "--wan"),
             (tls, "--tls"),
-            (!own.services, "--no-services"),
+            (!options.services, "--no-services"),
         ];
         let flags: Vec<_> = flags.iter().filter_map(|(on, flag)| on.then_some(*flag)).collect();
         let mut command = Child::command(common)?;
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
-        let about =
+        let description =
             format!("a temporary mesh (`hearth up {}`) without rate limits", flags.join(" "));
-        Ok(Self { _up: up, dir, tenants: fences.into_iter().map(tenant).collect(), about })
+        Ok(Self {
+            _up: up,
+            dir,
+            tenants: fences.into_iter().map(tenant_name).collect(),
+            description,
+        })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -67,32 +72,32 @@ impl TemporaryMesh {
     }
 }
 
-fn tenant(fence: &str) -> String {
+fn tenant_name(fence: &str) -> String {
     format!("bench-{fence}")
 }
 
 /// Replaces the world's tenants with one per fence mode, each in a copy of the first tenant's zone.
-fn for_load(text: &str, fences: &[&str]) -> anyhow::Result<String> {
+fn with_bench_tenants(text: &str, fences: &[&str]) -> anyhow::Result<String> {
     let checked = World::parse(text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
     let first = checked.tenants.first().context("the world defines no tenants")?;
     let mut world: Table = text.parse()?;
     let mut zones: Vec<Table> =
         world.remove("zone").context("the world defines no zones")?.try_into()?;
-    let at = checked.zones.iter().position(|zone| zone.id == first.zone);
-    let mut zone = zones.remove(at.expect("every tenant of a validated world has a zone"));
+    let index = checked.zones.iter().position(|zone| zone.id == first.zone);
+    let mut zone = zones.remove(index.expect("every tenant of a validated world has a zone"));
     let mut free_ids = (1..).filter(|id| checked.zone(ZoneId(*id)).is_none());
     let mut tenants = Vec::new();
     for &fence in fences {
         let mut limits =
             Table::from_iter(LIMITS.map(|key| (key.into(), u32::from(u16::MAX).into())));
-        limits.extend(["name", "zone"].map(|key| (key.into(), tenant(fence).into())));
+        limits.extend(["name", "zone"].map(|key| (key.into(), tenant_name(fence).into())));
         limits.insert("durability".into(), first.durability.to_string().into());
         tenants.push(limits);
         zone.insert(
             "id".into(),
             i64::from(free_ids.next().context("the world has too many zones")?).into(),
         );
-        zone.extend([("name".into(), tenant(fence).into()), ("fence".into(), fence.into())]);
+        zone.extend([("name".into(), tenant_name(fence).into()), ("fence".into(), fence.into())]);
         zones.push(zone.clone());
     }
     world.remove("issuer");
@@ -109,7 +114,8 @@ mod tests {
     #[test]
     fn every_built_in_world_gets_a_tenant_per_fence_mode() {
         for (name, text) in topology::world::SHIPPED {
-            let world = World::parse(&for_load(text, &["read", "lease"]).unwrap()).unwrap();
+            let world =
+                World::parse(&with_bench_tenants(text, &["read", "lease"]).unwrap()).unwrap();
             let shipped = World::shipped(name).unwrap();
             let zones = world.tenants.iter().map(|tenant| world.zone(tenant.zone).unwrap());
             let regions = &shipped.zone(shipped.tenants[0].zone).unwrap().regions;

@@ -63,16 +63,16 @@ impl Users {
     }
 
     /// Looks up the user of each token at an edge.
-    pub(super) async fn given(
+    pub(super) async fn from_tokens(
         tokens: Vec<String>,
         url: &str,
         trust: &Trust,
     ) -> anyhow::Result<Self> {
-        let asked = stream::iter(tokens).enumerate().map(|(at, token)| async move {
+        let lookups = stream::iter(tokens).enumerate().map(|(index, token)| async move {
             let me = http(trust, Login { url: url.to_owned(), token: token.clone() }).me().await;
-            anyhow::Ok((me.with_context(|| format!("token {}", at + 1))?.user_id, token))
+            anyhow::Ok((me.with_context(|| format!("token {}", index + 1))?.user_id, token))
         });
-        Ok(Self::Given(asked.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?))
+        Ok(Self::Given(lookups.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?))
     }
 }
 
@@ -116,7 +116,7 @@ impl Tenant {
     }
 
     /// Returns the number of distinct users among the first `users` indices.
-    pub(crate) fn distinct(&self, users: usize) -> usize {
+    pub(crate) fn distinct_users(&self, users: usize) -> usize {
         match &self.users {
             Users::Signed { .. } => users,
             Users::Given(given) => users.min(given.len()),
@@ -127,16 +127,16 @@ impl Tenant {
     ///
     /// # Errors
     /// Fails if the token file has too few tokens.
-    pub(crate) fn has_room_for(&self, sessions: usize) -> anyhow::Result<()> {
-        self.has_users(sessions.div_ceil(self.sessions_max.max(1)))
+    pub(crate) fn ensure_sessions(&self, sessions: usize) -> anyhow::Result<()> {
+        self.ensure_users(sessions.div_ceil(self.sessions_max.max(1)))
     }
 
     /// Checks that this many distinct users are available.
     ///
     /// # Errors
     /// Fails if the token file has too few tokens.
-    pub(crate) fn has_users(&self, users: usize) -> anyhow::Result<()> {
-        let given = self.distinct(users);
+    pub(crate) fn ensure_users(&self, users: usize) -> anyhow::Result<()> {
+        let given = self.distinct_users(users);
         ensure!(
             given == users,
             "this load requires {users} tokens, but only {given} were given; add tokens, or \
@@ -146,13 +146,13 @@ impl Tenant {
     }
 
     /// Returns the total messages per second that this many senders may send.
-    pub(crate) fn rate_of(&self, senders: usize) -> f64 {
-        self.distinct(senders) as f64 * self.sends_per_second
+    pub(crate) fn max_rate(&self, senders: usize) -> f64 {
+        self.distinct_users(senders) as f64 * self.sends_per_second
     }
 
     /// Returns the number of senders needed for `rate`, capped at the number of available users.
     pub(crate) fn senders_for(&self, rate: f64) -> usize {
-        self.distinct((rate / self.sends_per_second).ceil() as usize)
+        self.distinct_users((rate / self.sends_per_second).ceil() as usize)
     }
 
     pub(crate) fn user_id(&self, user: usize) -> String {
@@ -194,14 +194,18 @@ impl Tenant {
     ///
     /// # Errors
     /// Fails if the mesh rejects a request, or a group does not appear in a member's inbox in time.
-    pub(crate) async fn groups(&self, groups: &[Group]) -> anyhow::Result<Vec<ConversationId>> {
-        let made =
+    pub(crate) async fn create_groups(
+        &self,
+        groups: &[Group],
+    ) -> anyhow::Result<Vec<ConversationId>> {
+        let created =
             stream::iter(groups).map(|group| self.create(group)).buffered(CONCURRENT_REQUESTS_MAX);
-        let ids: Vec<_> = made.try_collect().await.context("failed to create a group")?;
+        let ids: Vec<_> = created.try_collect().await.context("failed to create a group")?;
         let users = groups.iter().map(|group| group.members.end).max().unwrap_or(0);
         let joined = stream::iter(0..users).map(|user| {
-            let theirs = groups.iter().zip(&ids).filter(|(group, _)| group.members.contains(&user));
-            self.wait_for_inbox(user, theirs.map(|(_, id)| *id).collect())
+            let user_groups =
+                groups.iter().zip(&ids).filter(|(group, _)| group.members.contains(&user));
+            self.wait_for_inbox(user, user_groups.map(|(_, id)| *id).collect())
         });
         joined.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
         Ok(ids)
@@ -216,7 +220,7 @@ impl Tenant {
             ..CreateGroup::default()
         };
         let id = http.create_group(&request).await?.conversation_id;
-        let members = group.members.clone().take(self.distinct(group.members.len()));
+        let members = group.members.clone().take(self.distinct_users(group.members.len()));
         let mut others: Vec<_> = members.map(|user| self.user_id(user)).collect();
         let owner = self.user_id(group.owner);
         others.retain(|user| *user != owner);

@@ -7,7 +7,7 @@ use wire::client::http::{
 };
 use wire::{ConversationId, ConversationKind, ErrorCode};
 
-use super::{Http, HttpError, encode, print};
+use super::{Http, HttpError, encode, json_body};
 
 impl Http {
     /// Creates a group owned by the caller, with at most [`wire::limits::MEMBERS_PER_CHANGE`]
@@ -77,7 +77,7 @@ impl Http {
         conversation: ConversationId,
         change: &ChangeSettings,
     ) -> Result<GroupPayload, HttpError> {
-        self.request(Method::PATCH, &format!("/v1/groups/{conversation}"), Some(print(change)))
+        self.request(Method::PATCH, &format!("/v1/groups/{conversation}"), Some(json_body(change)))
             .await
     }
 
@@ -86,9 +86,9 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn leave(&self, conversation: ConversationId) -> Result<(), HttpError> {
-        match self.done(Method::POST, &format!("/v1/groups/{conversation}/leave")).await {
+        match self.request_empty(Method::POST, &format!("/v1/groups/{conversation}/leave")).await {
             Err(HttpError::Refused { code: ErrorCode::NotAMember, .. }) => Ok(()),
-            left => left,
+            result => result,
         }
     }
 
@@ -131,7 +131,7 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn revoke_invite(&self, code: &str) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &format!("/v1/invites/{}", encode(code))).await
+        self.request_empty(Method::DELETE, &format!("/v1/invites/{}", encode(code))).await
     }
 
     /// Revokes all of a group's invite links. See also [`Http::revoke_invite`].
@@ -139,6 +139,6 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn revoke_invites(&self, conversation: ConversationId) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &format!("/v1/groups/{conversation}/invites")).await
+        self.request_empty(Method::DELETE, &format!("/v1/groups/{conversation}/invites")).await
     }
 }

@@ -87,7 +87,7 @@ impl Http {
         id: &str,
     ) -> Result<(), HttpError> {
         let path = format!("/v1/conversations/{conversation}/hooks/{}", encode(id));
-        self.done(Method::DELETE, &path).await
+        self.request_empty(Method::DELETE, &path).await
     }
 
     /// Creates an outgoing webhook that posts a conversation's events to `url`. A tenant admin can
@@ -130,7 +130,7 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn unsubscribe(&self, id: &str) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &format!("/v1/subscriptions/{}", encode(id))).await
+        self.request_empty(Method::DELETE, &format!("/v1/subscriptions/{}", encode(id))).await
     }
 
     /// Creates a bot with the given display name. Requires a tenant admin.
@@ -146,6 +146,6 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn delete_bot(&self, user: &str) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &format!("/v1/bots/{}", encode(user))).await
+        self.request_empty(Method::DELETE, &format!("/v1/bots/{}", encode(user))).await
     }
 }

@@ -23,7 +23,7 @@ const PART_BYTES: u64 = 2 * 1024 * 1024;
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum attempts per part. Each retry uses a fresh URL, possibly at another edge.
 const ATTEMPTS_MAX: u32 = 5;
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An error from an upload or download. Unfinished uploads expire automatically.
 #[derive(Debug, thiserror::Error)]
@@ -64,14 +64,14 @@ impl Http {
     ) -> Result<MediaPayload, TransferError> {
         let bytes = source.seek(SeekFrom::End(0)).await?;
         source.rewind().await?;
-        let new = CreateMedia {
+        let request = CreateMedia {
             name: name.to_owned(),
             content_type: "application/octet-stream".to_owned(),
             bytes,
             sha256: None,
             part_bytes: (bytes > PART_BYTES).then_some(PART_BYTES),
         };
-        let UploadResponse { media_id, mut upload } = self.post("/v1/media", &new).await?;
+        let UploadResponse { media_id, mut upload } = self.post("/v1/media", &request).await?;
         let path = format!("/v1/media/{}", encode(&media_id));
         let mut sent = 0;
         for index in 0..upload.parts.len().max(1) {
@@ -79,7 +79,11 @@ impl Http {
             let mut part = Vec::new();
             (&mut source).take(length).read_to_end(&mut part).await?;
             let (part, mut failures) = (Bytes::from(part), 0);
-            while self.transfer(put(&upload, index), part.clone(), &mut failures).await?.is_none() {
+            while self
+                .transfer(part_request(&upload, index), part.clone(), &mut failures)
+                .await?
+                .is_none()
+            {
                 upload = self.get::<UploadResponse>(&format!("{path}/upload")).await?.upload;
             }
             sent += length;
@@ -91,7 +95,7 @@ impl Http {
             match media.state {
                 MediaState::Ready => return Ok(media),
                 MediaState::Rejected => return Err(rejected(&media)),
-                MediaState::Uploading | MediaState::Scanning => sleep(PAUSE).await,
+                MediaState::Uploading | MediaState::Scanning => sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -137,24 +141,24 @@ impl Http {
         body: Bytes,
         failures: &mut u32,
     ) -> Result<Option<Bytes>, TransferError> {
-        let why = match timeout(PART_TIMEOUT, self.transport.send(request, body)).await {
+        let reason = match timeout(PART_TIMEOUT, self.transport.send(request, body)).await {
             Ok(CallResult::Responded { status, body }) if status.is_success() => {
                 return Ok(Some(body));
             }
             Ok(CallResult::Responded { status, .. }) => format!("status {status}"),
-            Ok(CallResult::NoResponse(why)) => why,
+            Ok(CallResult::NoResponse(reason)) => reason,
             Err(elapsed) => elapsed.to_string(),
         };
         *failures += 1;
         if *failures >= ATTEMPTS_MAX {
-            return Err(TransferError::Broken(why));
+            return Err(TransferError::Broken(reason));
         }
-        sleep(PAUSE * *failures).await;
+        sleep(RETRY_DELAY * *failures).await;
         Ok(None)
     }
 }
 
-fn put(upload: &Upload, index: usize) -> request::Builder {
+fn part_request(upload: &Upload, index: usize) -> request::Builder {
     let url = upload.parts.get(index).map_or(&upload.url, |UploadPart { url, .. }| url);
     let request = Request::builder().method(upload.method.as_str()).uri(url);
     upload.headers.iter().fold(request, |request, (name, value)| request.header(name, value))

@@ -110,6 +110,7 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn reinstate(&self, user: &str) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &format!("/v1/moderation/suspensions/{}", encode(user))).await
+        self.request_empty(Method::DELETE, &format!("/v1/moderation/suspensions/{}", encode(user)))
+            .await
     }
 }

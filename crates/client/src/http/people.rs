@@ -8,7 +8,7 @@ use wire::client::person::{
     UserPayload, UsersResponse,
 };
 
-use super::{Http, HttpError, encode, print};
+use super::{Http, HttpError, encode, json_body};
 
 impl Http {
     /// Fetches the user's own profile and settings.
@@ -32,7 +32,7 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn change_me(&self, patch: &PatchMe) -> Result<MePayload, HttpError> {
-        self.request(Method::PATCH, "/v1/users/me", Some(print(patch))).await
+        self.request(Method::PATCH, "/v1/users/me", Some(json_body(patch))).await
     }
 
     /// Fetches the profiles of up to [`wire::limits::USERS_PER_REQUEST`] users. Users whose home is
@@ -49,13 +49,13 @@ impl Http {
         Ok(found.users)
     }
 
-    /// Finds up to [`wire::limits::PEOPLE_FOUND`] users in the tenant whose name or id starts with
-    /// `begins`.
+    /// Finds up to [`wire::limits::PEOPLE_RESULTS_MAX`] users in the tenant whose name or id starts
+    /// with `prefix`.
     ///
     /// # Errors
     /// See [`HttpError`]. Fails with `forbidden` if the tenant has no user directory.
-    pub async fn find_users(&self, begins: &str) -> Result<Vec<UserPayload>, HttpError> {
-        let path = format!("/v1/users?query={}", encode(begins));
+    pub async fn find_users(&self, prefix: &str) -> Result<Vec<UserPayload>, HttpError> {
+        let path = format!("/v1/users?query={}", encode(prefix));
         Ok(self.get::<UsersResponse>(&path).await?.users)
     }
 
@@ -74,7 +74,7 @@ impl Http {
     /// See [`HttpError`].
     pub async fn set_blocked(&self, user: &str, blocked: bool) -> Result<(), HttpError> {
         let method = if blocked { Method::PUT } else { Method::DELETE };
-        self.done(method, &format!("/v1/blocks/{}", encode(user))).await
+        self.request_empty(method, &format!("/v1/blocks/{}", encode(user))).await
     }
 
     /// Partially updates the user's settings for a conversation.
@@ -87,6 +87,6 @@ impl Http {
         patch: &PatchConversationSettings,
     ) -> Result<ConversationSettingsPayload, HttpError> {
         let path = format!("/v1/conversations/{conversation}/settings");
-        self.request(Method::PATCH, &path, Some(print(patch))).await
+        self.request(Method::PATCH, &path, Some(json_body(patch))).await
     }
 }

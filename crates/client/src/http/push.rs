@@ -3,7 +3,7 @@
 use ::http::Method;
 use serde::{Deserialize, Serialize};
 
-use super::{Http, HttpError, encode, print};
+use super::{Http, HttpError, encode, json_body};
 
 /// A device's address at its push provider.
 #[derive(Clone, Debug, Serialize)]
@@ -58,7 +58,7 @@ impl Http {
         device: &str,
         address: &PushAddress,
     ) -> Result<(), HttpError> {
-        self.answer(Method::PUT, &path(device), Some(print(address))).await.map(drop)
+        self.request_raw(Method::PUT, &path(device), Some(json_body(address))).await.map(drop)
     }
 
     /// Stops push notifications to a device. Call it when the user signs out.
@@ -66,7 +66,7 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn unregister_push(&self, device: &str) -> Result<(), HttpError> {
-        self.done(Method::DELETE, &path(device)).await
+        self.request_empty(Method::DELETE, &path(device)).await
     }
 
     /// Fetches the mesh's VAPID public key for Web Push, base64url-encoded.

@@ -56,12 +56,12 @@ impl Hit {
     /// Returns the snippet with each match wrapped in `open` and `close`.
     #[must_use]
     pub fn marked(&self, open: &str, close: &str) -> String {
-        let (mut text, mut at) = (String::new(), 0);
+        let (mut text, mut offset) = (String::new(), 0);
         for character in self.snippet.chars() {
-            text.extend(self.highlights.iter().any(|(from, _)| *from == at).then_some(open));
+            text.extend(self.highlights.iter().any(|(from, _)| *from == offset).then_some(open));
             text.push(character);
-            at += character.len_utf16();
-            text.extend(self.highlights.iter().any(|(_, to)| *to == at).then_some(close));
+            offset += character.len_utf16();
+            text.extend(self.highlights.iter().any(|(_, to)| *to == offset).then_some(close));
         }
         text
     }

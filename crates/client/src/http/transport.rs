@@ -74,7 +74,7 @@ impl Transport {
         };
         let response = match self.open(request).await {
             Ok(response) => response,
-            Err(why) => return CallResult::NoResponse(why),
+            Err(reason) => return CallResult::NoResponse(reason),
         };
         let (head, body) = response.into_parts();
         match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
@@ -87,7 +87,7 @@ impl Transport {
 
     /// Sends a request and returns as soon as the response head arrives.
     pub(crate) async fn open(&self, request: Request<Bytes>) -> Result<Response<Incoming>, String> {
-        self.start(request).await.map_err(|error| innermost(&error))
+        self.start(request).await.map_err(|error| root_cause(&error))
     }
 
     /// Not `async`, so that hyper's client is compiled once, here, and not in every calling crate.
@@ -97,7 +97,7 @@ impl Transport {
 }
 
 /// Returns the message of the root cause, since hyper's top-level errors are uninformative.
-fn innermost(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut deepest = error;
     while let Some(source) = deepest.source() {
         deepest = source;
@@ -136,16 +136,17 @@ impl tower::Service<Uri> for Connector {
 /// Fails if no address accepts the connection or the host's certificate cannot be verified.
 pub async fn connect(net: &dyn net::Net, trust: &Trust, url: &str) -> io::Result<net::Stream> {
     let edge = authority(url)
-        .map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, format!("{url} {why}")))?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
+        .map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, format!("{url} {reason}")))?;
+    let mut last_error =
+        io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
     for address in net.lookup(&edge.host, edge.port).await? {
         match net.connect(address).await {
-            Ok(stream) if edge.tls => return trust.secure(&edge.host, stream).await,
+            Ok(stream) if edge.tls => return trust.handshake(&edge.host, stream).await,
             Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Adapts a stream to hyper's connection traits.

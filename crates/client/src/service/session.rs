@@ -42,7 +42,7 @@ pub(super) enum SessionEnd {
     /// The edge is responsive, but no message is acknowledged through it.
     Stalled(String),
     /// The edge redirected the client, or a closer edge was found.
-    Redirected { why: String, alternatives: Vec<String>, not_before: Instant },
+    Redirected { reason: String, alternatives: Vec<String>, not_before: Instant },
 }
 
 type Socket = WebSocketStream<net::Stream>;
@@ -65,7 +65,7 @@ impl Service {
     /// Runs the session until it ends.
     pub(super) async fn serve(&mut self, session: Session) -> SessionEnd {
         let now = Instant::now();
-        let mut live = SessionState {
+        let mut state = SessionState {
             liveness: Liveness::new(
                 Duration::from_millis(session.hello.heartbeat_ms.max(1_000)),
                 self.options.silence_max,
@@ -90,10 +90,10 @@ impl Service {
         let endpoints = self.options.endpoints.clone();
         let mut better = endpoints.better_than(&session.url).fuse();
         let end = loop {
-            if let Err(end) = self.write(&mut sink, &mut live).await {
+            if let Err(end) = self.write(&mut sink, &mut state).await {
                 break end;
             }
-            if let Err(end) = self.wait(&mut stream, &mut live, &mut better).await {
+            if let Err(end) = self.wait(&mut stream, &mut state, &mut better).await {
                 break end;
             }
         };
@@ -101,8 +101,8 @@ impl Service {
             // Closing gracefully is best effort: the socket is dropped either way.
             let _ = timeout(CLOSE_TIMEOUT, sink.close()).await;
         }
-        match (end, live.goaway) {
-            (SessionEnd::Lost(_), Some((not_before, goaway))) => sent(not_before, goaway),
+        match (end, state.goaway) {
+            (SessionEnd::Lost(_), Some((not_before, goaway))) => redirected(not_before, goaway),
             (end, _) => end,
         }
     }
@@ -111,17 +111,17 @@ impl Service {
     async fn write(
         &mut self,
         sink: &mut SplitSink<Socket, Message>,
-        live: &mut SessionState,
+        state: &mut SessionState,
     ) -> Result<(), SessionEnd> {
         let now = Instant::now();
         let mut sent_any = false;
         let sending = async {
             // `resume` is only valid as the first frame.
-            if let Some(resume) = self.next_resume(live) {
+            if let Some(resume) = self.next_resume(state) {
                 sink.feed(Message::text(resume.to_json())).await?;
                 sent_any = true;
             }
-            if let Some(token) = live.fresh_token.take() {
+            if let Some(token) = state.fresh_token.take() {
                 let renew = Request { id: None, body: RequestBody::RenewToken { token } };
                 sink.feed(Message::text(renew.to_json())).await?;
                 sent_any = true;
@@ -130,7 +130,7 @@ impl Service {
                 sink.feed(Message::Text(frame)).await?;
                 sent_any = true;
             }
-            while let Some(request) = self.next_sync(live, now) {
+            while let Some(request) = self.next_sync(state, now) {
                 sink.feed(Message::text(request.to_json())).await?;
                 sent_any = true;
             }
@@ -142,11 +142,11 @@ impl Service {
                 sink.feed(Message::text(typing.to_json())).await?;
                 sent_any = true;
             }
-            while let Some(wish) = self.inputs.presences.take() {
+            while let Some(wish) = self.inputs.presences.next_request() {
                 sink.feed(Message::text(wish.to_json())).await?;
                 sent_any = true;
             }
-            if !sent_any && now >= live.liveness.ping_at() {
+            if !sent_any && now >= state.liveness.ping_at() {
                 let ping = Request { id: None, body: RequestBody::Ping };
                 sink.feed(Message::text(ping.to_json())).await?;
                 sent_any = true;
@@ -161,10 +161,10 @@ impl Service {
             Err(_) => return Err(SessionEnd::Lost("timed out writing to the edge".into())),
         }
         if sent_any {
-            live.liveness.sent(now);
+            state.liveness.record_sent(now);
         }
-        let owed = self.outbox.has_in_flight() || live.syncs.are_open();
-        live.liveness.set_outstanding(owed, !self.outbox.is_empty(), now);
+        let is_awaiting = self.outbox.has_in_flight() || state.syncs.has_outstanding();
+        state.liveness.set_outstanding(is_awaiting, !self.outbox.is_empty(), now);
         Ok(())
     }
 
@@ -172,10 +172,10 @@ impl Service {
     async fn wait(
         &mut self,
         stream: &mut SplitStream<Socket>,
-        live: &mut SessionState,
+        state: &mut SessionState,
         better: &mut BetterEdge<'_>,
     ) -> Result<(), SessionEnd> {
-        let wakes_at = self.wakes_at(live);
+        let wakes_at = self.wakes_at(state);
         let events = self.events.clone();
         let cancel = self.inputs.cancel.clone();
         let (follows, typing) = (self.inputs.follows.clone(), self.inputs.typing.clone());
@@ -183,10 +183,10 @@ impl Service {
         let presences = self.inputs.presences.clone();
         tokio::select! {
             message = stream.next() => {
-                self.receive(message, live)?;
+                self.receive(message, state)?;
                 for _ in 1..READ_BATCH {
                     let Some(message) = stream.next().now_or_never() else { break };
-                    self.receive(message, live)?;
+                    self.receive(message, state)?;
                 }
             }
             draft = self.inputs.drafts.recv() => match draft {
@@ -198,17 +198,17 @@ impl Service {
                 }
                 None => return Err(SessionEnd::Closed),
             },
-            Some(token) = live.renewals.next() => live.fresh_token = Some(token),
+            Some(token) = state.renewals.next() => state.fresh_token = Some(token),
             () = follows.changed.notified() => self.follow(),
             () = typing.changed.notified() => {}
             () = receipts.changed.notified() => {}
             () = presences.changed.notified() => {}
             // The dropped messages are recorded in `pending_syncs`, so the next iteration requests
             // them.
-            () = events.room() => self.starved = false,
-            () = pin!(sleep_until(wakes_at)) => self.check_time(live)?,
+            () = events.wait_for_room() => self.events_full = false,
+            () = pin!(sleep_until(wakes_at)) => self.on_timeout(state)?,
             edge = better, if !better.is_terminated() => return Err(SessionEnd::Redirected {
-                why: format!("switching to the closer edge {edge}"),
+                reason: format!("switching to the closer edge {edge}"),
                 alternatives: vec![edge],
                 not_before: Instant::now(),
             }),
@@ -217,41 +217,41 @@ impl Service {
         Ok(())
     }
 
-    fn wakes_at(&self, live: &SessionState) -> Instant {
-        let sync = self.may_sync().then_some(live.syncs.not_before);
-        let leave = live.goaway.as_ref().map(|(at, _)| *at);
+    fn wakes_at(&self, state: &SessionState) -> Instant {
+        let sync = self.may_sync().then_some(state.syncs.not_before);
+        let goaway_at = state.goaway.as_ref().map(|(at, _)| *at);
         let receipts = self.inputs.receipts.wakes_at(Instant::now());
-        let wakes = [sync, leave, self.outbox.wakes_at(), receipts].into_iter().flatten();
-        wakes.fold(live.liveness.wakes_at(), Instant::min)
+        let wakes = [sync, goaway_at, self.outbox.wakes_at(), receipts].into_iter().flatten();
+        wakes.fold(state.liveness.wakes_at(), Instant::min)
     }
 
-    fn check_time(&mut self, live: &mut SessionState) -> Result<(), SessionEnd> {
+    fn on_timeout(&mut self, state: &mut SessionState) -> Result<(), SessionEnd> {
         let now = Instant::now();
-        if live.liveness.stalled_at().is_some_and(|at| at <= now) {
+        if state.liveness.stalled_at().is_some_and(|at| at <= now) {
             self.stalls += 1;
             return Err(SessionEnd::Stalled(
                 "no messages are being acknowledged through this edge".into(),
             ));
         }
-        if now >= live.liveness.lost_at() {
+        if now >= state.liveness.lost_at() {
             return Err(SessionEnd::Lost(format!(
                 "the edge was silent for {} s",
-                live.liveness.silence_timeout().as_secs()
+                state.liveness.silence_timeout().as_secs()
             )));
         }
-        match live.goaway.take() {
-            Some((at, goaway)) if at <= now => Err(sent(at, goaway)),
+        match state.goaway.take() {
+            Some((at, goaway)) if at <= now => Err(redirected(at, goaway)),
             waiting => {
-                live.goaway = waiting;
+                state.goaway = waiting;
                 Ok(())
             }
         }
     }
 }
 
-fn sent(not_before: Instant, goaway: GoawayPayload) -> SessionEnd {
-    let why = format!("the edge redirected the session: {}", goaway.reason);
-    SessionEnd::Redirected { why, alternatives: goaway.alternatives, not_before }
+fn redirected(not_before: Instant, goaway: GoawayPayload) -> SessionEnd {
+    let reason = format!("the edge redirected the session: {}", goaway.reason);
+    SessionEnd::Redirected { reason, alternatives: goaway.alternatives, not_before }
 }
 
 fn describe_error(error: &tungstenite::Error) -> String {

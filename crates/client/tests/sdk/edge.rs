@@ -40,12 +40,12 @@ impl Edge {
     }
 
     /// Accepts the next client and sends `hello`.
-    pub async fn admit(&mut self) -> Conn {
-        self.admit_with("").await
+    pub async fn accept(&mut self) -> Conn {
+        self.accept_with("").await
     }
 
-    /// Like `admit`, but includes a resume ticket in `hello`.
-    pub async fn admit_with(&mut self, ticket: &str) -> Conn {
+    /// Like `accept`, but includes a resume ticket in `hello`.
+    pub async fn accept_with(&mut self, ticket: &str) -> Conn {
         let stream = self.stream().await;
         #[allow(clippy::result_large_err, reason = "the library's own signature")]
         let select = |request: &Request, mut response: Response| {
@@ -64,7 +64,7 @@ impl Edge {
     }
 
     /// Responds to the next request with plain HTTP. Returns the request's head and body.
-    pub async fn answer(&mut self, status: &str, body: &Value) -> String {
+    pub async fn respond(&mut self, status: &str, body: &Value) -> String {
         let mut stream = self.stream().await;
         let mut received = Vec::new();
         while !is_complete_request(&received) {
@@ -74,11 +74,11 @@ impl Edge {
             received.extend_from_slice(&chunk[..n]);
         }
         let body = body.to_string();
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        stream.write_all(response.as_bytes()).await.unwrap();
         stream.shutdown().await.unwrap();
         String::from_utf8(received).unwrap()
     }
@@ -109,7 +109,7 @@ impl Conn {
         self.send_frame(json!({"type": "message.ack", "re": request["id"], "client_msg_id": client_msg_id, "payload": payload})).await;
     }
 
-    pub async fn refuse(&mut self, request: &Value, code: &str) {
+    pub async fn reject(&mut self, request: &Value, code: &str) {
         let payload = json!({"code": code, "message": "because", "retry_after_ms": 10});
         self.send_frame(json!({"type": "error", "re": request["id"], "payload": payload})).await;
     }

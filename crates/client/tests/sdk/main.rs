@@ -24,11 +24,11 @@ async fn an_unacknowledged_message_is_resent_unchanged_after_a_disconnect() {
         let client = client.clone();
         async move { client.send(conversation(), "one").await }
     });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     let sent = conn.recv_frame().await;
     assert_eq!((&sent["type"], &sent["payload"]["body"]), (&json!("message.send"), &json!("one")));
     drop(conn);
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     assert_eq!(conn.recv_frame().await, sent);
     conn.ack(&sent, 1).await;
     conn.ack(&sent, 1).await;
@@ -44,13 +44,13 @@ async fn messages_of_one_conversation_are_sent_one_at_a_time_in_order() {
         let payload = wire::client::MessageContent::text(n.to_string());
         pending.push(client.queue(conversation(), client.new_message_id(), payload).await.unwrap());
     }
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     for n in 0..3 {
         let sent = conn.recv_frame().await;
         assert_eq!(sent["payload"]["body"], n.to_string());
-        conn.refuse(&sent, "home_unavailable").await;
-        let again = conn.recv_frame().await;
-        assert_eq!(again, sent, "a retryable rejection causes a resend");
+        conn.reject(&sent, "home_unavailable").await;
+        let resent = conn.recv_frame().await;
+        assert_eq!(resent, sent, "a retryable rejection causes a resend");
         conn.ack(&sent, n + 1).await;
     }
     for (pending, n) in pending.into_iter().zip(1..) {
@@ -63,9 +63,9 @@ async fn a_rate_limited_user_is_notified_and_loses_no_messages() {
     let mut edge = Edge::start().await;
     let (client, mut events) = connect(&[&edge]);
     let sending = tokio::spawn(async move { client.send(conversation(), "one").await });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     let sent = conn.recv_frame().await;
-    conn.refuse(&sent, "rate_limited").await;
+    conn.reject(&sent, "rate_limited").await;
     let pause = event(&mut events, |event| match event {
         Event::RateLimited { retry_after } => Some(retry_after),
         _ => None,
@@ -84,9 +84,9 @@ async fn a_permanent_rejection_is_reported_and_the_next_message_is_sent() {
         let first = client.send(conversation(), "one").await;
         (first, client.send(conversation(), "two").await, client.send(conversation(), "").await)
     });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     let sent = conn.recv_frame().await;
-    conn.refuse(&sent, "not_a_member").await;
+    conn.reject(&sent, "not_a_member").await;
     let sent = conn.recv_frame().await;
     conn.ack(&sent, 1).await;
     let (first, second, empty) = sending.await.unwrap();
@@ -102,7 +102,7 @@ async fn a_permanent_rejection_is_reported_and_the_next_message_is_sent() {
 async fn duplicates_are_dropped_and_a_gap_is_repaired_before_later_messages() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     for seq in [5, 6, 6, 5, 9, 10] {
         conn.message(seq).await;
     }
@@ -119,11 +119,11 @@ async fn duplicates_are_dropped_and_a_gap_is_repaired_before_later_messages() {
 async fn a_rejected_repair_is_requested_again() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     conn.message(1).await;
     conn.message(3).await;
     let (sync, _) = conn.recv_sync().await;
-    conn.refuse(&sync, "home_unavailable").await;
+    conn.reject(&sync, "home_unavailable").await;
     let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 1);
     conn.message(2).await;
@@ -136,14 +136,14 @@ async fn the_client_requests_missed_messages_from_the_next_edge_after_a_reconnec
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first, &second]);
     client.follow(conversation(), 0).unwrap();
-    let mut conn = first.admit().await;
+    let mut conn = first.accept().await;
     let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 0);
     conn.message(1).await;
     conn.synced(&sync, 1).await;
     assert_eq!(seqs(&mut events, 1).await, [1]);
     drop((conn, first));
-    let mut conn = second.admit().await;
+    let mut conn = second.accept().await;
     let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 1);
     conn.message(3).await;
@@ -162,7 +162,7 @@ async fn a_follow_cursor_takes_precedence_over_the_first_live_message() {
         let mut edge = Edge::start().await;
         let (client, mut events) = connect(&[&edge]);
         client.follow(conversation(), 1).unwrap();
-        let mut conn = edge.admit().await;
+        let mut conn = edge.accept().await;
         conn.message(4).await;
         let (sync, after) = conn.recv_sync().await;
         assert_eq!(after, 1);
@@ -178,7 +178,7 @@ async fn the_next_session_resumes_with_the_ticket_and_delivers_missed_edits() {
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first, &second]);
     client.follow(conversation(), 0).unwrap();
-    let mut conn = first.admit_with("one").await;
+    let mut conn = first.accept_with("one").await;
     let (sync, _) = conn.recv_sync().await;
     // Message n is change n + 1.
     conn.message(1).await;
@@ -192,17 +192,17 @@ async fn the_next_session_resumes_with_the_ticket_and_delivers_missed_edits() {
     drop((conn, first));
 
     // While the client was disconnected, message 1 was edited twice and message 2 was sent.
-    let mut conn = second.admit_with("two").await;
+    let mut conn = second.accept_with("two").await;
     let resume = conn.recv_frame().await;
     let id = conversation().to_string();
-    let asked = (&resume["type"], &resume["payload"]["ticket"], &resume["payload"]["after"][&id]);
-    assert_eq!(asked, (&json!("resume"), &json!("one"), &json!(1)));
+    let request = (&resume["type"], &resume["payload"]["ticket"], &resume["payload"]["after"][&id]);
+    assert_eq!(request, (&json!("resume"), &json!("one"), &json!(1)));
     conn.send_frame(edge::message_at(2, 6)).await;
     conn.edit(2, 7).await;
     conn.synced_at(&resume, 2, 6).await;
     let changes = conn.recv_frame().await;
-    let asked = (&changes["type"], &changes["payload"]["after_ver"][&id]);
-    assert_eq!(asked, (&json!("sync"), &json!(3)));
+    let request = (&changes["type"], &changes["payload"]["after_ver"][&id]);
+    assert_eq!(request, (&json!("sync"), &json!(3)));
     conn.edit(1, 4).await;
     conn.edit(1, 5).await;
     conn.send_frame(edge::message_at(2, 6)).await;
@@ -215,10 +215,10 @@ async fn the_next_session_resumes_with_the_ticket_and_delivers_missed_edits() {
 
     // If the ticket is rejected, the client falls back to a sync and loses nothing.
     drop(conn);
-    let mut conn = second.admit_with("three").await;
+    let mut conn = second.accept_with("three").await;
     let resume = conn.recv_frame().await;
     assert_eq!(resume["payload"]["ticket"], "two");
-    conn.refuse(&resume, "resume_invalid").await;
+    conn.reject(&resume, "resume_invalid").await;
     assert_eq!(conn.recv_sync().await.1, 2);
 }
 
@@ -226,12 +226,12 @@ async fn the_next_session_resumes_with_the_ticket_and_delivers_missed_edits() {
 async fn goaway_redirects_the_client_to_the_given_alternative() {
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first]);
-    let mut conn = first.admit().await;
+    let mut conn = first.accept().await;
     let alternatives = [&second.url];
     let payload =
         json!({"reconnect_after_ms": 20, "alternatives": alternatives, "reason": "draining"});
     conn.send_frame(json!({"type": "goaway", "payload": payload})).await;
-    let _conn = second.admit().await;
+    let _conn = second.accept().await;
     let why = event(&mut events, |event| match event {
         Event::Disconnected { why } => Some(why),
         _ => None,
@@ -260,14 +260,14 @@ impl Endpoints for Roaming {
 #[tokio::test]
 async fn a_client_switches_to_a_better_edge_without_losing_messages() {
     let (mut far, mut near) = (Edge::start().await, Edge::start().await);
-    let (found, better) = tokio::sync::mpsc::channel(1);
+    let (better_tx, better) = tokio::sync::mpsc::channel(1);
     let endpoints = Arc::new(Roaming(far.url.clone(), tokio::sync::Mutex::new(better)));
     let (client, _events) = Client::connect(Options { endpoints, ..options(&[]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "one").await });
-    let mut conn = far.admit().await;
+    let mut conn = far.accept().await;
     let sent = conn.recv_frame().await;
-    found.send(near.url.clone()).await.unwrap();
-    let mut conn = near.admit().await;
+    better_tx.send(near.url.clone()).await.unwrap();
+    let mut conn = near.accept().await;
     assert_eq!(conn.recv_frame().await, sent);
     conn.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
@@ -279,8 +279,8 @@ async fn an_edge_in_the_wrong_zone_redirects_to_the_right_one() {
     let (client, _events) = connect(&[&wrong]);
     let problem = json!({"type": "about:blank", "title": "t", "status": 421, "code": "wrong_zone", "detail": "not here",
         "alternatives": [right.url]});
-    wrong.answer("421 Misdirected Request", &problem).await;
-    let _conn = right.admit().await;
+    wrong.respond("421 Misdirected Request", &problem).await;
+    let _conn = right.accept().await;
     client.ready().await.unwrap();
 }
 
@@ -294,7 +294,7 @@ async fn a_permanently_rejected_client_stops_and_reports_the_reason() {
     });
     let problem = json!({"type": "about:blank", "title": "t", "status": 401, "code": "unauthenticated", "detail": "who?"});
     for _ in 0..3 {
-        edge.answer("401 Unauthorized", &problem).await;
+        edge.respond("401 Unauthorized", &problem).await;
     }
     assert!(matches!(sending.await.unwrap(), Err(SendError::Closed(why)) if why.contains("who?")));
     assert!(matches!(events.next().await, Some(Event::Closed { .. })));
@@ -307,7 +307,7 @@ async fn a_permanently_rejected_client_stops_and_reports_the_reason() {
 async fn a_slow_reader_delays_messages_but_not_acks() {
     let mut edge = Edge::start().await;
     let (client, mut events) = Client::connect(Options { event_messages: 2, ..options(&[&edge]) });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     for seq in 1..=4 {
         conn.message(seq).await;
     }
@@ -331,15 +331,15 @@ async fn a_slow_reader_delays_messages_but_not_acks() {
 
 #[tokio::test]
 async fn a_silent_edge_with_an_outstanding_ack_is_abandoned() {
-    let (mut deaf, mut good) = (Edge::start().await, Edge::start().await);
+    let (mut silent, mut good) = (Edge::start().await, Edge::start().await);
     let silence_max = Duration::from_millis(100);
-    let (client, _events) = Client::connect(Options { silence_max, ..options(&[&deaf, &good]) });
+    let (client, _events) = Client::connect(Options { silence_max, ..options(&[&silent, &good]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "x").await });
-    let mut first = deaf.admit().await;
+    let mut first = silent.accept().await;
     let sent = first.recv_frame().await;
     // The client would keep reconnecting to its preferred edge, so shut that edge down.
-    drop(deaf);
-    let mut second = good.admit().await;
+    drop(silent);
+    let mut second = good.accept().await;
     assert_eq!(second.recv_frame().await, sent);
     second.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
@@ -347,14 +347,15 @@ async fn a_silent_edge_with_an_outstanding_ack_is_abandoned() {
 
 #[tokio::test]
 async fn a_responsive_edge_that_acknowledges_nothing_is_abandoned() {
-    let (mut cut_off, mut good) = (Edge::start().await, Edge::start().await);
+    let (mut partitioned, mut good) = (Edge::start().await, Edge::start().await);
     let stall_max = Duration::from_millis(100);
-    let (client, _events) = Client::connect(Options { stall_max, ..options(&[&cut_off, &good]) });
+    let (client, _events) =
+        Client::connect(Options { stall_max, ..options(&[&partitioned, &good]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "x").await });
-    let mut first = cut_off.admit().await;
+    let mut first = partitioned.accept().await;
     let sent = first.recv_frame().await;
-    first.refuse(&sent, "home_unavailable").await;
-    let mut second = good.admit().await;
+    first.reject(&sent, "home_unavailable").await;
+    let mut second = good.accept().await;
     assert_eq!(second.recv_frame().await, sent);
     second.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
@@ -365,7 +366,7 @@ async fn an_ack_only_client_skips_messages_and_stops_when_closed() {
     let mut edge = Edge::start().await;
     let (client, mut events) = Client::connect(Options { read: Read::Acks, ..options(&[&edge]) });
     let sending = tokio::spawn(async move { (client.send(conversation(), "x").await, client) });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     conn.message(1).await;
     let sent = conn.recv_frame().await;
     conn.ack(&sent, 2).await;
@@ -381,7 +382,7 @@ async fn an_ack_only_client_skips_messages_and_stops_when_closed() {
 async fn garbage_from_an_edge_is_skipped() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     for garbage in [
         json!([]),
         json!({"type": "message.new", "payload": {}}),
@@ -397,7 +398,7 @@ async fn garbage_from_an_edge_is_skipped() {
 async fn joining_a_conversation_starts_its_delivery_at_the_join() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     let group = json!({"conversation_id": conversation(), "kind": "group", "name": "g",
         "zone": "z", "home_region": "r", "acting_region": "r", "durability": "region", "epoch": 1,
         "ver": 3, "head_seq": 4, "member_count": 2, "role": "member", "joined_seq": 3});
@@ -414,21 +415,21 @@ async fn joining_a_conversation_starts_its_delivery_at_the_join() {
 
 #[tokio::test]
 async fn http_fails_over_to_the_next_edge_and_paginates_history() {
-    let (mut tired, mut good) = (Edge::start().await, Edge::start().await);
+    let (mut draining, mut good) = (Edge::start().await, Edge::start().await);
     let dead = Edge::start().await;
-    let http = Http::new(&options(&[&dead, &tired, &good]));
+    let http = Http::new(&options(&[&dead, &draining, &good]));
     drop(dead);
     let reading = tokio::spawn(async move { http.history_after(conversation(), 0).await });
     let problem = json!({"type": "about:blank", "title": "t", "status": 503, "code": "draining", "detail": "going"});
-    tired.answer("503 Service Unavailable", &problem).await;
+    draining.respond("503 Service Unavailable", &problem).await;
     let page = |seq: u64, has_more| json!({"messages": [edge::message(seq)["payload"]], "head_seq": 2, "ver": 3, "has_more": has_more});
-    let request = good.answer("200 OK", &page(1, true)).await;
+    let request = good.respond("200 OK", &page(1, true)).await;
     assert!(
         request.contains("after=0") && request.contains("authorization: Bearer token"),
         "{request}"
     );
-    tired.answer("503 Service Unavailable", &problem).await;
-    assert!(good.answer("200 OK", &page(2, false)).await.contains("after=1"));
+    draining.respond("503 Service Unavailable", &problem).await;
+    assert!(good.respond("200 OK", &page(2, false)).await.contains("after=1"));
     let seqs: Vec<_> = reading.await.unwrap().unwrap().iter().map(|message| message.seq).collect();
     assert_eq!(seqs, [1, 2]);
 }
@@ -438,13 +439,13 @@ async fn http_reports_rejections_and_timeouts() {
     let mut edge = Edge::start().await;
     let http =
         Http::new(&Options { http_timeout: Duration::from_millis(200), ..options(&[&edge]) });
-    let asking = tokio::spawn({
+    let request = tokio::spawn({
         let http = http.clone();
         async move { http.group(conversation()).await }
     });
     let problem = json!({"type": "about:blank", "title": "t", "status": 404, "code": "not_found", "detail": "no such"});
-    edge.answer("404 Not Found", &problem).await;
-    let error = asking.await.unwrap().unwrap_err();
+    edge.respond("404 Not Found", &problem).await;
+    let error = request.await.unwrap().unwrap_err();
     assert!(matches!(error, HttpError::Refused { code: ErrorCode::NotFound, .. }), "{error}");
     drop(edge);
     let error = tokio::time::timeout(TIMEOUT, http.inbox()).await.unwrap().unwrap_err();
@@ -454,19 +455,19 @@ async fn http_reports_rejections_and_timeouts() {
 #[tokio::test]
 async fn discovered_edges_are_sorted_nearest_first() {
     let (near, serving) = distant_edge(Duration::ZERO, Vec::new()).await;
-    let gone = "http://127.0.0.1:1".to_owned();
-    let named = vec![near.clone(), gone.clone()];
-    let (far, _) = distant_edge(Duration::from_millis(300), named).await;
-    let seeds = vec![gone.clone(), far.clone()];
+    let dead = "http://127.0.0.1:1".to_owned();
+    let advertised = vec![near.clone(), dead.clone()];
+    let (far, _) = distant_edge(Duration::from_millis(300), advertised).await;
+    let seeds = vec![dead.clone(), far.clone()];
     let nearest = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds);
-    let all = [near.clone(), far.clone(), gone.clone()];
+    let all = [near.clone(), far.clone(), dead.clone()];
     assert_eq!(nearest.edges().await, all, "an unresponsive edge is sorted last");
     let seeds = vec![far.clone()];
-    let often = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds)
+    let frequent = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds)
         .measured_every(Duration::from_millis(50));
-    assert_eq!(tokio::time::timeout(TIMEOUT, often.better_than(&far)).await.unwrap(), near);
+    assert_eq!(tokio::time::timeout(TIMEOUT, frequent.better_than(&far)).await.unwrap(), near);
     serving.abort();
-    assert_eq!(nearest.edges().await, all, "remembered");
+    assert_eq!(nearest.edges().await, all, "the order is cached");
     nearest.forget();
-    assert_eq!(nearest.edges().await, [far, gone, near]);
+    assert_eq!(nearest.edges().await, [far, dead, near]);
 }

@@ -17,13 +17,13 @@ fn token(exp: u64) -> String {
 async fn a_newer_token_is_sent_on_the_same_session_but_an_unchanged_one_is_not() {
     let mut edge = Edge::start().await;
     edge.token = token(8);
-    let asked = AtomicUsize::new(0);
+    let calls = AtomicUsize::new(0);
     let tokens = Arc::new(move || {
-        let is_cached = asked.fetch_add(1, Ordering::Relaxed) < 2;
+        let is_cached = calls.fetch_add(1, Ordering::Relaxed) < 2;
         std::future::ready(Ok(token(if is_cached { 8 } else { 600 })))
     });
     let _client = Client::connect(Options { tokens, ..options(&[&edge]) });
-    let mut conn = edge.admit().await;
+    let mut conn = edge.accept().await;
     let renew = conn.recv_frame().await;
     assert!(renew["type"] == "token.renew" && renew["payload"]["token"] == token(600), "{renew}");
 }

@@ -7,7 +7,7 @@
 //! change. Timestamps never decrease within a conversation, so the missing changes are exactly
 //! those after it.
 //!
-//! Because the clocks of shard owners differ, a new timestamp is always [`CLOCKS_DIFFER_MS`] in the
+//! Because the clocks of shard owners differ, a new timestamp is always [`CLOCK_SKEW_MS`] in the
 //! past. Conversations with more recent changes are listed explicitly.
 
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ use wire::{ConversationId, Durability, Epoch};
 
 /// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
 /// one minute.
-pub const CLOCKS_DIFFER_MS: u64 = 150_000;
+pub const CLOCK_SKEW_MS: u64 = 150_000;
 
 /// Maximum number of conversations listed in a cursor. A client that has missed or receives changes
 /// in more conversations should reload its inbox and start over.
-pub const NAMED_MAX: usize = 256;
+pub const LISTED_MAX: usize = 256;
 
 /// The `ver`, epoch and timestamp of a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct ChangeAt {
 struct ConversationKey([u8; 8]);
 
 impl ConversationKey {
-    fn of(conversation: &ConversationId) -> Self {
+    fn new(conversation: &ConversationId) -> Self {
         let [.., a, b, c, d, e, f, g, h] = conversation.unique;
         Self([a, b, c, d, e, f, g, h])
     }
@@ -61,7 +61,7 @@ pub enum Missing {
     /// must be searched for, and its `ver` is at most `up_to`.
     Search {
         up_to: u64,
-        has: ReceivedUpTo,
+        received: ReceivedUpTo,
     },
 }
 
@@ -99,15 +99,16 @@ impl Cursor {
     #[must_use]
     pub fn missing(&self, conversation: &ConversationId, head: ChangeAt) -> Missing {
         let may_fork = conversation.shard.durability == Durability::Region;
-        match self.named.get(&ConversationKey::of(conversation)) {
-            Some((ver, epoch)) if may_fork && head.epoch > *epoch => {
-                Missing::Search { up_to: (*ver).min(head.ver), has: ReceivedUpTo::Term(*epoch) }
-            }
+        match self.named.get(&ConversationKey::new(conversation)) {
+            Some((ver, epoch)) if may_fork && head.epoch > *epoch => Missing::Search {
+                up_to: (*ver).min(head.ver),
+                received: ReceivedUpTo::Term(*epoch),
+            },
             Some((ver, _)) => Missing::After(*ver),
             None if head.ts_ms <= self.since_ms => Missing::Nothing,
             None => Missing::Search {
                 up_to: head.ver,
-                has: ReceivedUpTo::Until { ts_ms: self.since_ms },
+                received: ReceivedUpTo::Until { ts_ms: self.since_ms },
             },
         }
     }
@@ -121,7 +122,7 @@ pub struct Tracker {
     /// The last change that the session has sent in each conversation.
     sent: BTreeMap<ConversationKey, ChangeAt>,
     /// The cursor that replaces `base` once the client has caught up.
-    then: Option<Cursor>,
+    next_base: Option<Cursor>,
 }
 
 impl Tracker {
@@ -133,46 +134,46 @@ impl Tracker {
         heads: impl Iterator<Item = (ConversationId, ChangeAt)>,
         from: Option<Cursor>,
     ) -> Self {
-        let since_ms = now_ms.saturating_sub(CLOCKS_DIFFER_MS);
+        let since_ms = now_ms.saturating_sub(CLOCK_SKEW_MS);
         let recent = heads.filter(|(_, head)| head.ts_ms > since_ms);
         let named =
-            recent.map(|(id, head)| (ConversationKey::of(&id), (head.ver, head.epoch))).collect();
+            recent.map(|(id, head)| (ConversationKey::new(&id), (head.ver, head.epoch))).collect();
         let now = Cursor { since_ms, named };
         match from {
-            Some(from) => Self { base: from, sent: BTreeMap::new(), then: Some(now) },
-            None => Self { base: now, sent: BTreeMap::new(), then: None },
+            Some(from) => Self { base: from, sent: BTreeMap::new(), next_base: Some(now) },
+            None => Self { base: now, sent: BTreeMap::new(), next_base: None },
         }
     }
 
     /// Records that the session is about to send a change. Returns `false` if the client already
     /// has it, which can happen if this edge lags behind the one that served the client before.
     pub fn send(&mut self, conversation: &ConversationId, change: ChangeAt) -> bool {
-        let name = ConversationKey::of(conversation);
-        let sent = self.sent.get(&name).map(|sent| (sent.ver, sent.epoch));
-        let is_known = match sent.or_else(|| self.base.named.get(&name).copied()) {
+        let key = ConversationKey::new(conversation);
+        let sent = self.sent.get(&key).map(|sent| (sent.ver, sent.epoch));
+        let is_known = match sent.or_else(|| self.base.named.get(&key).copied()) {
             // A change from a later term replaces one that was lost with a region.
             Some((ver, epoch)) => change.ver <= ver && change.epoch <= epoch,
-            None => self.then.is_some() && change.ts_ms <= self.base.since_ms,
+            None => self.next_base.is_some() && change.ts_ms <= self.base.since_ms,
         };
         if is_known {
             return false;
         }
-        self.sent.insert(name, change);
+        self.sent.insert(key, change);
         true
     }
 
     /// Records that all changes the client had missed have been sent.
     pub fn caught_up(&mut self) {
-        let Some(then) = self.then.take() else { return };
-        self.sent.retain(|_, change| change.ts_ms > then.since_ms);
-        self.base = then;
+        let Some(next_base) = self.next_base.take() else { return };
+        self.sent.retain(|_, change| change.ts_ms > next_base.since_ms);
+        self.base = next_base;
     }
 
     /// Returns the client's cursor after the changes sent so far.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         let mut cursor = self.base.clone();
-        let sent = self.sent.iter().map(|(name, change)| (*name, (change.ver, change.epoch)));
+        let sent = self.sent.iter().map(|(key, change)| (*key, (change.ver, change.epoch)));
         cursor.named.extend(sent);
         cursor
     }
@@ -181,7 +182,7 @@ impl Tracker {
     /// session produces a shorter cursor.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.sent.len() >= NAMED_MAX
+        self.sent.len() >= LISTED_MAX
     }
 }
 

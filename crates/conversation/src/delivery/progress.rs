@@ -11,9 +11,9 @@ const TERMS_MAX: usize = 16;
 /// The changes that a backfill has sent so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Progress {
-    have: ChangePosition,
+    position: ChangePosition,
     /// The last seq that the client reports having. It may be ahead of this edge.
-    claimed: u64,
+    client_seq: u64,
     /// The epochs of the changes sent, in ascending order, each with the last `ver` before that
     /// epoch.
     terms: Vec<(Epoch, u64)>,
@@ -21,41 +21,41 @@ pub struct Progress {
 
 impl Progress {
     #[must_use]
-    pub fn from(have: ChangePosition) -> Self {
-        Self { have, claimed: 0, terms: Vec::new() }
+    pub fn from(position: ChangePosition) -> Self {
+        Self { position, client_seq: 0, terms: Vec::new() }
     }
 
     #[must_use]
-    pub fn have(&self) -> ChangePosition {
-        self.have
+    pub fn position(&self) -> ChangePosition {
+        self.position
     }
 
     /// Records that the client reports having all messages up to `seq`.
-    pub fn claim(&mut self, seq: u64) {
-        self.claimed = seq;
+    pub fn set_client_seq(&mut self, seq: u64) {
+        self.client_seq = seq;
     }
 
     /// Returns whether the client has messages that this backfill has not reached yet.
     #[must_use]
-    pub fn is_short(&self) -> bool {
-        self.have.seq < self.claimed
+    pub fn is_behind_client(&self) -> bool {
+        self.position.seq < self.client_seq
     }
 
     /// Returns whether the change with these `seqs` is a message that the client already has.
     #[must_use]
     pub fn has_message(&self, seqs: Option<Seqs>) -> bool {
-        seqs.is_some_and(|seqs| seqs.before < seqs.after && seqs.after <= self.claimed)
+        seqs.is_some_and(|seqs| seqs.before < seqs.after && seqs.after <= self.client_seq)
     }
 
     /// Records that the change at `at` has been sent.
-    pub fn brought(&mut self, at: ChangePosition, epoch: Epoch) {
+    pub fn record_sent(&mut self, at: ChangePosition, epoch: Epoch) {
         if self.terms.last().is_none_or(|(last, _)| *last < epoch) {
             if self.terms.len() == TERMS_MAX {
                 self.terms.remove(0);
             }
-            self.terms.push((epoch, self.have.ver));
+            self.terms.push((epoch, self.position.ver));
         }
-        self.have = at;
+        self.position = at;
     }
 
     /// Returns whether the backfill has sent a change from a term later than `epoch`.
@@ -67,7 +67,7 @@ impl Progress {
     #[must_use]
     pub fn last_before(&self, epoch: Epoch) -> u64 {
         let newer = self.terms.iter().find(|(term, _)| *term >= epoch);
-        newer.map_or(self.have.ver, |(_, before)| *before)
+        newer.map_or(self.position.ver, |(_, before)| *before)
     }
 }
 
@@ -78,9 +78,9 @@ mod tests {
     #[test]
     fn changes_from_the_new_history_are_not_fetched_again() {
         let mut progress = Progress::from(ChangePosition { ver: 3, seq: 2 });
-        progress.brought(ChangePosition { ver: 4, seq: 3 }, Epoch(1));
+        progress.record_sent(ChangePosition { ver: 4, seq: 3 }, Epoch(1));
         assert_eq!(progress.last_before(Epoch(2)), 4, "all changes are from the old history");
-        progress.brought(ChangePosition { ver: 5, seq: 4 }, Epoch(2));
+        progress.record_sent(ChangePosition { ver: 5, seq: 4 }, Epoch(2));
         assert_eq!(progress.last_before(Epoch(2)), 4);
         assert_eq!(progress.last_before(Epoch(3)), 5);
         assert_eq!(progress.last_before(Epoch(1)), 3);

@@ -11,7 +11,7 @@ use super::*;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TestChange(u64);
 
-impl Delivered for TestChange {
+impl Deliverable for TestChange {
     fn ver(&self) -> u64 {
         self.0
     }
@@ -66,9 +66,9 @@ enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
     /// Events do not wait for the `resume`.
-    Unsettled,
+    NotHeld,
     /// Queued events are not removed, although the backfill sends them again.
-    NotTakenBack,
+    OutboxNotCleared,
     /// The session stays live during the backfill.
     NotPaused,
 }
@@ -82,7 +82,7 @@ impl Outboxes<Phone, TestChange> for Outbox {
     }
 }
 
-struct Bench {
+struct Harness {
     mutant: Option<Mutant>,
     watched: Watched<Phone, TestChange>,
     head: u64,
@@ -92,14 +92,14 @@ struct Bench {
     settling: Settling,
     outbox: Outbox,
     /// The client's position at the previous edge.
-    came_with: u64,
+    resume_ver: u64,
     is_resumed: bool,
     progress: Option<Progress>,
-    got: Vec<u64>,
+    received: Vec<u64>,
 }
 
-impl Bench {
-    fn new(mutant: Option<Mutant>, (came_with, head): (u64, u64)) -> Self {
+impl Harness {
+    fn new(mutant: Option<Mutant>, (resume_ver, head): (u64, u64)) -> Self {
         let mut watched = Watched::default();
         watched.add_pending(Phone(UserId::new("ann").unwrap()), 0);
         let settling = Settling::begin();
@@ -111,10 +111,10 @@ impl Bench {
             is_watching: false,
             settling,
             outbox: Outbox(Vec::new()),
-            came_with: came_with.min(head),
+            resume_ver: resume_ver.min(head),
             is_resumed: false,
             progress: None,
-            got: Vec::new(),
+            received: Vec::new(),
         }
     }
 
@@ -127,21 +127,23 @@ impl Bench {
                 }
             }
             Step::Receive if !self.feed.is_empty() => {
-                let told = TestChange(self.feed.remove(0));
-                let effects = self.watched.offer(told, &mut self.outbox);
+                let change = TestChange(self.feed.remove(0));
+                let effects = self.watched.offer(change, &mut self.outbox);
                 self.apply(effects);
             }
             Step::Watch if !self.is_watching => {
-                self.watched.ask(1, 10);
+                self.watched.build_request(1, 10);
                 let head = ChangePosition { ver: self.head, seq: self.head };
-                let effects = self.watched.answered(1, head, Some(Epoch(1)), |_| true);
+                let effects = self.watched.on_response(1, head, Some(Epoch(1)), |_| true);
                 self.is_watching = true;
                 self.apply(effects);
             }
             Step::Resume if !self.is_resumed => self.resume(),
             Step::Backfill => self.backfill(),
-            Step::Write if !self.settling.holds() || self.mutant == Some(Mutant::Unsettled) => {
-                self.got.append(&mut self.outbox.0);
+            Step::Write
+                if !self.settling.holds_events() || self.mutant == Some(Mutant::NotHeld) =>
+            {
+                self.received.append(&mut self.outbox.0);
             }
             Step::Receive | Step::Watch | Step::Resume | Step::Write => {}
         }
@@ -149,45 +151,45 @@ impl Bench {
 
     fn resume(&mut self) {
         self.is_resumed = true;
-        self.settling.sync();
+        self.settling.on_sync();
         if self.mutant == Some(Mutant::NotPaused) {
             self.begin(ChangePosition { ver: self.head, seq: self.head });
-        } else if let Some(Pause::At(have)) = self.watched.pause(SubscriberId(1)) {
-            self.begin(have);
+        } else if let Some(Pause::At(position)) = self.watched.pause(SubscriberId(1)) {
+            self.begin(position);
         }
         // Otherwise the session is paused before its first event.
-        self.settling.placed();
+        self.settling.on_placed();
     }
 
     fn apply(&mut self, effects: Vec<Effect<Phone>>) {
         for effect in effects {
             match effect {
-                Effect::Backfill { have, .. } => self.begin(have),
+                Effect::Backfill { position, .. } => self.begin(position),
                 other => panic!("{other:?}"),
             }
         }
     }
 
-    /// Starts a backfill for a paused session that has been sent everything up to `have`.
-    fn begin(&mut self, have: ChangePosition) {
-        if self.mutant != Some(Mutant::NotTakenBack) {
+    /// Starts a backfill for a paused session that has been sent everything up to `position`.
+    fn begin(&mut self, position: ChangePosition) {
+        if self.mutant != Some(Mutant::OutboxNotCleared) {
             self.outbox.0.clear();
         }
-        let ver = self.came_with.min(have.ver);
+        let ver = self.resume_ver.min(position.ver);
         self.progress = Some(Progress::from(ChangePosition { ver, seq: ver }));
     }
 
     fn backfill(&mut self) {
         let Some(mut progress) = self.progress.take() else { return };
         match self.watched.rejoin(SubscriberId(1), &mut progress, &mut self.outbox) {
-            Rejoined::Live { .. } => return,
-            Rejoined::Gone => panic!("the user is still a member"),
-            Rejoined::Missing => {}
+            RejoinOutcome::Live { .. } => return,
+            RejoinOutcome::Gone => panic!("the user is still a member"),
+            RejoinOutcome::Missing => {}
         }
-        let next = progress.have().ver + 1;
+        let next = progress.position().ver + 1;
         if next <= self.head {
             self.outbox.0.push(next);
-            progress.brought(ChangePosition { ver: next, seq: next }, Epoch(1));
+            progress.record_sent(ChangePosition { ver: next, seq: next }, Epoch(1));
         }
         self.progress = Some(progress);
     }
@@ -203,12 +205,12 @@ impl Bench {
                 self.step(step);
             }
         }
-        (self.got, self.head)
+        (self.received, self.head)
     }
 }
 
 /// Returns whether clients receive the missing changes under every generated interleaving.
-fn holds(mutant: Option<Mutant>) -> bool {
+fn property_holds(mutant: Option<Mutant>) -> bool {
     let step = prop_oneof![
         3 => Just(Step::Commit),
         3 => Just(Step::Receive),
@@ -219,14 +221,14 @@ fn holds(mutant: Option<Mutant>) -> bool {
     ];
     let runs = ((0..6_u64, 3..8_u64), proptest::collection::vec(step, 0..40));
     let config = Config { cases: 5_000, failure_persistence: None, ..Config::default() };
-    let outcome = TestRunner::new(config).run(&runs, |(places, steps)| {
-        let mut bench = Bench::new(mutant, places);
+    let outcome = TestRunner::new(config).run(&runs, |(positions, steps)| {
+        let mut harness = Harness::new(mutant, positions);
         for step in steps {
-            bench.step(step);
+            harness.step(step);
         }
-        let first = bench.came_with + 1;
-        let (got, head) = bench.finish();
-        prop_assert_eq!(got, (first..=head).collect::<Vec<_>>());
+        let first = harness.resume_ver + 1;
+        let (received, head) = harness.finish();
+        prop_assert_eq!(received, (first..=head).collect::<Vec<_>>());
         Ok(())
     });
     if let Err(error) = &outcome {
@@ -237,12 +239,12 @@ fn holds(mutant: Option<Mutant>) -> bool {
 
 #[test]
 fn a_resuming_client_receives_every_change_once_and_in_order_then_live_events() {
-    assert!(holds(None));
+    assert!(property_holds(None));
 }
 
 #[test]
 fn each_step_of_a_resume_is_needed() {
-    for mutant in [Mutant::Unsettled, Mutant::NotTakenBack, Mutant::NotPaused] {
-        assert!(!holds(Some(mutant)), "{mutant:?} was not detected");
+    for mutant in [Mutant::NotHeld, Mutant::OutboxNotCleared, Mutant::NotPaused] {
+        assert!(!property_holds(Some(mutant)), "{mutant:?} was not detected");
     }
 }

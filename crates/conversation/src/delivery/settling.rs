@@ -1,20 +1,20 @@
 //! Decides when live events may be sent to a newly connected client.
 //!
 //! A connection is live from `hello` on, but the client may be about to report its position with a
-//! `sync`. An event written before the response to that `sync` would arrive out of order. Events
-//! are therefore held until the client sends a different frame or a short timeout expires, and for
-//! as long as any `sync` has not been placed.
+//! `on_sync`. An event written before the response to that `on_sync` would arrive out of order.
+//! Events are therefore held until the client sends a different frame or a short timeout expires,
+//! and for as long as any `on_sync` has not been placed.
 //!
-//! A `sync` is *placed* once the subscriber is paused in every conversation that the `sync` lists,
-//! and the queued events that its response will repeat have been removed from the outbox. After
-//! that, the response and the live events cannot overtake each other.
+//! A `on_sync` is *placed* once the subscriber is paused in every conversation that the `on_sync`
+//! lists, and the queued events that its response will repeat have been removed from the outbox.
+//! After that, the response and the live events cannot overtake each other.
 
 /// Tracks whether the live events of one connection must be held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Settling {
-    /// True while the client has sent no frame yet and may still send a `sync`.
+    /// True while the client has sent no frame yet and may still send a `on_sync`.
     undecided: bool,
-    /// Number of `sync` frames received but not yet placed.
+    /// Number of `on_sync` frames received but not yet placed.
     unplaced: u32,
 }
 
@@ -34,32 +34,32 @@ impl Settling {
 
     /// Returns whether events must be held back.
     #[must_use]
-    pub fn holds(&self) -> bool {
+    pub fn holds_events(&self) -> bool {
         self.undecided || self.unplaced > 0
     }
 
-    /// Records that the client sent a `sync`. Events are held until it is placed.
-    pub fn sync(&mut self) {
+    /// Records that the client sent a `on_sync`. Events are held until it is placed.
+    pub fn on_sync(&mut self) {
         self.undecided = false;
         self.unplaced += 1;
     }
 
-    /// Records that a `sync` has been placed.
-    pub fn placed(&mut self) {
+    /// Records that a `on_sync` has been placed.
+    pub fn on_placed(&mut self) {
         self.unplaced = self.unplaced.saturating_sub(1);
     }
 
-    /// Withdraws a frame that turned out not to act as a `sync`, and treats the client as newly
+    /// Withdraws a frame that turned out not to act as a `on_sync`, and treats the client as newly
     /// connected again.
-    pub fn begin_again(&mut self) {
-        self.placed();
+    pub fn cancel_sync(&mut self) {
+        self.on_placed();
         self.undecided = true;
     }
 
-    /// Records that the client sent a different frame, or that the timeout for a `sync` expired. An
-    /// earlier `sync` still holds events back, because a later frame gives no information about the
-    /// client's position.
-    pub fn pass(&mut self) {
+    /// Records that the client sent a different frame, or that the timeout for a `on_sync` expired.
+    /// An earlier `on_sync` still holds events back, because a later frame gives no information
+    /// about the client's position.
+    pub fn stop_waiting(&mut self) {
         self.undecided = false;
     }
 }
@@ -73,32 +73,32 @@ mod tests {
     #[test]
     fn a_first_frame_other_than_sync_or_the_timeout_releases_events() {
         let mut settling = Settling::begin();
-        assert!(settling.holds());
-        settling.pass();
-        assert!(!settling.holds());
+        assert!(settling.holds_events());
+        settling.stop_waiting();
+        assert!(!settling.holds_events());
     }
 
     #[test]
     fn a_frame_after_a_sync_does_not_release_events_until_the_sync_is_placed() {
         let mut settling = Settling::begin();
-        settling.sync();
-        settling.pass();
-        assert!(settling.holds());
-        settling.placed();
-        assert!(!settling.holds());
+        settling.on_sync();
+        settling.stop_waiting();
+        assert!(settling.holds_events());
+        settling.on_placed();
+        assert!(!settling.holds_events());
     }
 
     #[test]
     fn a_client_whose_resume_is_rejected_may_still_send_a_sync() {
         let mut settling = Settling::begin();
-        settling.sync();
-        settling.begin_again();
-        assert!(settling.holds());
-        settling.sync();
-        settling.pass();
-        assert!(settling.holds(), "its sync is not placed");
-        settling.placed();
-        assert!(!settling.holds());
+        settling.on_sync();
+        settling.cancel_sync();
+        assert!(settling.holds_events());
+        settling.on_sync();
+        settling.stop_waiting();
+        assert!(settling.holds_events(), "its sync is not placed");
+        settling.on_placed();
+        assert!(!settling.holds_events());
     }
 
     proptest! {
@@ -109,20 +109,20 @@ mod tests {
             for frame in frames {
                 match frame {
                     0 => {
-                        settling.sync();
+                        settling.on_sync();
                         unplaced += 1;
                         decided = true;
                     }
                     1 if unplaced > 0 => {
-                        settling.placed();
+                        settling.on_placed();
                         unplaced -= 1;
                     }
                     _ => {
-                        settling.pass();
+                        settling.stop_waiting();
                         decided = true;
                     }
                 }
-                prop_assert_eq!(settling.holds(), unplaced > 0 || !decided);
+                prop_assert_eq!(settling.holds_events(), unplaced > 0 || !decided);
             }
         }
     }

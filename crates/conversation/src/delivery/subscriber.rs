@@ -12,28 +12,28 @@ const READDS_MAX: usize = 256;
 /// conversation's head.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Waiting<S> {
-    pub(super) who: S,
+    pub(super) client: S,
     pub(super) from: StartAt,
     /// Id of the watch request on the current stream that includes this subscriber.
-    pub(super) asked: Option<u64>,
+    pub(super) request_id: Option<u64>,
     pub(super) readds: Readds,
-    pub(super) pause: bool,
+    pub(super) pause_pending: bool,
 }
 
 impl<S> Waiting<S> {
-    pub(super) fn new(who: S, from: StartAt) -> Self {
-        Self { who, from, asked: None, readds: Readds::default(), pause: false }
+    pub(super) fn new(client: S, from: StartAt) -> Self {
+        Self { client, from, request_id: None, readds: Readds::default(), pause_pending: false }
     }
 }
 
 /// An established subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Subscription<S> {
-    pub(super) who: S,
+    pub(super) client: S,
     pub(super) state: State,
     pub(super) readds: Readds,
     /// Whether the subscriber must be paused before its first event.
-    pub(super) pause: bool,
+    pub(super) pause_pending: bool,
     /// Terms that began while the subscriber was paused, each as the position before the term and
     /// its epoch, in ascending order. Any change from an older term that the subscriber has after
     /// such a position was lost with a region.
@@ -44,7 +44,7 @@ pub(super) struct Subscription<S> {
 
 impl<S> Subscription<S> {
     /// Records that all changes after `at` belong to `epoch` or a later one.
-    pub(super) fn note_term(&mut self, at: ChangePosition, epoch: Epoch) {
+    pub(super) fn record_term(&mut self, at: ChangePosition, epoch: Epoch) {
         self.forks.retain(|(known, _)| known.ver < at.ver);
         self.forks.push((at, epoch));
     }
@@ -90,9 +90,9 @@ impl State {
 pub(super) struct Readds(Vec<u64>);
 
 impl Readds {
-    pub(super) fn note(&mut self, ver: u64) {
-        if let Err(at) = self.0.binary_search(&ver) {
-            self.0.insert(at, ver);
+    pub(super) fn insert(&mut self, ver: u64) {
+        if let Err(index) = self.0.binary_search(&ver) {
+            self.0.insert(index, ver);
             if self.0.len() > READDS_MAX {
                 self.0.remove(0);
             }
@@ -114,7 +114,7 @@ mod tests {
     fn each_removal_maps_to_the_next_readd() {
         let mut readds = Readds::default();
         for ver in [29, 9, 19, 9] {
-            readds.note(ver);
+            readds.insert(ver);
         }
         assert_eq!(readds.after(5), Some(9));
         assert_eq!(readds.after(15), Some(19));

@@ -23,7 +23,7 @@ enum Kind {
     Removes(u64),
 }
 
-impl Delivered for TestChange {
+impl Deliverable for TestChange {
     fn ver(&self) -> u64 {
         self.ver
     }
@@ -37,17 +37,17 @@ impl Delivered for TestChange {
     }
 
     fn removes(&self, user: &UserId) -> bool {
-        matches!(self.kind, Kind::Removes(id) if *user == name(id))
+        matches!(self.kind, Kind::Removes(id) if *user == user_id(id))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Who {
+struct TestSubscriber {
     id: u64,
     user: UserId,
 }
 
-impl Subscriber for Who {
+impl Subscriber for TestSubscriber {
     fn id(&self) -> SubscriberId {
         SubscriberId(self.id)
     }
@@ -61,14 +61,14 @@ impl Subscriber for Who {
     }
 }
 
-fn name(id: u64) -> UserId {
+fn user_id(id: u64) -> UserId {
     UserId::new(format!("user-{id}")).unwrap()
 }
 
 /// The changes sent to one client, and the state that it derives from them.
 #[derive(Default)]
 struct Client {
-    has: Vec<TestChange>,
+    received: Vec<TestChange>,
     /// The `ver` after which the client's subscription started.
     base: Option<u64>,
     room: usize,
@@ -78,31 +78,34 @@ struct Client {
 #[derive(Default)]
 struct Clients(Vec<Client>);
 
-impl Outboxes<Who, TestChange> for Clients {
-    fn push(&mut self, to: &Who, event: &TestChange) -> Pushed {
+impl Outboxes<TestSubscriber, TestChange> for Clients {
+    fn push(&mut self, to: &TestSubscriber, event: &TestChange) -> Pushed {
         let client = &mut self.0[to.id as usize];
         if client.room == 0 {
             return Pushed::Full;
         }
         client.room -= 1;
-        client.take(to.id, event);
+        client.receive(to.id, event);
         Pushed::Queued
     }
 }
 
 impl Client {
-    /// Applies a change as docs/reference/protocol.md specifies: a change with a newer epoch replaces
-    /// everything from its `ver` on.
-    fn take(&mut self, id: u64, event: &TestChange) {
-        if let Some(at) = self.has.iter().position(|had| had.ver >= event.ver) {
-            let had = &self.has[at];
-            assert!(had.epoch < event.epoch, "{id}: {event:?} again, or older than {had:?}");
-            self.has.truncate(at);
-            let own = |had: &&TestChange| matches!(had.kind, Kind::Adds(who) | Kind::Removes(who) if who == id);
-            let last = self.has.iter().rev().find(own);
+    /// Applies a change as docs/reference/protocol.md specifies: a change with a newer epoch
+    /// replaces everything from its `ver` on.
+    fn receive(&mut self, id: u64, event: &TestChange) {
+        if let Some(at) = self.received.iter().position(|existing| existing.ver >= event.ver) {
+            let existing = &self.received[at];
+            assert!(
+                existing.epoch < event.epoch,
+                "{id}: {event:?} again, or older than {existing:?}"
+            );
+            self.received.truncate(at);
+            let is_own = |existing: &&TestChange| matches!(existing.kind, Kind::Adds(user) | Kind::Removes(user) if user == id);
+            let last = self.received.iter().rev().find(is_own);
             self.is_member = last.is_none_or(|last| last.kind == Kind::Adds(id));
         }
-        match self.has.last() {
+        match self.received.last() {
             // Changes made while the user was not a member are not delivered.
             Some(last) if event.kind != Kind::Adds(id) => {
                 assert_eq!(event.ver, last.ver + 1, "{id}: gap before {event:?}");
@@ -115,11 +118,11 @@ impl Client {
                 );
             }
         }
-        let epoch = self.has.last().map_or(0, |last| last.epoch);
+        let epoch = self.received.last().map_or(0, |last| last.epoch);
         assert!(epoch <= event.epoch, "{id}: the epoch decreases at {event:?}");
         match event.kind {
-            Kind::Adds(who) if who == id => self.is_member = true,
-            Kind::Removes(who) if who == id => {
+            Kind::Adds(user) if user == id => self.is_member = true,
+            Kind::Removes(user) if user == id => {
                 assert!(self.is_member, "{id}: removed twice");
                 self.is_member = false;
             }
@@ -127,14 +130,14 @@ impl Client {
                 assert!(self.is_member, "{id}: received {event:?} while not a member");
             }
         }
-        self.has.push(event.clone());
+        self.received.push(event.clone());
     }
 }
 
 const USERS: u64 = 3;
 
-struct Bench {
-    watched: Watched<Who, TestChange>,
+struct Harness {
+    watched: Watched<TestSubscriber, TestChange>,
     log: Vec<TestChange>,
     epoch: u64,
     /// Changes sent by the owner but not yet received.
@@ -148,11 +151,11 @@ struct Bench {
     hole: Option<u64>,
 }
 
-impl Bench {
+impl Harness {
     fn new() -> Self {
         let count = USERS as usize;
         let client = || Client { room: 4, is_member: true, ..Client::default() };
-        let mut bench = Self {
+        let mut harness = Self {
             watched: Watched::default(),
             log: (1..=3).map(|ver| TestChange { ver, epoch: 1, kind: Kind::Message }).collect(),
             epoch: 1,
@@ -166,10 +169,10 @@ impl Bench {
             hole: None,
         };
         for id in 0..USERS {
-            bench.watched.add_pending(Who { id, user: name(id) }, 0);
+            harness.watched.add_pending(TestSubscriber { id, user: user_id(id) }, 0);
         }
-        bench.watch();
-        bench
+        harness.watch();
+        harness
     }
 
     fn head(&self) -> ChangePosition {
@@ -178,32 +181,32 @@ impl Bench {
     }
 
     fn watch(&mut self) {
-        let question = self.watched.ask(self.rid, 100);
+        let request = self.watched.build_request(self.rid, 100);
         let head = self.head();
         let members = self.members.clone();
         let is_member =
-            |user: &UserId| (0..USERS).any(|id| members[id as usize] && *user == name(id));
+            |user: &UserId| (0..USERS).any(|id| members[id as usize] && *user == user_id(id));
         let epoch = self.log.last().map(|last| Epoch(last.epoch));
-        let effects = self.watched.answered(self.rid, head, epoch, is_member);
+        let effects = self.watched.on_response(self.rid, head, epoch, is_member);
         self.rid += 1;
-        if let Some(after) = question.after_ver {
-            let has = |told: &&TestChange| {
-                told.ver <= after && question.after_epoch.is_none_or(|e| told.epoch <= e.0)
+        if let Some(after) = request.after_ver {
+            let is_received = |change: &&TestChange| {
+                change.ver <= after && request.after_epoch.is_none_or(|e| change.epoch <= e.0)
             };
-            let after = self.log.iter().rfind(has).map_or(0, |told| told.ver);
-            self.feed = self.log.iter().filter(|told| told.ver > after).cloned().collect();
+            let after = self.log.iter().rfind(is_received).map_or(0, |change| change.ver);
+            self.feed = self.log.iter().filter(|change| change.ver > after).cloned().collect();
         }
         self.streaming = true;
         self.apply(effects);
     }
 
-    fn apply(&mut self, effects: Vec<Effect<Who>>) {
+    fn apply(&mut self, effects: Vec<Effect<TestSubscriber>>) {
         for effect in effects {
             match effect {
-                Effect::Backfill { to, have, .. } => {
-                    self.backfills[to.id as usize] = Some(Progress::from(have));
+                Effect::Backfill { to, position, .. } => {
+                    self.backfills[to.id as usize] = Some(Progress::from(position));
                 }
-                Effect::Detached(who) => self.subscribed[who.id as usize] = false,
+                Effect::Detached(subscriber) => self.subscribed[subscriber.id as usize] = false,
                 Effect::Hole { after_ver } => self.hole = Some(after_ver),
                 Effect::Forked { .. } => {}
             }
@@ -211,17 +214,17 @@ impl Bench {
     }
 
     fn receive(&mut self) {
-        if let Some(told) = self.feed.pop_front() {
-            let effects = self.watched.offer(told, &mut self.clients);
+        if let Some(change) = self.feed.pop_front() {
+            let effects = self.watched.offer(change, &mut self.clients);
             self.apply(effects);
         }
     }
 
     fn commit(&mut self, kind: Kind) {
-        let told = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
-        self.log.push(told.clone());
+        let change = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
+        self.log.push(change.clone());
         if self.streaming {
-            self.feed.push_back(told);
+            self.feed.push_back(change);
         }
     }
 
@@ -232,10 +235,10 @@ impl Bench {
         self.commit(Kind::Adds(id));
         let at_ver = self.head().ver;
         if self.subscribed[id as usize] {
-            self.watched.note_readd(SubscriberId(id), at_ver - 1);
+            self.watched.record_readd(SubscriberId(id), at_ver - 1);
         } else {
             self.subscribed[id as usize] = true;
-            let effects = self.watched.join(Who { id, user: name(id) }, at_ver - 1);
+            let effects = self.watched.join(TestSubscriber { id, user: user_id(id) }, at_ver - 1);
             self.apply(effects);
         }
     }
@@ -271,8 +274,8 @@ impl Bench {
 
     fn fill_hole(&mut self) {
         if let Some(after) = self.hole.take() {
-            for told in self.log.clone().into_iter().filter(|told| told.ver > after).take(3) {
-                let effects = self.watched.offer(told, &mut self.clients);
+            for change in self.log.clone().into_iter().filter(|change| change.ver > after).take(3) {
+                let effects = self.watched.offer(change, &mut self.clients);
                 self.apply(effects);
             }
             self.hole = self.watched.retry_hole();
@@ -282,24 +285,24 @@ impl Bench {
     /// Runs one backfill step, which either sends one change or rejoins.
     fn backfill(&mut self, id: u64) {
         let Some(mut progress) = self.backfills[id as usize].take() else { return };
-        let who = Who { id, user: name(id) };
+        let subscriber = TestSubscriber { id, user: user_id(id) };
         match self.watched.rejoin(SubscriberId(id), &mut progress, &mut self.clients) {
-            Rejoined::Live { .. } => return,
-            Rejoined::Gone => {
+            RejoinOutcome::Live { .. } => return,
+            RejoinOutcome::Gone => {
                 self.subscribed[id as usize] = false;
                 return;
             }
-            Rejoined::Missing => {}
+            RejoinOutcome::Missing => {}
         }
-        let next = self.log.iter().find(|told| told.ver > progress.have().ver).cloned();
-        if let Some(told) = next
-            && self.clients.push(&who, &told) == Pushed::Queued
+        let next = self.log.iter().find(|change| change.ver > progress.position().ver).cloned();
+        if let Some(change) = next
+            && self.clients.push(&subscriber, &change) == Pushed::Queued
         {
-            let at = ChangePosition { ver: told.ver, seq: told.ver };
-            progress.brought(at, told.epoch());
-            if told.removes(&who.user) {
-                match self.watched.remove(SubscriberId(id), told.ver) {
-                    Some(readd) => progress.brought(readd, told.epoch()),
+            let at = ChangePosition { ver: change.ver, seq: change.ver };
+            progress.record_sent(at, change.epoch());
+            if change.removes(&subscriber.user) {
+                match self.watched.remove(SubscriberId(id), change.ver) {
+                    Some(readd) => progress.record_sent(readd, change.epoch()),
                     None => {
                         self.subscribed[id as usize] = false;
                         return;
@@ -319,7 +322,7 @@ impl Bench {
             Step::FillHole => self.fill_hole(),
             Step::Break => self.break_stream(),
             Step::Watch => {
-                self.watched.note_lagged();
+                self.watched.record_lagged();
                 self.watch();
             }
             Step::Lose(count) => self.lose(count),
@@ -332,9 +335,11 @@ impl Bench {
     /// Checks that no client has received a change beyond the position reported by `seen_by`.
     fn check_seen(&self) {
         for (id, client) in (0..USERS).zip(&self.clients.0) {
-            let Some((place, _)) = self.watched.seen_by(|who| who.id == id) else { continue };
-            let last = client.has.last().map_or(0, |last| last.ver);
-            assert!(last <= place.ver, "{id} has seen {last}, which is beyond {place:?}");
+            let Some((position, _)) = self.watched.seen_by(|subscriber| subscriber.id == id) else {
+                continue;
+            };
+            let last = client.received.last().map_or(0, |last| last.ver);
+            assert!(last <= position.ver, "{id} has seen {last}, which is beyond {position:?}");
         }
     }
 
@@ -353,9 +358,9 @@ impl Bench {
         }
         for (id, client) in self.clients.0.iter().enumerate() {
             assert!(client.is_member, "{id} is a member");
-            assert_eq!(client.has.last(), self.log.last(), "{id} has everything");
-            for told in &client.has {
-                assert!(self.log.contains(told), "{id} still has the lost change {told:?}");
+            assert_eq!(client.received.last(), self.log.last(), "{id} has everything");
+            for change in &client.received {
+                assert!(self.log.contains(change), "{id} still has the lost change {change:?}");
             }
         }
     }
@@ -395,65 +400,68 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
     fn every_subscriber_receives_every_change_once_and_in_order(steps in steps()) {
-        let mut bench = Bench::new();
+        let mut harness = Harness::new();
         for step in steps {
-            bench.step(step);
+            harness.step(step);
         }
-        bench.finish();
+        harness.finish();
     }
 }
 
 #[test]
 fn a_pending_subscriber_is_paused_before_its_first_event() {
-    let mut watched: Watched<Who, TestChange> = Watched::default();
+    let mut watched: Watched<TestSubscriber, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
-    watched.add_pending(Who { id: 0, user: name(0) }, 0);
+    watched.add_pending(TestSubscriber { id: 0, user: user_id(0) }, 0);
     assert_eq!(watched.pause(SubscriberId(0)), Some(Pause::Pending));
-    watched.ask(1, 10);
-    let effects = watched.answered(1, ChangePosition { ver: 5, seq: 4 }, Some(Epoch(1)), |_| true);
+    watched.build_request(1, 10);
+    let effects =
+        watched.on_response(1, ChangePosition { ver: 5, seq: 4 }, Some(Epoch(1)), |_| true);
     assert!(
         matches!(
             effects[..],
-            [Effect::Backfill { have: ChangePosition { ver: 5, seq: 4 }, overflow: None, .. }]
+            [Effect::Backfill { position: ChangePosition { ver: 5, seq: 4 }, overflow: None, .. }]
         ),
         "{effects:?}"
     );
     watched.offer(TestChange { ver: 6, epoch: 1, kind: Kind::Message }, &mut clients);
-    assert!(clients.0[0].has.is_empty(), "its sync is answered first");
+    assert!(clients.0[0].received.is_empty(), "its sync is answered first");
     let mut progress = Progress::from(ChangePosition { ver: 5, seq: 4 });
     let rejoined = watched.rejoin(SubscriberId(0), &mut progress, &mut clients);
-    assert_eq!((live_at(rejoined), clients.0[0].has.len()), (Some(6), 1));
+    assert_eq!((live_at(rejoined), clients.0[0].received.len()), (Some(6), 1));
 }
 
 #[test]
 fn a_subscriber_rejoins_only_after_reaching_the_head_reported_by_the_owner() {
-    let mut watched: Watched<Who, TestChange> = Watched::default();
+    let mut watched: Watched<TestSubscriber, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
-    watched.add_pending(Who { id: 0, user: name(0) }, 0);
-    watched.ask(1, 10);
-    watched.answered(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
+    watched.add_pending(TestSubscriber { id: 0, user: user_id(0) }, 0);
+    watched.build_request(1, 10);
+    watched.on_response(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
     watched.begin_stream();
-    watched.ask(2, 10);
-    watched.answered(2, ChangePosition { ver: 8, seq: 8 }, Some(Epoch(1)), |_| true);
+    watched.build_request(2, 10);
+    watched.on_response(2, ChangePosition { ver: 8, seq: 8 }, Some(Epoch(1)), |_| true);
     assert_eq!(watched.pause(SubscriberId(0)), Some(Pause::At(ChangePosition { ver: 5, seq: 5 })));
     let mut progress = Progress::from(ChangePosition { ver: 5, seq: 5 });
     let mut rejoin = |watched: &mut Watched<_, _>, progress: &mut Progress| {
         watched.rejoin(SubscriberId(0), progress, &mut clients)
     };
-    assert_eq!(rejoin(&mut watched, &mut progress), Rejoined::Missing);
-    progress.brought(ChangePosition { ver: 8, seq: 8 }, Epoch(1));
+    assert_eq!(rejoin(&mut watched, &mut progress), RejoinOutcome::Missing);
+    progress.record_sent(ChangePosition { ver: 8, seq: 8 }, Epoch(1));
     assert_eq!(live_at(rejoin(&mut watched, &mut progress)), Some(8));
 }
 
 #[test]
 fn the_seen_position_is_known_only_for_live_members() {
-    let mut watched: Watched<Who, TestChange> = Watched::default();
+    let mut watched: Watched<TestSubscriber, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
-    let seen = |watched: &Watched<_, _>, id| watched.seen_by(|who: &Who| who.id == id);
-    watched.add_pending(Who { id: 0, user: name(0) }, 0);
+    let seen = |watched: &Watched<_, _>, id| {
+        watched.seen_by(|subscriber: &TestSubscriber| subscriber.id == id)
+    };
+    watched.add_pending(TestSubscriber { id: 0, user: user_id(0) }, 0);
     assert_eq!(seen(&watched, 0), None, "membership is not confirmed yet");
-    watched.ask(1, 10);
-    watched.answered(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
+    watched.build_request(1, 10);
+    watched.on_response(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
     assert_eq!(seen(&watched, 0), Some((ChangePosition { ver: 5, seq: 5 }, Epoch(1))));
     assert_eq!(seen(&watched, 1), None);
     watched.offer(TestChange { ver: 6, epoch: 2, kind: Kind::Message }, &mut clients);
@@ -468,9 +476,9 @@ fn the_seen_position_is_known_only_for_live_members() {
 }
 
 /// Returns the seq of the last message queued for the subscriber, if it is live.
-fn live_at(rejoined: Rejoined) -> Option<u64> {
+fn live_at(rejoined: RejoinOutcome) -> Option<u64> {
     match rejoined {
-        Rejoined::Live { head } => Some(head.seq),
-        Rejoined::Missing | Rejoined::Gone => None,
+        RejoinOutcome::Live { head } => Some(head.seq),
+        RejoinOutcome::Missing | RejoinOutcome::Gone => None,
     }
 }

@@ -14,7 +14,7 @@ use wire::Epoch;
 pub use self::requests::WatchRequest;
 use super::subscriber::{State, Subscription, Waiting};
 use super::{
-    ChangePosition, Delivered, Effect, Outboxes, Pushed, StartAt, Subscriber, SubscriberId,
+    ChangePosition, Deliverable, Effect, Outboxes, Pushed, StartAt, Subscriber, SubscriberId,
 };
 use crate::edge_cursor::{EdgeCursor, Next};
 
@@ -28,7 +28,7 @@ pub struct Watched<S, E> {
     /// `None` until the conversation's position is known.
     cursor: Option<EdgeCursor<E>>,
     /// The position of the cursor. `None` while the seq at that position is unknown.
-    place: Option<ChangePosition>,
+    position: Option<ChangePosition>,
     /// The last `ver` reported by the owner. That change is readable and will arrive on the feed.
     head_ver: u64,
     subscribers: Vec<Subscription<S>>,
@@ -46,7 +46,7 @@ impl<S, E> Default for Watched<S, E> {
     fn default() -> Self {
         Self {
             cursor: None,
-            place: None,
+            position: None,
             head_ver: 0,
             subscribers: Vec::new(),
             waiting: Vec::new(),
@@ -57,15 +57,15 @@ impl<S, E> Default for Watched<S, E> {
     }
 }
 
-impl<S: Subscriber, E: Delivered> Watched<S, E> {
-    fn position(&self, id: SubscriberId) -> Option<usize> {
-        self.subscribers.iter().position(|subscriber| subscriber.who.id() == id)
+impl<S: Subscriber, E: Deliverable> Watched<S, E> {
+    fn index_of(&self, id: SubscriberId) -> Option<usize> {
+        self.subscribers.iter().position(|subscriber| subscriber.client.id() == id)
     }
 
     /// Returns the subscribers that currently receive live events.
     pub fn live(&self) -> impl Iterator<Item = &S> {
         let live = self.subscribers.iter().filter(|subscriber| subscriber.state == State::Live);
-        live.map(|subscriber| &subscriber.who)
+        live.map(|subscriber| &subscriber.client)
     }
 
     /// Returns the `ver` of the last delivered change, or `None` until the conversation's position
@@ -85,12 +85,12 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     /// which they have seen none. Returns `None` unless there is at least one such subscriber and
     /// all of them are live.
     #[must_use]
-    pub fn seen_by(&self, is_one: impl Fn(&S) -> bool) -> Option<(ChangePosition, Epoch)> {
+    pub fn seen_by(&self, predicate: impl Fn(&S) -> bool) -> Option<(ChangePosition, Epoch)> {
         let cursor = self.cursor.as_ref()?;
-        let mut theirs = self.subscribers.iter().filter(|it| is_one(&it.who)).peekable();
-        theirs.peek()?;
-        let place = self.place.filter(|place| place.ver == cursor.last())?;
-        theirs.all(|it| it.state == State::Live).then_some((place, cursor.epoch()?))
+        let mut matching = self.subscribers.iter().filter(|it| predicate(&it.client)).peekable();
+        matching.peek()?;
+        let position = self.position.filter(|position| position.ver == cursor.last())?;
+        matching.all(|it| it.state == State::Live).then_some((position, cursor.epoch()?))
     }
 
     /// Returns whether the conversation has no subscribers, including pending ones.
@@ -114,18 +114,18 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
 
     /// Adds a subscriber for future changes. It stays pending until the owner confirms that the
     /// user is a member.
-    pub fn add_pending(&mut self, who: S, at_ver: u64) {
-        self.waiting.push(Waiting::new(who, StartAt::Now { at_ver }));
+    pub fn add_pending(&mut self, client: S, at_ver: u64) {
+        self.waiting.push(Waiting::new(client, StartAt::Now { at_ver }));
     }
 
     /// Adds a subscriber whose user became a member with the change after `ver`.
-    pub fn join(&mut self, mut who: S, ver: u64) -> Vec<Effect<S>> {
+    pub fn join(&mut self, mut client: S, ver: u64) -> Vec<Effect<S>> {
         let Some(cursor) = self.cursor.as_ref().map(EdgeCursor::last) else {
-            self.waiting.push(Waiting::new(who, StartAt::After(ver)));
+            self.waiting.push(Waiting::new(client, StartAt::After(ver)));
             return Vec::new();
         };
-        who.answered();
-        let waiting = Waiting::new(who, StartAt::After(ver));
+        client.on_response();
+        let waiting = Waiting::new(client, StartAt::After(ver));
         self.subscribe(waiting, cursor, None).into_iter().collect()
     }
 
@@ -136,16 +136,19 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         cursor: u64,
         head: Option<ChangePosition>,
     ) -> Option<Effect<S>> {
-        let Waiting { who, from, readds, pause, .. } = waiting;
+        let Waiting { client, from, readds, pause_pending: pause, .. } = waiting;
         let (state, backfill) = match from {
             StartAt::Now { at_ver } if at_ver > cursor + 1 => (State::After(at_ver - 1), None),
             StartAt::After(ver) if ver > cursor => (State::After(ver), None),
             StartAt::After(ver) if ver < cursor => {
                 self.recent.get_or_insert_default();
                 // A pending `sync` sends the messages up to this seq.
-                let have =
+                let position =
                     head.filter(|head| head.ver == ver).unwrap_or(ChangePosition { ver, seq: 0 });
-                (State::Paused, Some(Effect::Backfill { to: who.clone(), have, overflow: None }))
+                (
+                    State::Paused,
+                    Some(Effect::Backfill { to: client.clone(), position, overflow: None }),
+                )
             }
             StartAt::Now { .. } | StartAt::After(_) => (State::Live, None),
         };
@@ -155,10 +158,10 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         }
         let pause = pause && state != State::Paused;
         self.subscribers.push(Subscription {
-            who,
+            client,
             state,
             readds,
-            pause,
+            pause_pending: pause,
             forks: Vec::new(),
             ahead: None,
         });
@@ -167,30 +170,30 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
 
     /// Records that a subscriber's user was re-added after `ver`. The preceding removal may not
     /// have been delivered yet.
-    pub fn note_readd(&mut self, id: SubscriberId, ver: u64) {
-        let subscribed = self.subscribers.iter_mut().find(|known| known.who.id() == id);
+    pub fn record_readd(&mut self, id: SubscriberId, ver: u64) {
+        let subscribed = self.subscribers.iter_mut().find(|entry| entry.client.id() == id);
         let readds = match subscribed {
             Some(subscriber) => Some(&mut subscriber.readds),
             None => {
-                let waiting = self.waiting.iter_mut().find(|known| known.who.id() == id);
+                let waiting = self.waiting.iter_mut().find(|entry| entry.client.id() == id);
                 waiting.map(|waiting| &mut waiting.readds)
             }
         };
         if let Some(readds) = readds {
-            readds.note(ver);
+            readds.insert(ver);
         }
     }
 
     /// Records that a subscriber has ended. Ended subscribers are removed in batches, because
     /// scanning on every call would be quadratic when thousands disconnect at once.
-    pub fn note_ended(&mut self) {
+    pub fn record_ended(&mut self) {
         self.ended += 1;
         if self.ended * 2 >= self.subscribers.len() + self.waiting.len() {
             self.ended = 0;
-            self.subscribers.retain(|subscriber| !subscriber.who.has_ended());
-            self.waiting.retain(|waiting| !waiting.who.has_ended());
+            self.subscribers.retain(|subscriber| !subscriber.client.has_ended());
+            self.waiting.retain(|waiting| !waiting.client.has_ended());
             self.subscribers.shrink_to(self.subscribers.len() * 2);
-            self.forget_recent();
+            self.release_recent();
         }
     }
 
@@ -198,16 +201,16 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     /// the position after which the user is a member again. If there is none, removes the
     /// subscriber and returns `None`.
     pub fn remove(&mut self, id: SubscriberId, ver: u64) -> Option<ChangePosition> {
-        let at = self.position(id)?;
-        let readd = self.subscribers[at].readds.after(ver);
+        let index = self.index_of(id)?;
+        let readd = self.subscribers[index].readds.after(ver);
         if readd.is_none() {
-            self.subscribers.swap_remove(at);
-            self.forget_recent();
+            self.subscribers.swap_remove(index);
+            self.release_recent();
         }
         readd.map(|ver| ChangePosition { ver, seq: 0 })
     }
 
-    fn forget_recent(&mut self) {
+    fn release_recent(&mut self) {
         let is_paused = |subscriber: &Subscription<S>| subscriber.state == State::Paused;
         if self.recent.is_some() && !self.subscribers.iter().any(is_paused) {
             self.recent = None;
@@ -218,7 +221,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     /// watched again.
     pub fn begin_stream(&mut self) {
         self.established = false;
-        self.waiting.iter_mut().for_each(|waiting| waiting.asked = None);
+        self.waiting.iter_mut().for_each(|waiting| waiting.request_id = None);
         if let Some(cursor) = &mut self.cursor {
             // The new watch replays the missing changes.
             cursor.retry();
@@ -227,7 +230,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
 
     /// Records that the owner has stopped sending live changes. The next watch request includes the
     /// position to resume from.
-    pub fn note_lagged(&mut self) {
+    pub fn record_lagged(&mut self) {
         self.established = false;
     }
 
@@ -241,24 +244,24 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     pub fn offer(&mut self, event: E, outboxes: &mut impl Outboxes<S, E>) -> Vec<Effect<S>> {
         let mut effects = Vec::new();
         let Some(cursor) = &mut self.cursor else { return effects };
-        let mut known = cursor.epoch();
+        let mut last_epoch = cursor.epoch();
         match cursor.offer(event.ver(), event.epoch(), event) {
             Next::Forked(event) => {
-                self.go_back(&event, &mut effects);
+                self.rewind(&event, &mut effects);
                 self.deliver(event, outboxes, &mut effects);
             }
             Next::Deliver(events) => {
                 for event in events {
                     let epoch = event.epoch();
-                    if known.is_none_or(|known| known < epoch) {
+                    if last_epoch.is_none_or(|last_epoch| last_epoch < epoch) {
                         self.begin_term(&event);
                     }
-                    known = Some(epoch);
+                    last_epoch = Some(epoch);
                     self.deliver(event, outboxes, &mut effects);
                 }
             }
             Next::Stale => {}
-            Next::Hole { after_ver, ask } => {
+            Next::Hole { after_ver, request: ask } => {
                 effects.extend(ask.then_some(Effect::Hole { after_ver }));
             }
         }
@@ -267,11 +270,11 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
 
     /// Rewinds to just before `event`, the first change that replaces history lost with a region.
     /// No subscriber has received any of the replacement yet.
-    fn go_back(&mut self, event: &E, effects: &mut Vec<Effect<S>>) {
+    fn rewind(&mut self, event: &E, effects: &mut Vec<Effect<S>>) {
         let ver = event.ver() - 1;
-        let known = event.seqs().map(|seqs| ChangePosition { ver, seq: seqs.before });
-        let to = known.unwrap_or(ChangePosition { ver, seq: 0 });
-        self.place = known;
+        let position = event.seqs().map(|seqs| ChangePosition { ver, seq: seqs.before });
+        let to = position.unwrap_or(ChangePosition { ver, seq: 0 });
+        self.position = position;
         self.head_ver = ver;
         if let Some(recent) = &mut self.recent {
             recent.clear();
@@ -279,7 +282,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         for subscriber in &mut self.subscribers {
             match subscriber.state {
                 State::After(from) => subscriber.state = State::After(ver.min(from)),
-                State::Paused => subscriber.note_term(to, event.epoch()),
+                State::Paused => subscriber.record_term(to, event.epoch()),
                 State::Live | State::Gone => {}
             }
         }
@@ -295,11 +298,12 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     /// changes of an older term beyond this point, those changes were lost with a region.
     fn begin_term(&mut self, event: &E) {
         let (ver, epoch) = (event.ver() - 1, event.epoch());
-        let known = event.seqs().map(|seqs| seqs.before).or(self.place.map(|place| place.seq));
-        let before = ChangePosition { ver, seq: known.unwrap_or(0) };
+        let seq =
+            event.seqs().map(|seqs| seqs.before).or(self.position.map(|position| position.seq));
+        let before = ChangePosition { ver, seq: seq.unwrap_or(0) };
         for subscriber in &mut self.subscribers {
             match subscriber.state {
-                State::Paused => subscriber.note_term(before, epoch),
+                State::Paused => subscriber.record_term(before, epoch),
                 State::After(_) => {
                     let ahead = subscriber.ahead.as_ref();
                     if ahead.is_some_and(|ahead| ahead.last_before(epoch) > ver) {
@@ -320,11 +324,12 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     ) {
         let ver = event.ver();
         let seqs = event.seqs();
-        let known_before = seqs.map(|seqs| seqs.before).or(self.place.map(|place| place.seq));
-        let before = ChangePosition { ver: ver - 1, seq: known_before.unwrap_or(0) };
+        let seq_before =
+            seqs.map(|seqs| seqs.before).or(self.position.map(|position| position.seq));
+        let before = ChangePosition { ver: ver - 1, seq: seq_before.unwrap_or(0) };
         let after =
-            seqs.map(|seqs| seqs.after).or(known_before).map(|seq| ChangePosition { ver, seq });
-        self.place = after;
+            seqs.map(|seqs| seqs.after).or(seq_before).map(|seq| ChangePosition { ver, seq });
+        self.position = after;
         self.head_ver = self.head_ver.max(ver);
         let (mut is_paused, mut is_gone) = (false, false);
         for subscriber in &mut self.subscribers {
@@ -338,19 +343,19 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                 State::After(_) => (subscriber.state, subscriber.ahead) = (State::Live, None),
                 State::Live => {}
             }
-            if subscriber.pause && known_before.is_some() {
-                (subscriber.pause, subscriber.state) = (false, State::Paused);
+            if subscriber.pause_pending && seq_before.is_some() {
+                (subscriber.pause_pending, subscriber.state) = (false, State::Paused);
                 is_paused = true;
-                let to = subscriber.who.clone();
-                effects.push(Effect::Backfill { to, have: before, overflow: None });
+                let to = subscriber.client.clone();
+                effects.push(Effect::Backfill { to, position: before, overflow: None });
                 continue;
             }
-            match outboxes.push(&subscriber.who, &event) {
-                Pushed::Queued if event.removes(subscriber.who.user()) => {
+            match outboxes.push(&subscriber.client, &event) {
+                Pushed::Queued if event.removes(subscriber.client.user()) => {
                     match subscriber.readds.after(ver) {
                         Some(readd) => subscriber.state = State::After(readd),
                         None => {
-                            effects.push(Effect::Detached(subscriber.who.clone()));
+                            effects.push(Effect::Detached(subscriber.client.clone()));
                             subscriber.state = State::Gone;
                             is_gone = true;
                         }
@@ -361,8 +366,8 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                     is_paused = true;
                     subscriber.state = State::Paused;
                     let overflow = Some(after.map_or(before.seq, |after| after.seq));
-                    let to = subscriber.who.clone();
-                    effects.push(Effect::Backfill { to, have: before, overflow });
+                    let to = subscriber.client.clone();
+                    effects.push(Effect::Backfill { to, position: before, overflow });
                 }
             }
         }
@@ -383,7 +388,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     #[doc(hidden)]
     pub fn skip_to(&mut self, head: ChangePosition, epoch: Option<Epoch>) {
         if self.cursor.as_ref().is_some_and(|cursor| cursor.last() < head.ver) {
-            (self.cursor, self.place) = (Some(EdgeCursor::after(head.ver, epoch)), Some(head));
+            (self.cursor, self.position) = (Some(EdgeCursor::after(head.ver, epoch)), Some(head));
         }
     }
 }

@@ -2,8 +2,8 @@
 //! conversation heads as possible. A head is read only if the conversation is on the page, or if it
 //! may have been active since its last note and could therefore belong on the page.
 //!
-//! The caller reads the heads that [`Search::wanted`] returns, passes the results to
-//! [`Search::found`], and repeats until no more heads are needed.
+//! The caller reads the heads that [`Search::heads_to_read`] returns, passes the results to
+//! [`Search::record_head`], and repeats until no more heads are needed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -23,7 +23,7 @@ const LAG_MS: u64 = 10 * 60 * 1_000;
 
 /// The last message of a conversation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Last {
+pub struct LastMessage {
     pub seq: u64,
     pub ts_ms: u64,
 }
@@ -33,24 +33,24 @@ pub struct Search {
     inbox: Arc<Inbox>,
     after: Option<InboxCursor>,
     limit: usize,
-    /// The last candidate examined. All candidates before it in inbox order are in `lines`, have
+    /// The last candidate examined. All candidates before it in inbox order are in `entries`, have
     /// been requested, or are not on the page.
-    seen_to: Option<SortKey>,
+    scanned_to: Option<SortKey>,
     /// The best candidates so far, up to one more than the page size. Each has its last message
     /// once that has been read.
-    lines: BTreeMap<SortKey, Option<Option<Last>>>,
+    entries: BTreeMap<SortKey, Option<Option<LastMessage>>>,
     wanted_max: usize,
-    /// See [`Search::learned`].
-    learned: Vec<Activity>,
+    /// See [`Search::take_notes`].
+    new_notes: Vec<Activity>,
 }
 
 impl Search {
     /// Starts a search for the page that follows the cursor `after`.
     #[must_use]
     pub fn new(inbox: Arc<Inbox>, after: Option<InboxCursor>, limit: usize) -> Self {
-        let lines = BTreeMap::new();
-        let (seen_to, wanted_max, learned) = (None, limit + 1, Vec::new());
-        Self { inbox, after, limit, seen_to, lines, wanted_max, learned }
+        let entries = BTreeMap::new();
+        let (scanned_to, wanted_max, new_notes) = (None, limit + 1, Vec::new());
+        Self { inbox, after, limit, scanned_to, entries, wanted_max, new_notes }
     }
 
     /// Returns the time of the snapshot being paged. Messages sequenced later do not affect the
@@ -62,48 +62,48 @@ impl Search {
 
     /// Returns the conversations whose heads must be read next. The list is empty once the page is
     /// complete.
-    pub fn wanted(&mut self) -> Vec<ConversationId> {
+    pub fn heads_to_read(&mut self) -> Vec<ConversationId> {
         let mut wanted = Vec::new();
         let inbox = self.inbox.clone();
-        let before = self.seen_to.map_or(Bound::Unbounded, Bound::Excluded);
+        let before = self.scanned_to.map_or(Bound::Unbounded, Bound::Excluded);
         for &candidate in inbox.by_latest.range((Bound::Unbounded, before)).rev() {
             if wanted.len() == self.wanted_max || self.is_full_before(candidate) {
                 break;
             }
-            self.seen_to = Some(candidate);
+            self.scanned_to = Some(candidate);
             let id = candidate.conversation;
-            match self.place(id, &inbox.joins[&id]) {
+            match self.locate(id, &inbox.joins[&id]) {
                 SortPosition::At(key) => self.put(key, None),
                 SortPosition::Unknown => wanted.push(id),
-                SortPosition::Elsewhere => {}
+                SortPosition::OffPage => {}
             }
         }
         if wanted.is_empty() {
-            let page = self.lines.iter().rev().take(self.limit);
+            let page = self.entries.iter().rev().take(self.limit);
             wanted.extend(page.filter(|(_, last)| last.is_none()).map(|(key, _)| key.conversation));
         }
         self.wanted_max = (self.wanted_max * 2).min(WANTED_MAX);
         wanted
     }
 
-    /// Returns whether a full page plus one line has been found, and all of those lines precede
+    /// Returns whether a full page plus one entry has been found, and all of those entries precede
     /// `candidate` and the remaining candidates.
     fn is_full_before(&self, candidate: SortKey) -> bool {
-        self.lines.len() > self.limit
-            && self.lines.first_key_value().is_some_and(|(last, _)| *last > candidate)
+        self.entries.len() > self.limit
+            && self.entries.first_key_value().is_some_and(|(last, _)| *last > candidate)
     }
 
     /// Determines a conversation's position from its activity notes alone.
-    fn place(&self, id: ConversationId, join: &Join) -> SortPosition {
+    fn locate(&self, id: ConversationId, join: &Join) -> SortPosition {
         if join.joined_ms > self.as_of_ms() {
-            return SortPosition::Elsewhere;
+            return SortPosition::OffPage;
         }
         let Some(last) = join.last.filter(|last| last.ts_ms <= self.as_of_ms()) else {
             return SortPosition::Unknown;
         };
         let earliest = self.inbox.key(id, last.ts_ms.max(join.joined_ms));
         if !self.is_after_cursor(earliest) {
-            return SortPosition::Elsewhere;
+            return SortPosition::OffPage;
         }
         if last.until_ms <= last.ts_ms { SortPosition::At(earliest) } else { SortPosition::Unknown }
     }
@@ -116,26 +116,32 @@ impl Search {
         })
     }
 
-    fn put(&mut self, key: SortKey, last: Option<Option<Last>>) {
-        self.lines.insert(key, last);
-        if self.lines.len() > self.limit + 1 {
-            self.lines.pop_first();
+    fn put(&mut self, key: SortKey, last: Option<Option<LastMessage>>) {
+        self.entries.insert(key, last);
+        if self.entries.len() > self.limit + 1 {
+            self.entries.pop_first();
         }
     }
 
     /// Records the result of reading a requested head.
     ///
-    /// `last` is `None` if the conversation has no messages. `then_ms` is the time of the last
+    /// `last` is `None` if the conversation has no messages. `snapshot_ms` is the time of the last
     /// message sequenced up to [`Search::as_of_ms`], or 0 if there is none. `now_ms` must have been
     /// taken before the read.
-    pub fn found(&mut self, id: ConversationId, last: Option<Last>, then_ms: u64, now_ms: u64) {
+    pub fn record_head(
+        &mut self,
+        id: ConversationId,
+        last: Option<LastMessage>,
+        snapshot_ms: u64,
+        now_ms: u64,
+    ) {
         let inbox = self.inbox.clone();
         let Some(join) = inbox.get(&id) else { return };
-        self.learn(id, join, last.unwrap_or_default(), now_ms);
+        self.record_note(id, join, last.unwrap_or_default(), now_ms);
         let reported = join.last.map(|last| inbox.key(id, last.ts_ms.max(join.joined_ms)));
-        let there = reported.filter(|reported| self.lines.remove(reported).is_some());
-        let key = inbox.key(id, then_ms.max(join.joined_ms));
-        let key = if self.is_after_cursor(key) { Some(key) } else { there };
+        let noted_key = reported.filter(|reported| self.entries.remove(reported).is_some());
+        let key = inbox.key(id, snapshot_ms.max(join.joined_ms));
+        let key = if self.is_after_cursor(key) { Some(key) } else { noted_key };
         if let Some(key) = key {
             self.put(key, Some(last));
         }
@@ -143,28 +149,28 @@ impl Search {
 
     /// Records a note that saves the next search this read, if no further message can be sent
     /// without causing a note.
-    fn learn(&mut self, id: ConversationId, join: &Join, last: Last, now_ms: u64) {
-        let Last { seq, ts_ms } = last;
+    fn record_note(&mut self, id: ConversationId, join: &Join, last: LastMessage, now_ms: u64) {
+        let LastMessage { seq, ts_ms } = last;
         let is_settled = activity::no_note_until(&id, seq, ts_ms).saturating_add(LAG_MS) <= now_ms;
         let reported = Activity { conversation: id, seq, ts_ms, until_ms: ts_ms };
         if is_settled && join.is_new_activity(&reported) {
-            self.learned.push(reported);
+            self.new_notes.push(reported);
         }
     }
 
     /// Takes the notes that should be sent to the user stream so that the next search reads fewer
     /// heads.
     #[must_use]
-    pub fn learned(&mut self) -> Vec<Activity> {
-        std::mem::take(&mut self.learned)
+    pub fn take_notes(&mut self) -> Vec<Activity> {
+        std::mem::take(&mut self.new_notes)
     }
 
-    /// Returns the page without read cursors and, if more lines follow, the cursor for the next
-    /// page. `now_ms` is as in [`Search::found`].
+    /// Returns the page without read cursors and, if more entries follow, the cursor for the next
+    /// page. `now_ms` is as in [`Search::record_head`].
     #[must_use]
     pub fn page(&self, now_ms: u64) -> (Vec<InboxItem>, Option<InboxCursor>) {
-        let shown = || self.lines.iter().rev().take(self.limit);
-        let line = |(key, last): (&SortKey, &Option<Option<Last>>)| {
+        let page = || self.entries.iter().rev().take(self.limit);
+        let item = |(key, last): (&SortKey, &Option<Option<LastMessage>>)| {
             let id = key.conversation;
             let (join, last) = (&self.inbox.joins[&id], last.flatten().unwrap_or_default());
             InboxItem {
@@ -179,15 +185,15 @@ impl Search {
                 settings: self.inbox.settings(&id),
             }
         };
-        let place = |(&SortKey { is_pinned, active_ms, conversation }, _)| {
+        let to_cursor = |(&SortKey { is_pinned, active_ms, conversation }, _)| {
             // A page of only pinned conversations may not include the most recently active one.
-            let least = if is_pinned { now_ms } else { 0 };
-            let newest = || shown().map(|(key, _)| key.active_ms).fold(least, u64::max);
+            let floor_ms = if is_pinned { now_ms } else { 0 };
+            let newest = || page().map(|(key, _)| key.active_ms).fold(floor_ms, u64::max);
             let as_of_ms = self.after.map_or_else(newest, |after| after.as_of_ms);
             InboxCursor { as_of_ms, active_ms, conversation, is_pinned }
         };
-        let next = shown().next_back().filter(|_| self.lines.len() > self.limit).map(place);
-        (shown().map(line).collect(), next)
+        let next = page().next_back().filter(|_| self.entries.len() > self.limit).map(to_cursor);
+        (page().map(item).collect(), next)
     }
 }
 
@@ -198,7 +204,7 @@ enum SortPosition {
     Unknown,
     /// The conversation is on an earlier page, or on no page because the user joined after the
     /// snapshot.
-    Elsewhere,
+    OffPage,
 }
 
 #[cfg(test)]

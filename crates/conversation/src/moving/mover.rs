@@ -5,10 +5,10 @@
 //! stays before the first unfinished move, so a later owner of the shard resumes where this one
 //! stopped (M2).
 //!
-//! The driver calls [`Mover::take`] with each committed frame in slot order, as long as
+//! The driver calls [`Mover::on_frame`] with each committed frame in slot order, as long as
 //! [`Mover::has_room`] is true. It reports how far the shard is readable elsewhere with
-//! [`Mover::reach`], and resends each of the [`Mover::offers`] for as long as it is listed. It
-//! calls [`Mover::arrived`] and [`Mover::transfer_accepted`] according to the destination's
+//! [`Mover::set_readable`], and resends each of the [`Mover::offers`] for as long as it is listed. It
+//! calls [`Mover::on_arrived`] and [`Mover::transfer_accepted`] according to the destination's
 //! responses, and periodically stores [`Mover::cursor`].
 
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ pub const MOVES_OPEN_MAX: usize = 256;
 pub struct Offer {
     pub conversation: ConversationId,
     /// The conversation's generation after the move.
-    pub n: u64,
+    pub generation: u64,
     /// The `ver` of the conversation's last change in the source shard.
     pub ver: u64,
     pub from: ShardId,
@@ -36,7 +36,7 @@ pub struct Offer {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Open {
+struct PendingMove {
     offer: Offer,
     at: Slot,
     /// The cursor position before the frame that started the move.
@@ -51,15 +51,20 @@ pub struct Mover {
     shard: ShardId,
     next: Position,
     /// Unfinished moves, ordered by `before`.
-    open: VecDeque<Open>,
-    reached: Slot,
+    pending: VecDeque<PendingMove>,
+    readable_until: Slot,
 }
 
 impl Mover {
     /// Creates a mover that starts at the cursor stored by the shard's previous driver.
     #[must_use]
     pub fn new(shard: ShardId, cursor: Option<Position>) -> Self {
-        Self { shard, next: cursor.unwrap_or_default(), open: VecDeque::new(), reached: Slot(0) }
+        Self {
+            shard,
+            next: cursor.unwrap_or_default(),
+            pending: VecDeque::new(),
+            readable_until: Slot(0),
+        }
     }
 
     #[must_use]
@@ -69,17 +74,17 @@ impl Mover {
 
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.open.len() < MOVES_OPEN_MAX
+        self.pending.len() < MOVES_OPEN_MAX
     }
 
     /// Processes the **committed** frame at [`Mover::next_slot`], and ignores frames at other
     /// slots. An uncommitted frame could be voided, which would leave the conversation in two
     /// shards.
-    pub fn take(&mut self, frame: &LogFrame) {
+    pub fn on_frame(&mut self, frame: &LogFrame) {
         if frame.slot != self.next.slot {
             return;
         }
-        self.take_rebuilt(frame);
+        self.on_rebuilt_frame(frame);
         self.skip_to(Position { slot: frame.slot.next(), ..frame.at() });
     }
 
@@ -89,18 +94,18 @@ impl Mover {
     /// Rebuilt frames may come in any order. Call [`Mover::skip_to`] after the last one. They may
     /// include a move that finished long ago; it is offered again, and the destination responds
     /// that it has already accepted it.
-    pub fn take_rebuilt(&mut self, frame: &LogFrame) {
+    pub fn on_rebuilt_frame(&mut self, frame: &LogFrame) {
         for change in &frame.changes {
             let Event::MovedOut(out) = &change.event else { continue };
             let (conversation, ver) = (change.conversation, change.ver);
             let offer = Offer {
                 conversation,
-                n: out.to.generation,
+                generation: out.to.generation,
                 ver,
                 from: self.shard,
                 to: out.to.shard,
             };
-            self.open.push_back(Open {
+            self.pending.push_back(PendingMove {
                 offer,
                 at: frame.slot,
                 before: self.next,
@@ -117,32 +122,38 @@ impl Mover {
     /// Records that the log and projections before `slot` are readable by every possible owner of a
     /// shard with this zone and durability (M3, M5). For multi-region durability, this means that
     /// they are projected. For single-region durability, they must be projected in every region.
-    pub fn reach(&mut self, slot: Slot) {
-        self.reached = self.reached.max(slot);
+    pub fn set_readable(&mut self, slot: Slot) {
+        self.readable_until = self.readable_until.max(slot);
     }
 
     /// Returns the offers that are ready to be sent.
     pub fn offers(&self) -> impl Iterator<Item = Offer> + '_ {
-        self.open.iter().filter(|open| open.at < self.reached).map(|open| open.offer)
+        self.pending
+            .iter()
+            .filter(|pending| pending.at < self.readable_until)
+            .map(|pending| pending.offer)
     }
 
     #[must_use]
-    pub fn open(&self) -> usize {
-        self.open.len()
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
     }
 
     /// Records that the destination has accepted a transfer. Losing a region could still undo that,
     /// so the offer is still repeated.
-    pub fn arrived(&mut self, conversation: ConversationId, n: u64) {
-        let offered =
-            |open: &&mut Open| (open.offer.conversation, open.offer.n) == (conversation, n);
-        self.open.iter_mut().filter(offered).for_each(|open| open.has_arrived = true);
+    pub fn on_arrived(&mut self, conversation: ConversationId, generation: u64) {
+        let is_match = |pending: &&mut PendingMove| {
+            (pending.offer.conversation, pending.offer.generation) == (conversation, generation)
+        };
+        self.pending.iter_mut().filter(is_match).for_each(|pending| pending.has_arrived = true);
     }
 
     /// Finishes a move: the destination has accepted the transfer, and every region that may serve
     /// the destination shard has replicated it.
-    pub fn transfer_accepted(&mut self, conversation: ConversationId, n: u64) {
-        self.open.retain(|open| (open.offer.conversation, open.offer.n) != (conversation, n));
+    pub fn transfer_accepted(&mut self, conversation: ConversationId, generation: u64) {
+        self.pending.retain(|pending| {
+            (pending.offer.conversation, pending.offer.generation) != (conversation, generation)
+        });
     }
 
     /// Returns whether clients may be redirected to a conversation's new shard, which requires that
@@ -154,14 +165,14 @@ impl Mover {
     pub fn may_redirect(&self, conversation: &ConversationId, before: Slot) -> bool {
         self.next.slot >= before
             && self
-                .open
+                .pending
                 .iter()
-                .all(|open| open.has_arrived || open.offer.conversation != *conversation)
+                .all(|pending| pending.has_arrived || pending.offer.conversation != *conversation)
     }
 
     /// Returns the cursor to store. Every move before it is finished.
     #[must_use]
     pub fn cursor(&self) -> Position {
-        self.open.front().map_or(self.next, |open| open.before)
+        self.pending.front().map_or(self.next, |pending| pending.before)
     }
 }

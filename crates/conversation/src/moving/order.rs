@@ -7,11 +7,11 @@ use wire::{Durability, ShardId};
 
 /// The state of one move command.
 #[derive(Clone, Copy, Debug)]
-pub struct MoveOrder {
+pub struct MoveCommand {
     to: ShardId,
     known: Home,
     /// The destination of the move in progress, which this command or another one started.
-    begun: Option<Home>,
+    started: Option<Home>,
 }
 
 /// The next request to send: to the owner of `shard`, to move the conversation to `to`.
@@ -29,7 +29,7 @@ pub struct MoveRequest {
 
 /// The shard owner's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MoveAnswer {
+pub enum MoveResponse {
     /// The conversation is in another shard.
     Moved(Home),
     /// The conversation is moving to this home, or is already there.
@@ -46,11 +46,11 @@ pub enum MoveProgress {
     Inconsistent,
 }
 
-impl MoveOrder {
-    /// Creates a command to move a conversation that was created in shard `born` to shard `to`.
+impl MoveCommand {
+    /// Creates a command to move a conversation that was created in shard `origin` to shard `to`.
     #[must_use]
-    pub fn new(born: ShardId, to: ShardId) -> Self {
-        Self { to, known: Home { generation: 0, shard: born }, begun: None }
+    pub fn new(origin: ShardId, to: ShardId) -> Self {
+        Self { to, known: Home { generation: 0, shard: origin }, started: None }
     }
 
     #[must_use]
@@ -58,29 +58,30 @@ impl MoveOrder {
         let shard = self.known.shard;
         // Once the move has started, only poll for its completion. Repeating the command while
         // another command moves the conversation elsewhere would send it back and forth.
-        let is_begun = self.begun.is_some();
+        let is_started = self.started.is_some();
         MoveRequest {
             shard,
-            to: if is_begun { shard } else { self.to },
-            needs_replicas: !is_begun
+            to: if is_started { shard } else { self.to },
+            needs_replicas: !is_started
                 && shard != self.to
                 && self.to.durability == Durability::Region,
         }
     }
 
-    pub fn on(&mut self, answer: MoveAnswer) -> MoveProgress {
-        let found = match answer {
-            MoveAnswer::Moving(home) if home.shard == self.known.shard => {
-                return MoveProgress::Arrived(self.begun.unwrap_or(home));
+    pub fn on_response(&mut self, response: MoveResponse) -> MoveProgress {
+        let found = match response {
+            MoveResponse::Moving(home) if home.shard == self.known.shard => {
+                return MoveProgress::Arrived(self.started.unwrap_or(home));
             }
-            MoveAnswer::Moving(home) => {
-                self.begun = Some(home);
+            MoveResponse::Moving(home) => {
+                self.started = Some(home);
                 return MoveProgress::Retry;
             }
-            MoveAnswer::Moved(home) => home,
+            MoveResponse::Moved(home) => home,
         };
-        if let Some(begun) = self.begun.filter(|begun| begun.generation <= found.generation) {
-            return MoveProgress::Arrived(begun);
+        if let Some(started) = self.started.filter(|started| started.generation <= found.generation)
+        {
+            return MoveProgress::Arrived(started);
         }
         if found.generation <= self.known.generation {
             return MoveProgress::Inconsistent;
@@ -106,37 +107,40 @@ mod tests {
 
     #[test]
     fn a_move_is_requested_once_and_then_polled_until_it_completes() {
-        let mut order = MoveOrder::new(shard(1), shard(2));
+        let mut command = MoveCommand::new(shard(1), shard(2));
         let first = MoveRequest { shard: shard(1), to: shard(2), needs_replicas: true };
-        assert_eq!(order.next(), first);
-        assert_eq!(order.on(MoveAnswer::Moving(home(1, 2))), MoveProgress::Retry);
+        assert_eq!(command.next(), first);
+        assert_eq!(command.on_response(MoveResponse::Moving(home(1, 2))), MoveProgress::Retry);
         let after = MoveRequest { shard: shard(1), to: shard(1), needs_replicas: false };
-        assert_eq!(order.next(), after);
+        assert_eq!(command.next(), after);
         let arrived = MoveProgress::Arrived(home(1, 2));
-        assert_eq!(order.on(MoveAnswer::Moved(home(1, 2))), arrived);
+        assert_eq!(command.on_response(MoveResponse::Moved(home(1, 2))), arrived);
     }
 
     #[test]
     fn a_redirect_for_a_previously_moved_conversation_is_followed() {
-        let mut order = MoveOrder::new(shard(1), shard(3));
-        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::Retry);
-        assert_eq!(order.next().shard, shard(2));
-        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::Inconsistent);
+        let mut command = MoveCommand::new(shard(1), shard(3));
+        assert_eq!(command.on_response(MoveResponse::Moved(home(4, 2))), MoveProgress::Retry);
+        assert_eq!(command.next().shard, shard(2));
+        assert_eq!(
+            command.on_response(MoveResponse::Moved(home(4, 2))),
+            MoveProgress::Inconsistent
+        );
     }
 
     #[test]
     fn a_conversation_already_at_the_destination_does_not_move() {
-        let mut order = MoveOrder::new(shard(1), shard(1));
-        assert!(!order.next().needs_replicas);
-        let there = MoveProgress::Arrived(home(0, 1));
-        assert_eq!(order.on(MoveAnswer::Moving(home(0, 1))), there);
+        let mut command = MoveCommand::new(shard(1), shard(1));
+        assert!(!command.next().needs_replicas);
+        let arrived = MoveProgress::Arrived(home(0, 1));
+        assert_eq!(command.on_response(MoveResponse::Moving(home(0, 1))), arrived);
     }
 
     #[test]
     fn a_move_completes_even_if_another_command_moves_the_conversation_again() {
-        let mut order = MoveOrder::new(shard(1), shard(2));
-        order.on(MoveAnswer::Moving(home(1, 2)));
+        let mut command = MoveCommand::new(shard(1), shard(2));
+        command.on_response(MoveResponse::Moving(home(1, 2)));
         let arrived = MoveProgress::Arrived(home(1, 2));
-        assert_eq!(order.on(MoveAnswer::Moved(home(2, 3))), arrived);
+        assert_eq!(command.on_response(MoveResponse::Moved(home(2, 3))), arrived);
     }
 }

@@ -16,7 +16,7 @@ const ARRIVALS_MAX: usize = 4_096;
 /// The action to take for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirect {
-    /// The request waits until [`Redirects::look_again`] returns its conversation.
+    /// The request waits until [`Redirects::recheck`] returns its conversation.
     Wait,
     /// The request waits until the conversation is reloaded. If `begin` is true, the caller must
     /// start the reload.
@@ -41,57 +41,57 @@ pub struct Redirects {
 }
 
 impl Redirects {
-    /// Handles a request at shard `here` for a conversation whose home is `elsewhere`.
-    /// `may_redirect` is true if the move has finished. `is_confirmed` is true if losing a region
-    /// can no longer undo the move.
+    /// Handles a request at shard `shard` for a conversation whose home is `home`.
+    /// `may_redirect` is true if the move has finished. `is_location_confirmed` is true if losing a
+    /// region can no longer undo the move.
     pub fn on_request(
         &mut self,
         id: ConversationId,
-        here: ShardId,
-        elsewhere: Home,
+        shard: ShardId,
+        home: Home,
         may_redirect: bool,
         is_confirmed: bool,
     ) -> Redirect {
         // The conversation is moving to this shard, or is not known to have arrived in the other
         // one.
-        if elsewhere.shard == here || !may_redirect {
+        if home.shard == shard || !may_redirect {
             self.waiting.insert(id);
             return Redirect::Wait;
         }
         if !is_confirmed {
             return Redirect::Reload { begin: self.unconfirmed.insert(id) };
         }
-        Redirect::To(elsewhere)
+        Redirect::To(home)
     }
 
     /// Records that reloading a conversation has finished or failed.
-    pub fn reloaded(&mut self, id: &ConversationId) {
+    pub fn on_reloaded(&mut self, id: &ConversationId) {
         self.unconfirmed.remove(id);
     }
 
     /// Records that `MovedOut` was committed before slot `before`.
-    pub fn departed(&mut self, id: ConversationId, to: Home, before: Slot) {
+    pub fn on_departed(&mut self, id: ConversationId, to: Home, before: Slot) {
         self.departing.insert(id, (to, before));
     }
 
     /// Re-evaluates the pending moves after a possible arrival. Returns the conversations whose
     /// watchers must now be redirected, and those whose waiting requests must be retried.
-    pub fn look_again(
+    pub fn recheck(
         &mut self,
         may_redirect: impl Fn(&ConversationId, Slot) -> bool,
     ) -> (Vec<(ConversationId, Home)>, BTreeSet<ConversationId>) {
         let mut arrived = Vec::new();
         self.departing.retain(|id, (to, before)| {
-            let waits = !may_redirect(id, *before);
-            if !waits {
+            let is_pending = !may_redirect(id, *before);
+            if !is_pending {
                 arrived.push((*id, *to));
             }
-            waits
+            is_pending
         });
         (arrived, std::mem::take(&mut self.waiting))
     }
 
-    /// Returns whether the arrival of move `n` is replicated in every region.
+    /// Returns whether the arrival of move `generation` is replicated in every region.
     ///
     /// `before` is the slot that replication must reach. The value from the first call is kept, so
     /// that retries do not raise the target. `reached` returns whether the replication watermark
@@ -99,14 +99,14 @@ impl Redirects {
     pub fn is_replicated(
         &mut self,
         id: ConversationId,
-        n: u64,
+        generation: u64,
         before: Slot,
         reached: impl FnOnce(Slot) -> bool,
     ) -> bool {
-        let before = *self.arrivals.entry((id, n)).or_insert(before);
+        let before = *self.arrivals.entry((id, generation)).or_insert(before);
         let is_replicated = reached(before);
         if is_replicated || self.arrivals.len() > ARRIVALS_MAX {
-            self.arrivals.remove(&(id, n));
+            self.arrivals.remove(&(id, generation));
         }
         is_replicated
     }
@@ -135,30 +135,30 @@ mod tests {
         let mut redirects = Redirects::default();
         assert_eq!(redirects.on_request(id(), shard(1), to(2), false, true), Redirect::Wait);
         assert_eq!(redirects.on_request(id(), shard(1), to(1), true, true), Redirect::Wait);
-        let (_, waiting) = redirects.look_again(|_, _| false);
+        let (_, waiting) = redirects.recheck(|_, _| false);
         assert_eq!(waiting, BTreeSet::from([id()]));
-        assert!(redirects.look_again(|_, _| true).1.is_empty());
+        assert!(redirects.recheck(|_, _| true).1.is_empty());
         assert_eq!(redirects.on_request(id(), shard(1), to(2), true, true), Redirect::To(to(2)));
     }
 
     #[test]
     fn an_unconfirmed_location_has_one_reload_at_a_time() {
         let mut redirects = Redirects::default();
-        let ask =
+        let request =
             |redirects: &mut Redirects| redirects.on_request(id(), shard(1), to(2), true, false);
-        assert_eq!(ask(&mut redirects), Redirect::Reload { begin: true });
-        assert_eq!(ask(&mut redirects), Redirect::Reload { begin: false });
-        redirects.reloaded(&id());
-        assert_eq!(ask(&mut redirects), Redirect::Reload { begin: true });
+        assert_eq!(request(&mut redirects), Redirect::Reload { begin: true });
+        assert_eq!(request(&mut redirects), Redirect::Reload { begin: false });
+        redirects.on_reloaded(&id());
+        assert_eq!(request(&mut redirects), Redirect::Reload { begin: true });
     }
 
     #[test]
     fn watchers_are_notified_once_and_only_after_arrival() {
         let mut redirects = Redirects::default();
-        redirects.departed(id(), to(2), Slot(7));
-        assert!(redirects.look_again(|_, before| before < Slot(7)).0.is_empty());
-        assert_eq!(redirects.look_again(|_, before| before == Slot(7)).0, [(id(), to(2))]);
-        assert!(redirects.look_again(|_, _| true).0.is_empty());
+        redirects.on_departed(id(), to(2), Slot(7));
+        assert!(redirects.recheck(|_, before| before < Slot(7)).0.is_empty());
+        assert_eq!(redirects.recheck(|_, before| before == Slot(7)).0, [(id(), to(2))]);
+        assert!(redirects.recheck(|_, _| true).0.is_empty());
     }
 
     #[test]
@@ -166,6 +166,9 @@ mod tests {
         let mut redirects = Redirects::default();
         assert!(!redirects.is_replicated(id(), 1, Slot(5), |slot| slot <= Slot(4)));
         assert!(redirects.is_replicated(id(), 1, Slot(9), |slot| slot <= Slot(5)));
-        assert!(!redirects.is_replicated(id(), 1, Slot(9), |slot| slot <= Slot(5)), "forgotten");
+        assert!(
+            !redirects.is_replicated(id(), 1, Slot(9), |slot| slot <= Slot(5)),
+            "the stored target is dropped once reached"
+        );
     }
 }

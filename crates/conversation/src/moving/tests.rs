@@ -8,54 +8,60 @@ fn shard(n: u16, durability: Durability) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(1 + n), durability, n }
 }
 
-fn starts(of: &[(u64, u64)]) -> Starts {
-    of.iter().map(|&(epoch, slot)| (Epoch(epoch), Slot(slot))).collect()
+fn starts(pairs: &[(u64, u64)]) -> Starts {
+    pairs.iter().map(|&(epoch, slot)| (Epoch(epoch), Slot(slot))).collect()
 }
 
-fn seen(visible: u64, epoch: u64, slot: u64) -> DedupeEntry {
+fn entry(visible: u64, epoch: u64, slot: u64) -> DedupeEntry {
     let at = Position { epoch: Epoch(epoch), slot: Slot(slot) };
     DedupeEntry { seq: 1, epoch: Epoch(visible), ts_ms: NOW, fingerprint: 1, at, ver: 2 }
 }
 
 /// Returns the location of a conversation that moved from shard 0, in epoch 3, to shard 1.
-fn moved(durability: Durability, of: &Starts) -> Location {
-    let born = Location::born_in(shard(0, durability));
-    let moment = DecisionContext {
+fn moved(durability: Durability, epoch_starts: &Starts) -> Location {
+    let initial = Location::initial(shard(0, durability));
+    let context = DecisionContext {
         now_ms: NOW,
         shard: shard(0, durability),
         epoch: Epoch(3),
-        starts: of,
+        starts: epoch_starts,
         edit_window_ms: None,
     };
-    let out = born.leave(moment, Epoch(3), shard(1, durability), 9).unwrap();
+    let out = initial.move_out(context, Epoch(3), shard(1, durability), 9).unwrap();
     Location { placement: out.to, arrived: true, epoch_base: Epoch(3), tenures: out.tenures }
 }
 
 #[test]
 fn only_the_current_shard_serves_a_conversation_and_none_during_a_move() {
     let (from, to) = (shard(0, Durability::Region), shard(1, Durability::Region));
-    let here = moved(Durability::Region, &starts(&[(3, 0)]));
-    assert!(here.serves(to) && !here.serves(from));
-    let on_its_way = Location { arrived: false, ..here };
-    assert!(!on_its_way.serves(to) && !on_its_way.serves(from));
+    let location = moved(Durability::Region, &starts(&[(3, 0)]));
+    assert!(location.serves(to) && !location.serves(from));
+    let in_transit = Location { arrived: false, ..location };
+    assert!(!in_transit.serves(to) && !in_transit.serves(from));
 }
 
 #[test]
 fn the_client_visible_epoch_continues_from_the_previous_shard() {
-    let here = moved(Durability::MultiRegion, &starts(&[(3, 0)]));
-    assert_eq!([1, 2].map(|epoch| here.visible(Epoch(epoch))), [Epoch(4), Epoch(5)]);
+    let location = moved(Durability::MultiRegion, &starts(&[(3, 0)]));
+    assert_eq!([1, 2].map(|epoch| location.visible_epoch(Epoch(epoch))), [Epoch(4), Epoch(5)]);
 }
 
 #[test]
 fn a_send_from_an_earlier_shard_is_validated_by_that_shards_starts() {
     // In shard 0, epoch 1 lost slot 4 to epoch 3. Shard 1 has no record of that.
-    let here = moved(Durability::Region, &starts(&[(1, 0), (3, 4)]));
-    let there = starts(&[(1, 0), (2, 7)]);
-    assert!(here.counts(&seen(1, 1, 3), &there));
-    assert!(!here.counts(&seen(1, 1, 4), &there), "void in the shard that sequenced it");
-    assert!(here.counts(&seen(3, 3, 4), &there));
-    assert!(here.counts(&seen(4, 1, 4), &there), "the same position is valid in the current shard");
-    assert!(!here.counts(&seen(4, 1, 7), &there), "void in the current shard");
+    let location = moved(Durability::Region, &starts(&[(1, 0), (3, 4)]));
+    let dest_starts = starts(&[(1, 0), (2, 7)]);
+    assert!(location.is_entry_valid(&entry(1, 1, 3), &dest_starts));
+    assert!(
+        !location.is_entry_valid(&entry(1, 1, 4), &dest_starts),
+        "void in the shard that sequenced it"
+    );
+    assert!(location.is_entry_valid(&entry(3, 3, 4), &dest_starts));
+    assert!(
+        location.is_entry_valid(&entry(4, 1, 4), &dest_starts),
+        "the same position is valid in the current shard"
+    );
+    assert!(!location.is_entry_valid(&entry(4, 1, 7), &dest_starts), "void in the current shard");
 }
 
 #[test]
@@ -63,10 +69,10 @@ fn a_row_is_validated_by_the_starts_of_the_shard_that_wrote_it() {
     let stamp = |epoch, slot| Position { epoch: Epoch(epoch), slot: Slot(slot) };
     // In shard 0, epoch 1 lost slot 4 to epoch 3. In shard 1, epoch 1 (client-visible epoch 4) lost
     // slot 7.
-    let (left, there) = (starts(&[(1, 0), (3, 4)]), starts(&[(1, 0), (2, 7)]));
-    let here = moved(Durability::Region, &left);
-    assert_eq!(here.judge(), shard(1, Durability::Region));
-    for (row, counts) in [
+    let (source_starts, dest_starts) = (starts(&[(1, 0), (3, 4)]), starts(&[(1, 0), (2, 7)]));
+    let location = moved(Durability::Region, &source_starts);
+    assert_eq!(location.validating_shard(), shard(1, Durability::Region));
+    for (row, is_valid) in [
         ((1, 3), true),
         ((1, 4), false),
         ((3, 4), true),
@@ -74,79 +80,91 @@ fn a_row_is_validated_by_the_starts_of_the_shard_that_wrote_it() {
         ((4, 7), false),
         ((5, 7), true),
     ] {
-        assert_eq!(here.row_counts(stamp(row.0, row.1), &there), Some(counts), "{row:?}");
+        assert_eq!(
+            location.is_row_valid(stamp(row.0, row.1), &dest_starts),
+            Some(is_valid),
+            "{row:?}"
+        );
     }
     // A move in progress may still be undone, so the source shard's current starts apply.
-    let on_its_way = Location { arrived: false, ..here.clone() };
-    assert_eq!(on_its_way.judge(), shard(0, Durability::Region));
-    assert_eq!(on_its_way.row_counts(stamp(3, 9), &left), Some(true));
-    assert_eq!(on_its_way.row_counts(stamp(3, 9), &starts(&[(1, 0), (3, 4), (5, 9)])), Some(false));
-    assert!(here.is_certain() && !on_its_way.is_certain());
-    let forgotten =
-        Location { tenures: vec![Tenure { after: Epoch(2), ..here.tenures[0].clone() }], ..here };
-    assert_eq!(forgotten.row_counts(stamp(2, 1), &there), None);
+    let in_transit = Location { arrived: false, ..location.clone() };
+    assert_eq!(in_transit.validating_shard(), shard(0, Durability::Region));
+    assert_eq!(in_transit.is_row_valid(stamp(3, 9), &source_starts), Some(true));
+    assert_eq!(
+        in_transit.is_row_valid(stamp(3, 9), &starts(&[(1, 0), (3, 4), (5, 9)])),
+        Some(false)
+    );
+    assert!(location.is_confirmed() && !in_transit.is_confirmed());
+    let expired = Location {
+        tenures: vec![Tenure { after: Epoch(2), ..location.tenures[0].clone() }],
+        ..location
+    };
+    assert_eq!(expired.is_row_valid(stamp(2, 1), &dest_starts), None);
 }
 
 #[test]
 fn a_multi_region_conversation_carries_no_epoch_starts() {
-    let here = moved(Durability::MultiRegion, &starts(&[(1, 0), (3, 4)]));
-    assert!(here.tenures.is_empty());
-    assert!(here.counts(&seen(1, 1, 9), &starts(&[(1, 0)])));
+    let location = moved(Durability::MultiRegion, &starts(&[(1, 0), (3, 4)]));
+    assert!(location.tenures.is_empty());
+    assert!(location.is_entry_valid(&entry(1, 1, 9), &starts(&[(1, 0)])));
 }
 
 #[test]
 fn carried_tenures_are_bounded_and_expire() {
-    let mut here = moved(Durability::Region, &starts(&[(3, 0)]));
-    let leave = |here: &Location, now_ms, of: &Starts| {
-        let moment = DecisionContext {
+    let mut location = moved(Durability::Region, &starts(&[(3, 0)]));
+    let leave = |location: &Location, now_ms, epoch_starts: &Starts| {
+        let context = DecisionContext {
             now_ms,
-            shard: here.placement.shard,
+            shard: location.placement.shard,
             epoch: Epoch(1),
-            starts: of,
+            starts: epoch_starts,
             edit_window_ms: None,
         };
-        let to = shard(2 + here.placement.generation as u16, Durability::Region);
-        here.leave(moment, here.visible(Epoch(1)), to, 9)
+        let to = shard(2 + location.placement.generation as u16, Durability::Region);
+        location.move_out(context, location.visible_epoch(Epoch(1)), to, 9)
     };
     let short = starts(&[(1, 0)]);
-    while here.tenures.len() < TENURES_MAX {
-        let out = leave(&here, NOW, &short).unwrap();
-        here = Location { placement: out.to, tenures: out.tenures, ..here };
+    while location.tenures.len() < TENURES_MAX {
+        let out = leave(&location, NOW, &short).unwrap();
+        location = Location { placement: out.to, tenures: out.tenures, ..location };
     }
-    let refusal = leave(&here, NOW, &short).unwrap_err();
+    let refusal = leave(&location, NOW, &short).unwrap_err();
     assert_eq!(
         (refusal.code, refusal.retry_after_ms),
         (ErrorCode::RateLimited, Some(DEDUPE_MS + 1))
     );
-    let out = leave(&here, NOW + DEDUPE_MS + 1, &short).unwrap();
+    let out = leave(&location, NOW + DEDUPE_MS + 1, &short).unwrap();
     assert_eq!(
         out.tenures.len(),
         TENURES_MAX,
         "the first tenure has left the deduplication window"
     );
-    assert_eq!(out.tenures[0].after, here.tenures[1].after);
+    assert_eq!(out.tenures[0].after, location.tenures[1].after);
     let long: Starts = (0..=STARTS_MAX as u64).map(|n| (Epoch(n + 1), Slot(n))).collect();
-    here.tenures.clear();
-    assert_eq!(leave(&here, NOW, &long).unwrap_err().code, ErrorCode::BadRequest);
+    location.tenures.clear();
+    assert_eq!(leave(&location, NOW, &long).unwrap_err().code, ErrorCode::BadRequest);
 }
 
 #[test]
 fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
-    let here = Location::born_in(shard(0, Durability::MultiRegion));
-    let of = starts(&[(1, 0)]);
-    let moment = DecisionContext {
+    let location = Location::initial(shard(0, Durability::MultiRegion));
+    let epoch_starts = starts(&[(1, 0)]);
+    let context = DecisionContext {
         now_ms: NOW,
-        shard: here.placement.shard,
+        shard: location.placement.shard,
         epoch: Epoch(1),
-        starts: &of,
+        starts: &epoch_starts,
         edit_window_ms: None,
     };
     let to = shard(1, Durability::MultiRegion);
     for to in [shard(1, Durability::Region), ShardId { zone: ZoneId(2), ..to }] {
-        assert_eq!(here.leave(moment, Epoch(1), to, 0).unwrap_err().code, ErrorCode::BadRequest);
+        assert_eq!(
+            location.move_out(context, Epoch(1), to, 0).unwrap_err().code,
+            ErrorCode::BadRequest
+        );
     }
-    assert!(here.leave(moment, Epoch(EPOCH_TO_MOVE_MAX.0 + 1), to, 0).is_err());
-    assert!(here.leave(moment, EPOCH_TO_MOVE_MAX, to, 0).is_ok());
+    assert!(location.move_out(context, Epoch(EPOCH_TO_MOVE_MAX.0 + 1), to, 0).is_err());
+    assert!(location.move_out(context, EPOCH_TO_MOVE_MAX, to, 0).is_ok());
 }
 
 #[test]
@@ -167,8 +185,8 @@ mod the_mover {
     use crate::log::LogFrame;
     use crate::moving::mover::MOVES_OPEN_MAX;
 
-    fn frame(slot: u64, leaves: &[u8]) -> LogFrame {
-        let changes = leaves.iter().map(|&unique| {
+    fn frame(slot: u64, departing: &[u8]) -> LogFrame {
+        let changes = departing.iter().map(|&unique| {
             let to = Home { generation: 1, shard: shard(1, Durability::MultiRegion) };
             let event = Event::MovedOut(MovedOut { to, head_seq: 4, tenures: vec![] });
             Change { conversation: id(unique), ver: 5, epoch: Epoch(2), ts_ms: NOW, event }
@@ -194,12 +212,12 @@ mod the_mover {
     #[test]
     fn a_move_is_offered_from_when_it_is_readable_until_it_finishes() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
-        mover.take(&frame(0, &[]));
-        mover.take(&frame(1, &[7]));
+        mover.on_frame(&frame(0, &[]));
+        mover.on_frame(&frame(1, &[7]));
         assert!(offered(&mover).is_empty());
-        mover.reach(Slot(1));
+        mover.set_readable(Slot(1));
         assert!(offered(&mover).is_empty(), "the frame with the move is not readable yet");
-        mover.reach(Slot(2));
+        mover.set_readable(Slot(2));
         assert_eq!((offered(&mover), offered(&mover)), (vec![id(7)], vec![id(7)]));
         mover.transfer_accepted(id(7), 2);
         assert_eq!(offered(&mover).len(), 1, "a different move was accepted");
@@ -210,17 +228,17 @@ mod the_mover {
     #[test]
     fn the_cursor_stays_before_the_first_unfinished_move() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
-        mover.take(&frame(0, &[]));
-        mover.take(&frame(1, &[7]));
-        mover.take(&frame(2, &[8]));
+        mover.on_frame(&frame(0, &[]));
+        mover.on_frame(&frame(1, &[7]));
+        mover.on_frame(&frame(2, &[8]));
         mover.transfer_accepted(id(8), 1);
         let cursor = mover.cursor();
         assert_eq!(cursor, Position { epoch: Epoch(2), slot: Slot(1) });
         let mut later = Mover::new(shard(0, Durability::MultiRegion), Some(cursor));
-        later.take(&frame(2, &[8]));
+        later.on_frame(&frame(2, &[8]));
         assert_eq!(later.next_slot(), Slot(1), "a frame at any other slot is ignored");
-        later.take(&frame(1, &[7]));
-        later.reach(Slot(3));
+        later.on_frame(&frame(1, &[7]));
+        later.set_readable(Slot(3));
         assert_eq!(offered(&later), [id(7)]);
         mover.transfer_accepted(id(7), 1);
         assert_eq!(mover.cursor().slot, Slot(3));
@@ -233,12 +251,12 @@ mod the_mover {
             !mover.may_redirect(&id(7), Slot(1)),
             "the frame with the move has not been processed"
         );
-        mover.take(&frame(0, &[7]));
+        mover.on_frame(&frame(0, &[7]));
         assert!(!mover.may_redirect(&id(7), Slot(1)));
         assert!(mover.may_redirect(&id(8), Slot(1)));
-        mover.arrived(id(7), 1);
+        mover.on_arrived(id(7), 1);
         assert!(mover.may_redirect(&id(7), Slot(1)));
-        mover.reach(Slot(1));
+        mover.set_readable(Slot(1));
         assert_eq!(offered(&mover), [id(7)], "losing a region could still undo the arrival");
         mover.transfer_accepted(id(7), 1);
         assert!(mover.may_redirect(&id(7), Slot(1)) && offered(&mover).is_empty());
@@ -249,7 +267,7 @@ mod the_mover {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
         for slot in 0..MOVES_OPEN_MAX as u64 {
             assert!(mover.has_room());
-            mover.take(&frame(slot, &[slot as u8]));
+            mover.on_frame(&frame(slot, &[slot as u8]));
         }
         assert!(!mover.has_room());
     }

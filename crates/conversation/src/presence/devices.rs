@@ -59,15 +59,15 @@ impl User {
 
 impl Devices {
     /// Records the start of a session.
-    pub fn come(&mut self, user: &TenantUser, session: u64, now_ms: u64) {
-        self.change(user, now_ms + ARRIVAL_DELAY_MS, 0, |known| {
-            known.sessions.push((session, Presence::Online));
+    pub fn connect(&mut self, user: &TenantUser, session: u64, now_ms: u64) {
+        self.update(user, now_ms + ARRIVAL_DELAY_MS, 0, |entry| {
+            entry.sessions.push((session, Presence::Online));
         });
     }
 
     /// Returns whether the user has a session at this edge, or had one very recently.
     #[must_use]
-    pub fn has(&self, user: &TenantUser) -> bool {
+    pub fn contains(&self, user: &TenantUser) -> bool {
         self.users.contains_key(user)
     }
 
@@ -87,13 +87,14 @@ impl Devices {
     }
 
     /// Updates a user's privacy settings. The user does not need to have a session at this edge.
-    pub fn allow(&mut self, user: &TenantUser, privacy: Arc<Privacy>, now_ms: u64) {
-        let is_coming = |known: &User| known.reported.is_offline() && !known.sessions.is_empty();
+    pub fn set_privacy(&mut self, user: &TenantUser, privacy: Arc<Privacy>, now_ms: u64) {
+        let is_connecting =
+            |entry: &User| entry.reported.is_offline() && !entry.sessions.is_empty();
         let wait_ms =
-            if self.users.get(user).is_some_and(is_coming) { ARRIVAL_DELAY_MS } else { 0 };
-        self.change(user, now_ms + wait_ms, 0, |known| {
-            if known.privacy.as_ref().is_none_or(|known| known.since < privacy.since) {
-                known.privacy = Some(privacy);
+            if self.users.get(user).is_some_and(is_connecting) { ARRIVAL_DELAY_MS } else { 0 };
+        self.update(user, now_ms + wait_ms, 0, |entry| {
+            if entry.privacy.as_ref().is_none_or(|entry| entry.since < privacy.since) {
+                entry.privacy = Some(privacy);
             }
         });
     }
@@ -106,9 +107,9 @@ impl Devices {
         presence: Presence,
         (now_ms, unix_ms): (u64, u64),
     ) {
-        self.change(user, now_ms, unix_ms, |user| {
-            for (_, known) in user.sessions.iter_mut().filter(|(known, _)| *known == session) {
-                *known = presence;
+        self.update(user, now_ms, unix_ms, |user| {
+            for (_, entry) in user.sessions.iter_mut().filter(|(entry, _)| *entry == session) {
+                *entry = presence;
             }
         });
     }
@@ -117,50 +118,50 @@ impl Devices {
     #[must_use]
     pub fn state(&self, user: &TenantUser, session: u64) -> Option<Presence> {
         let mut sessions = self.users.get(user)?.sessions.iter();
-        sessions.find(|(known, _)| *known == session).map(|(_, state)| *state)
+        sessions.find(|(id, _)| *id == session).map(|(_, state)| *state)
     }
 
     /// Hides a session until the next [`Devices::set`], because it resumes a session that may have
     /// been invisible. The user is published as offline only if that takes longer than
     /// [`DEPARTURE_DELAY_MS`].
-    pub fn hold(&mut self, user: &TenantUser, session: u64, now_ms: u64) {
-        let last_seen_ms = self.users.get(user).map_or(0, |known| known.last_seen_ms);
+    pub fn hide(&mut self, user: &TenantUser, session: u64, now_ms: u64) {
+        let last_seen_ms = self.users.get(user).map_or(0, |entry| entry.last_seen_ms);
         self.set(user, session, Presence::UNKNOWN, (now_ms + DEPARTURE_DELAY_MS, last_seen_ms));
     }
 
     /// Records the end of a session.
-    pub fn leave(&mut self, user: &TenantUser, session: u64, (now_ms, unix_ms): (u64, u64)) {
-        self.change(user, now_ms + DEPARTURE_DELAY_MS, unix_ms, |user| {
-            user.sessions.retain(|(known, _)| *known != session);
+    pub fn disconnect(&mut self, user: &TenantUser, session: u64, (now_ms, unix_ms): (u64, u64)) {
+        self.update(user, now_ms + DEPARTURE_DELAY_MS, unix_ms, |user| {
+            user.sessions.retain(|(id, _)| *id != session);
         });
     }
 
-    fn change(
+    fn update(
         &mut self,
         user: &TenantUser,
         due_ms: u64,
         unix_ms: u64,
         change: impl FnOnce(&mut User),
     ) {
-        let known = self.users.entry(user.clone()).or_default();
-        let was_seen = !known.presence().is_offline() && !known.reported.is_offline();
-        change(known);
-        let presence = known.presence();
-        if presence.is_offline() && was_seen {
-            known.last_seen_ms = unix_ms;
+        let entry = self.users.entry(user.clone()).or_default();
+        let was_visible = !entry.presence().is_offline() && !entry.reported.is_offline();
+        change(entry);
+        let presence = entry.presence();
+        if presence.is_offline() && was_visible {
+            entry.last_seen_ms = unix_ms;
         }
-        let old = known.due_ms.take();
+        let old = entry.due_ms.take();
         if let Some(old) = old {
             self.due.remove(&(old, user.clone()));
         }
         let is_reported =
-            presence == known.reported || presence.is_offline() && known.reported.is_offline();
-        if !is_reported || known.privacy_after(known.reported_since).is_some() {
-            let next_ms = known.reported_ms.map_or(0, |reported| reported + INTERVAL_MS);
+            presence == entry.reported || presence.is_offline() && entry.reported.is_offline();
+        if !is_reported || entry.privacy_after(entry.reported_since).is_some() {
+            let next_ms = entry.reported_ms.map_or(0, |reported| reported + INTERVAL_MS);
             let due_ms = due_ms.max(next_ms).min(old.unwrap_or(u64::MAX));
-            known.due_ms = Some(due_ms);
+            entry.due_ms = Some(due_ms);
             self.due.insert((due_ms, user.clone()));
-        } else if known.sessions.is_empty() {
+        } else if entry.sessions.is_empty() {
             self.users.remove(user);
         }
     }
@@ -176,14 +177,14 @@ impl Devices {
         let mut reported = Vec::new();
         while self.next_due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             let Some((_, user)) = self.due.pop_first() else { break };
-            let Some(known) = self.users.get_mut(&user) else { continue };
-            (known.reported, known.reported_ms, known.due_ms) =
-                (known.presence(), Some(now_ms), None);
-            let privacy = known.privacy_after(known.reported_since);
-            known.reported_since =
-                privacy.as_ref().map_or(known.reported_since, |privacy| privacy.since);
-            reported.push((user.clone(), known.reported, privacy));
-            if known.sessions.is_empty() {
+            let Some(entry) = self.users.get_mut(&user) else { continue };
+            (entry.reported, entry.reported_ms, entry.due_ms) =
+                (entry.presence(), Some(now_ms), None);
+            let privacy = entry.privacy_after(entry.reported_since);
+            entry.reported_since =
+                privacy.as_ref().map_or(entry.reported_since, |privacy| privacy.since);
+            reported.push((user.clone(), entry.reported, privacy));
+            if entry.sessions.is_empty() {
                 self.users.remove(&user);
             }
         }
@@ -192,9 +193,9 @@ impl Devices {
 
     /// Returns the last published state of every user who is not offline.
     pub fn reported(&self) -> impl Iterator<Item = PresenceUpdate> {
-        let reported = self.users.iter().filter(|(_, known)| !known.reported.is_offline());
-        reported.map(|(user, known)| {
-            (user.clone(), known.reported, known.privacy_after(StreamPosition::default()))
+        let reported = self.users.iter().filter(|(_, entry)| !entry.reported.is_offline());
+        reported.map(|(user, entry)| {
+            (user.clone(), entry.reported, entry.privacy_after(StreamPosition::default()))
         })
     }
 }
@@ -204,10 +205,10 @@ impl Devices {
 pub fn next_report_frame(unreported: &mut VecDeque<PresenceUpdate>, is_all: bool) -> ToPresenceHub {
     let (mut users, mut privacy, mut blocks) = (Vec::new(), Vec::new(), 0);
     while users.len() < PRESENCE_USERS_PER_FRAME && blocks <= PRESENCE_BLOCKS_PER_FRAME {
-        let Some((user, presence, allowed)) = unreported.pop_front() else { break };
-        if let Some(allowed) = allowed {
-            blocks += allowed.blocked.len();
-            privacy.push((users.len() as u32, (*allowed).clone()));
+        let Some((user, presence, settings)) = unreported.pop_front() else { break };
+        if let Some(settings) = settings {
+            blocks += settings.blocked.len();
+            privacy.push((users.len() as u32, (*settings).clone()));
         }
         users.push((user, presence));
     }
@@ -237,8 +238,8 @@ mod tests {
         /// Creates an edge with one session whose presence has been published.
         fn new() -> Self {
             let mut edge = Self(Devices::default());
-            edge.0.come(&ann(), 1, 0);
-            edge.0.allow(&ann(), Arc::default(), 0);
+            edge.0.connect(&ann(), 1, 0);
+            edge.0.set_privacy(&ann(), Arc::default(), 0);
             assert_eq!(edge.reported(ARRIVAL_DELAY_MS), Some(Presence::Online));
             edge
         }
@@ -251,15 +252,15 @@ mod tests {
             self.0.set(&ann(), session, presence, (now_ms, DAY + now_ms));
         }
 
-        fn leave(&mut self, session: u64, now_ms: u64) {
-            self.0.leave(&ann(), session, (now_ms, DAY + now_ms));
+        fn disconnect(&mut self, session: u64, now_ms: u64) {
+            self.0.disconnect(&ann(), session, (now_ms, DAY + now_ms));
         }
     }
 
     #[test]
     fn the_highest_device_presence_is_published_and_do_not_disturb_wins() {
         let mut edge = Edge::new();
-        edge.0.come(&ann(), 2, 5_000);
+        edge.0.connect(&ann(), 2, 5_000);
         for (at_ms, one, two, seen) in [
             (10_000, Presence::Away, Presence::Online, None),
             (20_000, Presence::Away, Presence::Away, Some(Presence::Away)),
@@ -276,11 +277,11 @@ mod tests {
     #[test]
     fn a_quick_reconnect_is_not_published_as_offline() {
         let mut edge = Edge::new();
-        edge.leave(1, 10_000);
+        edge.disconnect(1, 10_000);
         assert_eq!(edge.reported(10_000 + DEPARTURE_DELAY_MS - 1), None);
-        edge.0.come(&ann(), 2, 10_000 + DEPARTURE_DELAY_MS - 1);
+        edge.0.connect(&ann(), 2, 10_000 + DEPARTURE_DELAY_MS - 1);
         assert_eq!(edge.reported(60_000), None);
-        edge.leave(2, 60_000);
+        edge.disconnect(2, 60_000);
         assert_eq!(edge.0.next_due_ms(), Some(60_000 + DEPARTURE_DELAY_MS));
         assert_eq!(edge.reported(60_000 + DEPARTURE_DELAY_MS), Some(offline(DAY + 60_000)));
         assert!(edge.0.users.is_empty() && edge.0.due.is_empty());
@@ -289,11 +290,11 @@ mod tests {
     #[test]
     fn a_user_who_connects_invisibly_is_never_published() {
         let mut edge = Edge(Devices::default());
-        edge.0.come(&ann(), 1, 0);
-        edge.0.allow(&ann(), Arc::default(), 0);
+        edge.0.connect(&ann(), 1, 0);
+        edge.0.set_privacy(&ann(), Arc::default(), 0);
         edge.set(1, offline(0), ARRIVAL_DELAY_MS - 1);
         assert_eq!(edge.reported(60_000), None);
-        edge.leave(1, 60_000);
+        edge.disconnect(1, 60_000);
         assert_eq!(edge.reported(70_000), None);
         assert!(edge.0.users.is_empty());
     }
@@ -302,8 +303,8 @@ mod tests {
     fn the_settings_of_an_invisible_user_do_not_reveal_their_connection_time() {
         let mut edge = Edge(Devices::default());
         let since = StreamPosition { ver: 1, ..StreamPosition::default() };
-        edge.0.come(&ann(), 1, 0);
-        edge.0.allow(&ann(), Arc::new(Privacy { since, ..Privacy::default() }), 0);
+        edge.0.connect(&ann(), 1, 0);
+        edge.0.set_privacy(&ann(), Arc::new(Privacy { since, ..Privacy::default() }), 0);
         edge.set(1, offline(0), 10);
         assert_eq!(edge.reported(60_000), Some(Presence::UNKNOWN));
     }
@@ -315,21 +316,21 @@ mod tests {
             Arc::new(Privacy { since, hides_last_seen, ..Privacy::default() })
         };
         let mut edge = Edge(Devices::default());
-        edge.0.come(&ann(), 1, 0);
+        edge.0.connect(&ann(), 1, 0);
         edge.set(1, Presence::Dnd, 10);
         assert_eq!(edge.reported(10_000), None);
-        edge.0.allow(&ann(), privacy(5, true), 10_000);
+        edge.0.set_privacy(&ann(), privacy(5, true), 10_000);
         let reported = (ann(), Presence::Dnd, Some(privacy(5, true)));
         assert_eq!(edge.0.take_due(20_000), std::slice::from_ref(&reported));
-        edge.0.allow(&ann(), privacy(4, false), 20_000);
+        edge.0.set_privacy(&ann(), privacy(4, false), 20_000);
         assert_eq!(
             (edge.reported(30_000), edge.0.reported().collect()),
             (None, vec![reported]),
             "it is older"
         );
-        edge.leave(1, 30_000);
+        edge.disconnect(1, 30_000);
         assert_eq!(edge.reported(40_000), Some(Presence::UNKNOWN), "the last-seen time is hidden");
-        edge.0.allow(&ann(), privacy(6, false), 40_000);
+        edge.0.set_privacy(&ann(), privacy(6, false), 40_000);
         let reported = (ann(), Presence::UNKNOWN, Some(privacy(6, false)));
         assert_eq!(
             edge.0.take_due(50_000),

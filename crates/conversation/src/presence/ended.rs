@@ -29,7 +29,7 @@ pub struct EndedSessions {
 
 impl EndedSessions {
     /// Retains a session until `expires_ms`, unless its device has the default settings.
-    pub fn keep(
+    pub fn insert(
         &mut self,
         user: TenantUser,
         ticket: u128,
@@ -44,9 +44,9 @@ impl EndedSessions {
         if device == DevicePresence::default() {
             return;
         }
-        let theirs = self.by_user.entry(user.clone()).or_default();
-        theirs.push((expires_ms, ticket));
-        let oldest = (theirs.len() > PER_USER_MAX).then(|| theirs[0]);
+        let keys = self.by_user.entry(user.clone()).or_default();
+        keys.push((expires_ms, ticket));
+        let oldest = (keys.len() > PER_USER_MAX).then(|| keys[0]);
         self.bytes += bytes_of(&device);
         self.sessions.insert((expires_ms, ticket), (user, device));
         if let Some(oldest) = oldest {
@@ -73,9 +73,9 @@ impl EndedSessions {
     fn remove(&mut self, key: Key) -> Option<DevicePresence> {
         let (user, device) = self.sessions.remove(&key)?;
         self.bytes -= bytes_of(&device);
-        let theirs = self.by_user.get_mut(&user)?;
-        theirs.retain(|other| *other != key);
-        if theirs.is_empty() {
+        let keys = self.by_user.get_mut(&user)?;
+        keys.retain(|other| *other != key);
+        if keys.is_empty() {
             self.by_user.remove(&user);
         }
         Some(device)
@@ -105,8 +105,8 @@ mod tests {
     #[test]
     fn a_user_with_many_sessions_evicts_only_their_own() {
         let mut ended = EndedSessions::default();
-        ended.keep(user("ann"), 0, device(1), 10);
-        (1..=1_000).for_each(|ticket| ended.keep(user("eve"), ticket, device(1_000), 20));
+        ended.insert(user("ann"), 0, device(1), 10);
+        (1..=1_000).for_each(|ticket| ended.insert(user("eve"), ticket, device(1_000), 20));
         assert_eq!((ended.take(&user("eve"), 0), ended.take(&user("eve"), 1)), (None, None));
         assert_eq!(ended.take(&user("ann"), 0), Some(device(1)));
         assert_eq!(ended.take(&user("ann"), 0), None, "once");
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn ended_sessions_are_bounded_in_bytes_and_in_time() {
         let mut ended = EndedSessions::default();
-        (0..500).for_each(|n| ended.keep(user(&format!("u{n}")), n, device(1_000), 20));
+        (0..500).for_each(|n| ended.insert(user(&format!("u{n}")), n, device(1_000), 20));
         assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&ended.bytes));
         assert_eq!(ended.sessions.len(), 500, "watches were dropped but every session was kept");
         ended.expire(20);

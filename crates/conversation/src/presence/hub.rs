@@ -32,7 +32,7 @@ pub struct StreamId(pub u64);
 pub struct Hub {
     users: HashMap<TenantUser, User>,
     streams: BTreeMap<StreamId, Stream>,
-    gone: VecDeque<TenantUser>,
+    offline: VecDeque<TenantUser>,
     /// Streams that may have pending updates.
     touched: BTreeSet<StreamId>,
     /// Whether the region's edges have had time to report their users.
@@ -41,13 +41,13 @@ pub struct Hub {
 
 #[derive(Debug, Default)]
 struct User {
-    /// Whether the user is in [`Hub::gone`]. Each user is listed at most once, or a single user
+    /// Whether the user is in [`Hub::offline`]. Each user is listed at most once, or a single user
     /// could evict all others.
     is_listed: bool,
     /// The presence reported by each edge of this region.
-    here: Vec<(StreamId, Presence)>,
+    local: Vec<(StreamId, Presence)>,
     /// The presence in each other region, or `None` while that region's response is pending.
-    elsewhere: Vec<(RegionId, Option<Presence>)>,
+    remote: Vec<(RegionId, Option<Presence>)>,
     watchers: Vec<(StreamId, u32)>,
     last_seen_ms: u64,
     /// The latest privacy settings reported by an edge or another hub.
@@ -58,7 +58,7 @@ struct User {
 struct Stream {
     node: NodeId,
     /// Whether the peer is in this region.
-    is_near: bool,
+    is_local: bool,
     has_ended: bool,
     /// Number of users that the peer has reported as present.
     reported: usize,
@@ -81,56 +81,56 @@ pub struct PresenceBatch {
 }
 
 impl User {
-    fn presence(&self, is_near: bool) -> Presence {
+    fn presence(&self, is_local: bool) -> Presence {
         let offline = Presence::Offline { last_seen_ms: self.last_seen_ms };
-        let here = self.here.iter().map(|(_, presence)| *presence);
-        let elsewhere = self.elsewhere.iter().filter_map(|(_, presence)| *presence);
-        let elsewhere = elsewhere.filter(|_| is_near);
-        here.chain(elsewhere).fold(offline, Presence::max)
+        let local = self.local.iter().map(|(_, presence)| *presence);
+        let remote = self.remote.iter().filter_map(|(_, presence)| *presence);
+        let remote = remote.filter(|_| is_local);
+        local.chain(remote).fold(offline, Presence::max)
     }
 
     /// Returns whether all regions relevant to this kind of peer have responded.
-    fn is_complete(&self, is_near: bool) -> bool {
-        !is_near || self.elsewhere.iter().all(|(_, presence)| presence.is_some())
+    fn is_complete(&self, is_local: bool) -> bool {
+        !is_local || self.remote.iter().all(|(_, presence)| presence.is_some())
     }
 }
 
 impl Hub {
     /// Registers a new stream.
-    pub fn begin(&mut self, stream: StreamId, node: NodeId, is_near: bool) {
+    pub fn add_stream(&mut self, stream: StreamId, node: NodeId, is_local: bool) {
         let (watched, changed) = (HashMap::new(), BTreeSet::new());
-        let begun = Stream { node, is_near, has_ended: false, reported: 0, watched, changed };
-        self.streams.insert(stream, begun);
+        let peer = Stream { node, is_local, has_ended: false, reported: 0, watched, changed };
+        self.streams.insert(stream, peer);
     }
 
     /// Records a user's presence as reported by an edge of this region.
     pub fn report_local(&mut self, stream: StreamId, user: TenantUser, presence: Presence) {
-        let from = self.streams.get_mut(&stream).filter(|from| from.is_near && !from.has_ended);
+        let from = self.streams.get_mut(&stream).filter(|from| from.is_local && !from.has_ended);
         let Some(from) = from else { return };
-        let known = self.users.entry(user.clone()).or_default();
-        let before = known.here.len();
-        known.here.retain(|(from, _)| *from != stream);
-        from.reported -= before - known.here.len();
+        let entry = self.users.entry(user.clone()).or_default();
+        let before = entry.local.len();
+        entry.local.retain(|(from, _)| *from != stream);
+        from.reported -= before - entry.local.len();
         match presence {
             Presence::Offline { last_seen_ms } => {
-                known.last_seen_ms = known.last_seen_ms.max(last_seen_ms);
+                entry.last_seen_ms = entry.last_seen_ms.max(last_seen_ms);
             }
             present if from.reported < USERS_PER_EDGE_MAX => {
                 from.reported += 1;
-                known.here.push((stream, present));
+                entry.local.push((stream, present));
             }
             _ => {}
         }
-        self.changed(&user);
+        self.on_changed(&user);
     }
 
     /// Records a user's privacy settings as reported by a peer, if they are newer. They apply to
     /// all presence reports for that user.
-    pub fn allow(&mut self, name: &TenantUser, privacy: Privacy) {
-        let user = self.users.entry(name.clone()).or_default();
+    pub fn set_privacy(&mut self, key: &TenantUser, privacy: Privacy) {
+        let user = self.users.entry(key.clone()).or_default();
         if user.privacy.as_ref().is_none_or(|known| known.since < privacy.since) {
             user.privacy = Some(Box::new(privacy));
-            self.touch(name);
+            self.touch(key);
         }
     }
 
@@ -140,47 +140,48 @@ impl Hub {
         let Some(node) = self.streams.get(&stream).map(|reported| reported.node.clone()) else {
             return;
         };
-        let earlier = self.ended(|earlier| *earlier == node);
-        earlier.into_iter().for_each(|stream| self.forget(stream));
+        let earlier = self.ended_streams(|earlier| *earlier == node);
+        earlier.into_iter().for_each(|stream| self.remove_stream(stream));
     }
 
-    /// Records the end of a stream. Its reports stay valid until [`Hub::forget`], because the edge
-    /// may only have lost its connection. Returns the users that are no longer watched by any edge
-    /// of this region.
-    pub fn end(&mut self, stream: StreamId) -> Vec<TenantUser> {
+    /// Records the end of a stream. Its reports stay valid until [`Hub::remove_stream`], because
+    /// the edge may only have lost its connection. Returns the users that are no longer watched by
+    /// any edge of this region.
+    pub fn end_stream(&mut self, stream: StreamId) -> Vec<TenantUser> {
         let Some(ended) = self.streams.get_mut(&stream) else { return Vec::new() };
         ended.has_ended = true;
         let numbers: Vec<u32> = ended.watched.keys().copied().collect();
         numbers.into_iter().filter_map(|number| self.unwatch(stream, number)).collect()
     }
 
-    /// Returns the ended but not yet forgotten streams of the nodes that match `of`.
+    /// Returns the ended but not yet forgotten streams of the nodes that match `predicate`.
     #[must_use]
-    pub fn ended(&self, of: impl Fn(&NodeId) -> bool) -> Vec<StreamId> {
-        let ended = self.streams.iter().filter(|(_, stream)| stream.has_ended && of(&stream.node));
+    pub fn ended_streams(&self, predicate: impl Fn(&NodeId) -> bool) -> Vec<StreamId> {
+        let ended =
+            self.streams.iter().filter(|(_, stream)| stream.has_ended && predicate(&stream.node));
         ended.map(|(id, _)| *id).collect()
     }
 
     /// Discards the reports of an ended stream whose edge is dead or has been disconnected for too
     /// long.
-    pub fn forget(&mut self, stream: StreamId) {
+    pub fn remove_stream(&mut self, stream: StreamId) {
         if !self.streams.get(&stream).is_some_and(|stream| stream.has_ended) {
             return;
         }
         self.streams.remove(&stream);
-        let reported = |user: &User| user.here.iter().any(|(from, _)| *from == stream);
-        self.change_all(reported, |user| user.here.retain(|(from, _)| *from != stream));
+        let reported = |user: &User| user.local.iter().any(|(from, _)| *from == stream);
+        self.change_all(reported, |user| user.local.retain(|(from, _)| *from != stream));
     }
 
-    fn change_all(&mut self, which: impl Fn(&User) -> bool, change: impl Fn(&mut User)) {
-        let affected = self.users.iter_mut().filter(|(_, user)| which(user));
+    fn change_all(&mut self, predicate: impl Fn(&User) -> bool, change: impl Fn(&mut User)) {
+        let affected = self.users.iter_mut().filter(|(_, user)| predicate(user));
         let affected: Vec<_> = affected
-            .map(|(name, user)| {
+            .map(|(key, user)| {
                 change(user);
-                name.clone()
+                key.clone()
             })
             .collect();
-        affected.iter().for_each(|name| self.changed(name));
+        affected.iter().for_each(|key| self.on_changed(key));
     }
 
     /// Subscribes a peer to a user. Returns `true` if the peer is the first edge of this region to
@@ -189,7 +190,7 @@ impl Hub {
         &mut self,
         stream: StreamId,
         number: u32,
-        name: TenantUser,
+        key: TenantUser,
         regions: impl IntoIterator<Item = RegionId>,
     ) -> bool {
         let Some(peer) = self.streams.get_mut(&stream).filter(|peer| !peer.has_ended) else {
@@ -201,59 +202,60 @@ impl Hub {
         peer.watched.insert(
             number,
             Watched {
-                user: name.clone(),
+                user: key.clone(),
                 last_sent: None,
                 last_sent_since: StreamPosition::default(),
             },
         );
         peer.changed.insert(number);
         self.touched.insert(stream);
-        let is_near = peer.is_near;
-        let is_first = is_near && !self.is_watched_here(&name);
-        let user = self.users.entry(name).or_default();
+        let is_local = peer.is_local;
+        let is_first = is_local && !self.is_watched_here(&key);
+        let user = self.users.entry(key).or_default();
         user.watchers.push((stream, number));
         if is_first {
-            user.elsewhere = regions.into_iter().map(|region| (region, None)).collect();
+            user.remote = regions.into_iter().map(|region| (region, None)).collect();
         }
         is_first
     }
 
-    fn is_watched_here(&self, name: &TenantUser) -> bool {
-        let is_near = |stream: &StreamId| self.streams.get(stream).is_some_and(|peer| peer.is_near);
+    fn is_watched_here(&self, key: &TenantUser) -> bool {
+        let is_local =
+            |stream: &StreamId| self.streams.get(stream).is_some_and(|peer| peer.is_local);
         self.users
-            .get(name)
-            .is_some_and(|user| user.watchers.iter().any(|(stream, _)| is_near(stream)))
+            .get(key)
+            .is_some_and(|user| user.watchers.iter().any(|(stream, _)| is_local(stream)))
     }
 
     /// Unsubscribes a peer from a user. Returns the user if the last watching edge of this region
     /// has unsubscribed.
     pub fn unwatch(&mut self, stream: StreamId, number: u32) -> Option<TenantUser> {
         let peer = self.streams.get_mut(&stream)?;
-        let Watched { user: name, .. } = peer.watched.remove(&number)?;
+        let Watched { user: key, .. } = peer.watched.remove(&number)?;
         peer.changed.remove(&number);
-        let is_near = peer.is_near;
-        self.users.get_mut(&name)?.watchers.retain(|watcher| *watcher != (stream, number));
-        let was_last = is_near && !self.is_watched_here(&name);
-        if was_last && let Some(user) = self.users.get_mut(&name) {
-            user.elsewhere.clear();
+        let is_local = peer.is_local;
+        self.users.get_mut(&key)?.watchers.retain(|watcher| *watcher != (stream, number));
+        let was_last = is_local && !self.is_watched_here(&key);
+        if was_last && let Some(user) = self.users.get_mut(&key) {
+            user.remote.clear();
         }
-        self.evict_idle(&name);
-        was_last.then_some(name)
+        self.evict_idle(&key);
+        was_last.then_some(key)
     }
 
     /// Returns the number of users that a stream watches.
     #[must_use]
-    pub fn watched(&self, stream: StreamId) -> usize {
+    pub fn watch_count(&self, stream: StreamId) -> usize {
         self.streams.get(&stream).map_or(0, |peer| peer.watched.len())
     }
 
     /// Records a user's presence in another region, as reported by that region's hub.
-    pub fn report_remote(&mut self, region: RegionId, name: &TenantUser, presence: Presence) {
-        let Some(user) = self.users.get_mut(name) else { return };
-        for (_, known) in user.elsewhere.iter_mut().filter(|(asked, _)| *asked == region) {
+    pub fn report_remote(&mut self, region: RegionId, key: &TenantUser, presence: Presence) {
+        let Some(user) = self.users.get_mut(key) else { return };
+        for (_, known) in user.remote.iter_mut().filter(|(id, _)| *id == region) {
             *known = Some(presence);
         }
-        self.changed(name);
+        self.on_changed(key);
     }
 
     /// Records that another region now has live edges. Returns the users to subscribe to at its
@@ -263,26 +265,26 @@ impl Hub {
         region: RegionId,
         may_know: impl Fn(&TenantId) -> bool,
     ) -> Vec<TenantUser> {
-        let here: Vec<_> = self.users.keys().filter(|name| may_know(&name.0)).cloned().collect();
-        let here: Vec<_> = here.into_iter().filter(|name| self.is_watched_here(name)).collect();
-        for name in &here {
-            if let Some(user) = self.users.get_mut(name) {
-                user.elsewhere.retain(|(known, _)| *known != region);
-                user.elsewhere.push((region, None));
+        let watched: Vec<_> = self.users.keys().filter(|key| may_know(&key.0)).cloned().collect();
+        let watched: Vec<_> = watched.into_iter().filter(|key| self.is_watched_here(key)).collect();
+        for key in &watched {
+            if let Some(user) = self.users.get_mut(key) {
+                user.remote.retain(|(known, _)| *known != region);
+                user.remote.push((region, None));
             }
         }
-        here
+        watched
     }
 
     /// Records that another region has no live edges, so no user is present there.
     pub fn region_down(&mut self, region: RegionId) {
-        let knows = |user: &User| user.elsewhere.iter().any(|(known, _)| *known == region);
-        self.change_all(knows, |user| user.elsewhere.retain(|(known, _)| *known != region));
+        let has_region = |user: &User| user.remote.iter().any(|(known, _)| *known == region);
+        self.change_all(has_region, |user| user.remote.retain(|(known, _)| *known != region));
     }
 
     /// Sets whether the region's edges have had time to report their users. Until then, the hub
     /// reports no user as offline.
-    pub fn settle(&mut self, is_settled: bool) {
+    pub fn set_settled(&mut self, is_settled: bool) {
         self.is_settled = is_settled;
         self.touched.extend(self.streams.keys());
     }
@@ -292,14 +294,14 @@ impl Hub {
         std::mem::take(&mut self.touched)
     }
 
-    fn changed(&mut self, name: &TenantUser) {
-        self.touch(name);
-        self.evict_idle(name);
+    fn on_changed(&mut self, key: &TenantUser) {
+        self.touch(key);
+        self.evict_idle(key);
     }
 
     /// Marks a user as changed for all of their watchers.
-    fn touch(&mut self, name: &TenantUser) {
-        if let Some(user) = self.users.get(name) {
+    fn touch(&mut self, key: &TenantUser) {
+        if let Some(user) = self.users.get(key) {
             for (stream, number) in &user.watchers {
                 if let Some(peer) = self.streams.get_mut(stream) {
                     peer.changed.insert(*number);
@@ -311,18 +313,18 @@ impl Hub {
 
     /// Handles a user who may be neither present nor watched: keeps their last-seen time and
     /// privacy settings, if any, and evicts the oldest such user when there are too many.
-    fn evict_idle(&mut self, name: &TenantUser) {
-        let is_idle = |user: &User| user.here.is_empty() && user.watchers.is_empty();
-        let Some(user) = self.users.get_mut(name).filter(|user| is_idle(user)) else { return };
+    fn evict_idle(&mut self, key: &TenantUser) {
+        let is_idle = |user: &User| user.local.is_empty() && user.watchers.is_empty();
+        let Some(user) = self.users.get_mut(key).filter(|user| is_idle(user)) else { return };
         if user.last_seen_ms == 0 && user.privacy.is_none() {
-            self.users.remove(name);
+            self.users.remove(key);
             return;
         }
         if !std::mem::replace(&mut user.is_listed, true) {
-            self.gone.push_back(name.clone());
+            self.offline.push_back(key.clone());
         }
-        if self.gone.len() > OFFLINE_USERS_MAX
-            && let Some(oldest) = self.gone.pop_front()
+        if self.offline.len() > OFFLINE_USERS_MAX
+            && let Some(oldest) = self.offline.pop_front()
             && let Some(user) = self.users.get_mut(&oldest)
         {
             user.is_listed = false;
@@ -332,24 +334,27 @@ impl Hub {
         }
     }
 
-    /// Returns the pending updates for a peer, for at most `most` users.
-    pub fn updates(&mut self, stream: StreamId, most: usize) -> PresenceBatch {
+    /// Returns the pending updates for a peer, for at most `limit` users.
+    pub fn updates(&mut self, stream: StreamId, limit: usize) -> PresenceBatch {
         let Self { users, streams, is_settled, .. } = self;
         let mut updates = PresenceBatch::default();
         let Some(peer) = streams.get_mut(&stream) else { return updates };
-        let Stream { is_near, watched, changed, .. } = peer;
+        let Stream { is_local, watched, changed, .. } = peer;
         let mut blocks = 0;
         changed.retain(|number| {
-            if updates.users.len().max(updates.privacy.len()) == most
+            if updates.users.len().max(updates.privacy.len()) == limit
                 || blocks > PRESENCE_BLOCKS_PER_FRAME
             {
                 return true;
             }
             let Some(watch) = watched.get_mut(number) else { return false };
             let Some(user) = users.get(&watch.user) else { return false };
-            let now = user.presence(*is_near);
+            let presence = user.presence(*is_local);
             let was_offline = watch.last_sent.is_some_and(Presence::is_offline);
-            if now.is_offline() && !was_offline && !(*is_settled && user.is_complete(*is_near)) {
+            if presence.is_offline()
+                && !was_offline
+                && !(*is_settled && user.is_complete(*is_local))
+            {
                 // The presence is not known yet. Keep the user pending until it is.
                 return true;
             }
@@ -360,9 +365,9 @@ impl Hub {
                 blocks += privacy.blocked.len();
                 updates.privacy.push((*number, (**privacy).clone()));
             }
-            if watch.last_sent != Some(now) && !(now.is_offline() && was_offline) {
-                watch.last_sent = Some(now);
-                updates.users.push((*number, now));
+            if watch.last_sent != Some(presence) && !(presence.is_offline() && was_offline) {
+                watch.last_sent = Some(presence);
+                updates.users.push((*number, presence));
             }
             false
         });
@@ -381,16 +386,16 @@ mod tests {
     const FAR: StreamId = StreamId(3);
     const REGION: RegionId = RegionId(2);
 
-    fn user(name: &str) -> TenantUser {
-        (TenantId::new("t").unwrap(), UserId::new(name).unwrap())
+    fn user(key: &str) -> TenantUser {
+        (TenantId::new("t").unwrap(), UserId::new(key).unwrap())
     }
 
     /// Creates a hub with two edges of its own region and the hub of another region as peers.
     fn hub() -> Hub {
         let mut hub = Hub::default();
-        hub.settle(true);
+        hub.set_settled(true);
         for (stream, node) in [(EDGE, "r1/edge/1"), (OTHER, "r1/edge/2"), (FAR, "r2/edge/1")] {
-            hub.begin(stream, node.parse().unwrap(), stream != FAR);
+            hub.add_stream(stream, node.parse().unwrap(), stream != FAR);
         }
         hub
     }
@@ -415,12 +420,12 @@ mod tests {
     #[test]
     fn no_user_is_reported_offline_before_the_edges_had_time_to_report() {
         let mut hub = hub();
-        hub.settle(false);
+        hub.set_settled(false);
         hub.report_local(OTHER, user("ann"), Presence::Away);
         hub.watch(EDGE, 1, user("ann"), []);
         hub.watch(EDGE, 2, user("bob"), []);
         assert_eq!(hub.updates(EDGE, 9).users, [(1, Presence::Away)]);
-        hub.settle(true);
+        hub.set_settled(true);
         assert_eq!(hub.updates(EDGE, 9).users, [(2, Presence::UNKNOWN)]);
     }
 
@@ -430,19 +435,21 @@ mod tests {
         hub.watch(EDGE, 1, user("ann"), []);
         hub.report_local(OTHER, user("ann"), Presence::Online);
         assert_eq!(hub.updates(EDGE, 9).users, [(1, Presence::Online)]);
-        hub.end(OTHER);
+        hub.end_stream(OTHER);
         assert_eq!(hub.updates(EDGE, 9).users, []);
         // The edge reconnects, and one of its users has left in the meantime.
-        let again = StreamId(9);
-        hub.begin(again, "r1/edge/2".parse().unwrap(), true);
-        hub.report_local(again, user("bob"), Presence::Online);
+        let reconnected = StreamId(9);
+        hub.add_stream(reconnected, "r1/edge/2".parse().unwrap(), true);
+        hub.report_local(reconnected, user("bob"), Presence::Online);
         assert_eq!(hub.updates(EDGE, 9).users, []);
-        hub.complete_snapshot(again);
+        hub.complete_snapshot(reconnected);
         assert_eq!(hub.updates(EDGE, 9).users, [(1, Presence::UNKNOWN)]);
         hub.watch(EDGE, 2, user("bob"), []);
         assert_eq!(hub.updates(EDGE, 9).users, [(2, Presence::Online)]);
-        hub.end(again);
-        hub.ended(|node| node.to_string() == "r1/edge/2").into_iter().for_each(|it| hub.forget(it));
+        hub.end_stream(reconnected);
+        hub.ended_streams(|node| node.to_string() == "r1/edge/2")
+            .into_iter()
+            .for_each(|it| hub.remove_stream(it));
         assert_eq!(hub.updates(EDGE, 9).users, [(2, Presence::UNKNOWN)]);
     }
 
@@ -491,7 +498,7 @@ mod tests {
         };
         let mut hub = hub();
         hub.watch(EDGE, 1, user("ann"), [REGION]);
-        hub.allow(&user("ann"), privacy(5));
+        hub.set_privacy(&user("ann"), privacy(5));
         assert_eq!(
             hub.updates(EDGE, 9),
             PresenceBatch::default(),
@@ -503,10 +510,10 @@ mod tests {
             privacy: vec![(1, privacy(ver))],
         };
         assert_eq!(hub.updates(EDGE, 9), updates(&[(1, Presence::Online)], 5));
-        hub.allow(&user("ann"), privacy(4));
+        hub.set_privacy(&user("ann"), privacy(4));
         assert_eq!(hub.updates(EDGE, 9), PresenceBatch::default(), "it is older");
         hub.report_remote(REGION, &user("ann"), Presence::Online);
-        hub.allow(&user("ann"), privacy(6));
+        hub.set_privacy(&user("ann"), privacy(6));
         assert_eq!(hub.updates(EDGE, 9), updates(&[], 6));
         // The user goes offline and is watched again later.
         hub.unwatch(EDGE, 1);

@@ -13,7 +13,7 @@ pub struct Subscription {
     numbers: HashMap<TenantUser, u32>,
     users: BTreeMap<u32, TenantUser>,
     /// The first number that has not been sent to the hub yet.
-    unasked: u32,
+    first_unsent: u32,
     unwatched: Vec<u32>,
     /// The next number to assign. Numbers are never reused on a stream.
     next: u32,
@@ -31,7 +31,7 @@ impl Subscription {
     pub fn unwatch(&mut self, user: &TenantUser) {
         let Some(number) = self.numbers.remove(user) else { return };
         self.users.remove(&number);
-        if number < self.unasked {
+        if number < self.first_unsent {
             self.unwatched.push(number);
         }
     }
@@ -42,7 +42,7 @@ impl Subscription {
         let users = std::mem::take(&mut self.users).into_values();
         self.users = (0..).zip(users).collect();
         self.numbers = self.users.iter().map(|(number, user)| (user.clone(), *number)).collect();
-        (self.unasked, self.next) = (0, u32::try_from(self.users.len()).unwrap_or(u32::MAX));
+        (self.first_unsent, self.next) = (0, u32::try_from(self.users.len()).unwrap_or(u32::MAX));
     }
 
     /// Returns the user with this number, or `None` if the user is no longer watched.
@@ -52,14 +52,14 @@ impl Subscription {
     }
 
     /// Returns the next frame to send, or `None` if the hub is up to date.
-    pub fn frame(&mut self) -> Option<ToPresenceHub> {
+    pub fn next_frame(&mut self) -> Option<ToPresenceHub> {
         if !self.unwatched.is_empty() {
-            let left = self.unwatched.len().saturating_sub(PRESENCE_USERS_PER_FRAME);
-            return Some(ToPresenceHub::Unwatch { users: self.unwatched.split_off(left) });
+            let remaining = self.unwatched.len().saturating_sub(PRESENCE_USERS_PER_FRAME);
+            return Some(ToPresenceHub::Unwatch { users: self.unwatched.split_off(remaining) });
         }
-        let new = self.users.range(self.unasked..).take(PRESENCE_USERS_PER_FRAME);
+        let new = self.users.range(self.first_unsent..).take(PRESENCE_USERS_PER_FRAME);
         let users: Vec<_> = new.map(|(number, user)| (*number, user.clone())).collect();
-        self.unasked = users.last()?.0 + 1;
+        self.first_unsent = users.last()?.0 + 1;
         Some(ToPresenceHub::Watch { users })
     }
 }
@@ -76,30 +76,30 @@ mod tests {
 
     #[test]
     fn numbers_are_not_reused_on_a_stream_and_a_new_stream_resubscribes_to_all_users() {
-        let mut asked = Subscription::default();
-        (0..3).for_each(|n| asked.watch(user(n)));
-        asked.unwatch(&user(1));
+        let mut subscription = Subscription::default();
+        (0..3).for_each(|n| subscription.watch(user(n)));
+        subscription.unwatch(&user(1));
         let watch = |users: &[(u32, usize)]| {
             let users = users.iter().map(|(number, n)| (*number, user(*n))).collect();
             Some(ToPresenceHub::Watch { users })
         };
-        assert_eq!(asked.frame(), watch(&[(0, 0), (2, 2)]));
-        assert_eq!(asked.frame(), None);
-        asked.unwatch(&user(2));
-        asked.watch(user(3));
-        assert_eq!(asked.frame(), Some(ToPresenceHub::Unwatch { users: vec![2] }));
-        assert_eq!(asked.frame(), watch(&[(3, 3)]));
-        assert_eq!((asked.user(2), asked.user(3)), (None, Some(&user(3))));
-        asked.begin_stream();
-        assert_eq!(asked.frame(), watch(&[(0, 0), (1, 3)]));
-        assert_eq!(asked.frame(), None);
+        assert_eq!(subscription.next_frame(), watch(&[(0, 0), (2, 2)]));
+        assert_eq!(subscription.next_frame(), None);
+        subscription.unwatch(&user(2));
+        subscription.watch(user(3));
+        assert_eq!(subscription.next_frame(), Some(ToPresenceHub::Unwatch { users: vec![2] }));
+        assert_eq!(subscription.next_frame(), watch(&[(3, 3)]));
+        assert_eq!((subscription.user(2), subscription.user(3)), (None, Some(&user(3))));
+        subscription.begin_stream();
+        assert_eq!(subscription.next_frame(), watch(&[(0, 0), (1, 3)]));
+        assert_eq!(subscription.next_frame(), None);
     }
 
     #[test]
     fn a_large_subscription_is_split_into_several_frames() {
-        let mut asked = Subscription::default();
-        (0..PRESENCE_USERS_PER_FRAME + 1).for_each(|n| asked.watch(user(n)));
-        let frames: Vec<_> = std::iter::from_fn(|| asked.frame()).collect();
+        let mut subscription = Subscription::default();
+        (0..PRESENCE_USERS_PER_FRAME + 1).for_each(|n| subscription.watch(user(n)));
+        let frames: Vec<_> = std::iter::from_fn(|| subscription.next_frame()).collect();
         assert_eq!(frames.len(), 2);
     }
 }

@@ -37,7 +37,7 @@ pub enum Content {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeEntry {
     pub at: Position,
-    pub what: ChangeContent,
+    pub content: ChangeContent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,12 +83,12 @@ impl Projection for ChangeRow {
     fn read(value: &[u8]) -> Option<ChangeEntry> {
         let Value { at, seq, change } = value::decode(value)?;
         let recorded = || Recorded::from_bytes(Bytes::copy_from_slice(change)).ok().map(Box::new);
-        let what = match seq {
+        let content = match seq {
             Some(seq) if change.is_empty() => ChangeContent::Message(seq),
             Some(seq) => ChangeContent::Revised(seq, recorded()?),
             None => ChangeContent::Change(recorded()?),
         };
-        Some(ChangeEntry { at, what })
+        Some(ChangeEntry { at, content })
     }
 }
 
@@ -96,7 +96,7 @@ impl ChangeEntry {
     /// Returns the seq of the message that must be fetched to complete this entry, if any.
     #[must_use]
     pub fn seq(&self) -> Option<u64> {
-        match self.what {
+        match self.content {
             ChangeContent::Change(_) => None,
             ChangeContent::Message(seq) | ChangeContent::Revised(seq, _) => Some(seq),
         }
@@ -112,21 +112,21 @@ pub fn with_messages(
 ) -> Vec<(Position, Recorded)> {
     let messages: BTreeMap<u64, Recorded> =
         messages.into_iter().filter_map(|change| Some((seq_of(&change)?, change))).collect();
-    let whole = entries.into_iter().map_while(|entry| match entry.what {
+    let joined = entries.into_iter().map_while(|entry| match entry.content {
         ChangeContent::Change(change) => Some((entry.at, *change)),
         ChangeContent::Message(seq) => Some((entry.at, messages.get(&seq)?.clone())),
         ChangeContent::Revised(seq, change) => {
             Some((entry.at, revised(*change, messages.get(&seq)?)))
         }
     });
-    whole.collect()
+    joined.collect()
 }
 
 /// Fills in an edit with the current content of the message. Intermediate versions are not stored.
 fn revised(change: Recorded, message: &Recorded) -> Recorded {
     let mut change = change.into_change();
-    if let (Event::Revised(revised), Some(now)) = (&mut change.event, message.event.message()) {
-        revised.message.draft = now.draft.clone();
+    if let (Event::Revised(revised), Some(current)) = (&mut change.event, message.event.message()) {
+        revised.message.draft = current.draft.clone();
     }
     change.into()
 }

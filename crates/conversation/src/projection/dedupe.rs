@@ -5,13 +5,13 @@ use super::row::{ClusteringKey, Kind, Partition, Projection};
 use super::value;
 use crate::dedupe::DedupeEntry;
 
-/// The result of the request with a given `client_msg_id`. May expire 30 days after `seen.ts_ms`.
+/// The result of the request with a given `client_msg_id`. May expire 30 days after `entry.ts_ms`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DedupeRow {
     pub conversation: ConversationId,
     pub sender: UserId,
     pub client_msg_id: ClientMsgId,
-    pub seen: DedupeEntry,
+    pub entry: DedupeEntry,
 }
 
 impl Projection for DedupeRow {
@@ -27,7 +27,7 @@ impl Projection for DedupeRow {
     }
 
     fn value(&self) -> Bytes {
-        value::encode(&self.seen)
+        value::encode(&self.entry)
     }
 
     fn read(value: &[u8]) -> Option<DedupeEntry> {

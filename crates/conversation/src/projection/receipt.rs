@@ -49,7 +49,7 @@ impl DeliveredRow {
     /// Returns the partition that holds these rows for a conversation. It allows reading the rows
     /// of a single user.
     #[must_use]
-    pub fn place(conversation: ConversationId) -> Partition {
+    pub fn partition_of(conversation: ConversationId) -> Partition {
         Partition::Bucket(conversation, 0)
     }
 }
@@ -58,7 +58,7 @@ impl WholeRow for DeliveredRow {
     const KIND: Kind = Kind::Delivered;
 
     fn partition(&self) -> Partition {
-        Self::place(self.conversation)
+        Self::partition_of(self.conversation)
     }
 
     fn key(&self) -> ClusteringKey {

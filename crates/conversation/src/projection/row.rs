@@ -298,7 +298,7 @@ impl ClusteringKey {
 
     /// Returns the key prefix of a user. It includes the length, so that no other user's keys start
     /// with it.
-    fn of_user(user: &UserId) -> Vec<u8> {
+    fn user_prefix(user: &UserId) -> Vec<u8> {
         let user = user.as_str().as_bytes();
         let len = u8::try_from(user.len()).expect("user ids are at most 128 bytes");
         [&[len], user].concat()
@@ -318,10 +318,10 @@ impl ClusteringKey {
             Self::Pair(first, second) => [first.to_be_bytes(), second.to_be_bytes()].concat(),
             Self::Reaction(seq, emoji) => [&seq.to_be_bytes(), emoji.as_bytes()].concat(),
             Self::Reactor(user, seq, emoji) => {
-                [&Self::of_user(user), &seq.to_be_bytes()[..], emoji.as_bytes()].concat()
+                [&Self::user_prefix(user), &seq.to_be_bytes()[..], emoji.as_bytes()].concat()
             }
-            Self::Mention(user, seq) => [&Self::of_user(user)[..], &seq.to_be_bytes()].concat(),
-            Self::Device(user, number) => [&Self::of_user(user)[..], &[*number]].concat(),
+            Self::Mention(user, seq) => [&Self::user_prefix(user)[..], &seq.to_be_bytes()].concat(),
+            Self::Device(user, number) => [&Self::user_prefix(user)[..], &[*number]].concat(),
             Self::InSegment(segment, user) => [&[*segment], user.as_str().as_bytes()].concat(),
         }
     }

@@ -85,7 +85,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let here = Home { generation: 2, shard: shard(3) };
     let moved = MovedIn { here, from: shard(4), epoch_base: Epoch(6), tenures };
     let opaque = Opaque { scheme: "mls".into(), content: vec![3; 9].into() };
-    let told = Activity { conversation, seq: 8, ts_ms: 1_000, until_ms: 2_000 };
+    let activity = Activity { conversation, seq: 8, ts_ms: 1_000, until_ms: 2_000 };
     let unknown = Unknown::new(4711, &b"of a newer node"[..]);
     let Event::Message(sent) = message(8, "hello".into()) else { panic!("a message") };
     let edit = Revision { by: user("ann"), ts_ms: 1_001, deleted: false, sent_fingerprint: 7 };
@@ -133,13 +133,18 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };
     let reply = Message { draft: thread, reply_no: Some(3), ..sent };
     let since = StreamPosition { epoch: Epoch(4), ver: 1 };
-    let allowed = UserSettings::default();
+    let user_settings = UserSettings::default();
     let profile = Profile { display_name: "Ann".into(), ..Profile::default() };
-    let profile =
-        ProfileChanged { by: user("ann"), profile, settings: allowed, since, name_before: None };
+    let profile = ProfileChanged {
+        by: user("ann"),
+        profile,
+        settings: user_settings,
+        since,
+        name_before: None,
+    };
     let blocked = Blocked { by: user("ann"), user: user("bob"), active: true, since };
-    let wishes = ConversationSettings { pinned: true, ..ConversationSettings::default() };
-    let configured = Configured { conversation, settings: wishes, since };
+    let preferences = ConversationSettings { pinned: true, ..ConversationSettings::default() };
+    let configured = Configured { conversation, settings: preferences, since };
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let stored = Stored { tenant, table: "t".into(), key: "k".into(), value, etag: 7, since };
@@ -169,7 +174,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("settings-changed", frame(group, vec![Event::SettingsChanged(settings)])),
         ("pinned", frame(group, vec![Event::Pinned(pinned)])),
         ("invites-changed", frame(group, vec![Event::InvitesChanged(invites)])),
-        ("active", frame(stream, vec![Event::Active(Active { conversations: vec![told] })])),
+        ("active", frame(stream, vec![Event::Active(Active { conversations: vec![activity] })])),
         ("receipts", LogFrame { receipts, ..frame(group, vec![message(9, "hello".into())]) }),
         ("profile-changed", frame(stream, vec![Event::ProfileChanged(profile)])),
         ("blocked", frame(stream, vec![Event::Blocked(blocked)])),
@@ -191,60 +196,60 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn the_row_encoding_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/rows.hex");
-    let mut now = String::new();
+    let mut actual = String::new();
     let mut kinds: Vec<Kind> = Vec::new();
     for (name, frame) in frames() {
         for StampedRow { id, value, .. } in project(&frame) {
             kinds.push(id.kind);
             let key = hex(&id.key.to_bytes());
-            writeln!(now, "{name} {:?} {key} {}", id.kind, hex(&value)).unwrap();
+            writeln!(actual, "{name} {:?} {key} {}", id.kind, hex(&value)).unwrap();
         }
     }
     assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)), "every kind of row is covered");
     if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
-        std::fs::write(path, &now).unwrap();
+        std::fs::write(path, &actual).unwrap();
     }
     let golden = std::fs::read_to_string(path).unwrap();
-    for (golden, now) in golden.lines().zip(now.lines()) {
-        assert_eq!(now, golden, "the encoding of a row has changed");
+    for (golden, actual) in golden.lines().zip(actual.lines()) {
+        assert_eq!(actual, golden, "the encoding of a row has changed");
     }
-    assert_eq!(now.lines().count(), golden.lines().count(), "rows were added or removed");
+    assert_eq!(actual.lines().count(), golden.lines().count(), "rows were added or removed");
 }
 
 /// Appends fields that this version does not know to a change.
-fn longer(change: &Recorded) -> Recorded {
+fn with_unknown_fields(change: &Recorded) -> Recorded {
     let mut bytes = change.bytes().to_vec();
     bytes.extend_from_slice(b"later");
-    let longer = Recorded::from_bytes(bytes.into()).unwrap();
-    assert!(*longer == **change && longer != *change);
-    longer
+    let extended = Recorded::from_bytes(bytes.into()).unwrap();
+    assert!(*extended == **change && extended != *change);
+    extended
 }
 
 #[test]
 fn unknown_fields_are_preserved_in_rows_and_rebuilt_frames() {
     for (name, mut frame) in frames() {
-        frame.changes = frame.changes.iter().map(longer).collect();
+        frame.changes = frame.changes.iter().map(with_unknown_fields).collect();
         let frame = LogFrame::from_bytes(&frame.to_bytes()).unwrap();
         let expected = &frame.changes[0];
         let rows = project(&frame);
         let entry = rows.iter().find_map(StampedRow::read::<ChangeRow>).unwrap();
         let message = rows.iter().find_map(StampedRow::read::<MessageRow>);
-        let whole = with_messages(vec![entry], message.into_iter().collect());
-        assert_eq!(whole.len(), 1, "{name}");
-        assert_eq!((whole[0].0, &*whole[0].1), (frame.at(), &**expected), "{name}");
+        let joined = with_messages(vec![entry], message.into_iter().collect());
+        assert_eq!(joined.len(), 1, "{name}");
+        assert_eq!((joined[0].0, &*joined[0].1), (frame.at(), &**expected), "{name}");
         if name == "revised" {
             // The content is stored in another row, so this change is re-encoded.
             continue;
         }
-        assert_eq!(whole, [(frame.at(), expected.clone())], "{name}");
+        assert_eq!(joined, [(frame.at(), expected.clone())], "{name}");
 
         let starts = [(Epoch(4), Slot(0))].into_iter().collect();
         let gap = Gap { shard: shard(3), starts, from: Slot(300), until: Slot(301) };
-        let mut rebuilt = FrameRebuilder::new(expected.conversation);
-        for (at, change) in whole {
-            assert_eq!(rebuilt.take(&gap, at, change), None);
+        let mut rebuilder = FrameRebuilder::new(expected.conversation);
+        for (at, change) in joined {
+            assert_eq!(rebuilder.push(&gap, at, change), None);
         }
-        assert_eq!(rebuilt.end().unwrap().changes, frame.changes, "{name}");
+        assert_eq!(rebuilder.finish().unwrap().changes, frame.changes, "{name}");
     }
 }
 

@@ -39,20 +39,20 @@ impl Announcer {
     /// Submits a receipt for `audience` recipients. Returns it if it should be sent immediately.
     pub fn announce(
         &mut self,
-        signalled: SignalDelivery,
+        delivery: SignalDelivery,
         audience: usize,
     ) -> Option<SignalDelivery> {
-        let Signal::Receipt { read, .. } = signalled.signal else { return Some(signalled) };
-        let budget = self.conversations.entry(signalled.conversation).or_default();
+        let Signal::Receipt { read, .. } = delivery.signal else { return Some(delivery) };
+        let budget = self.conversations.entry(delivery.conversation).or_default();
         if budget.order.is_empty() && budget.spent < EVENTS_PER_INTERVAL {
             budget.spent += audience;
-            return Some(signalled);
+            return Some(delivery);
         }
-        let key = (signalled.user.clone(), read);
+        let key = (delivery.user.clone(), read);
         if budget.waiting.len() >= WAITING_MAX && !budget.waiting.contains_key(&key) {
             return None;
         }
-        if budget.waiting.insert(key.clone(), (signalled, audience)).is_none() {
+        if budget.waiting.insert(key.clone(), (delivery, audience)).is_none() {
             budget.order.push_back(key);
         }
         None
@@ -72,12 +72,12 @@ impl Announcer {
             while budget.spent < EVENTS_PER_INTERVAL
                 && let Some(first) = budget.order.pop_front()
             {
-                let (signalled, audience) = budget
+                let (delivery, audience) = budget
                     .waiting
                     .remove(&first)
                     .expect("every key in `order` is also in `waiting`");
                 budget.spent += audience;
-                announcements.push(signalled);
+                announcements.push(delivery);
             }
             budget.spent > 0
         });

@@ -22,8 +22,8 @@ fn read(n: u8, name: &str, seq: u64) -> Receipt {
     Receipt { conversation, user, read: true, device: None, seq, private: false }
 }
 
-fn delivered(name: &str, on: &str, seq: u64) -> Receipt {
-    Receipt { read: false, device: device(on), ..read(1, name, seq) }
+fn delivered(name: &str, device_name: &str, seq: u64) -> Receipt {
+    Receipt { read: false, device: device(device_name), ..read(1, name, seq) }
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn only_the_highest_receipt_per_cursor_is_released() {
     ] {
         assert!(waiting.add(receipt));
     }
-    assert!(!waiting.is_leaving() && waiting.take(&[]).is_empty());
+    assert!(!waiting.has_released() && waiting.take(&[]).is_empty());
     assert_eq!(waiting.release(), 1);
     let mut seqs: Vec<u64> = waiting.take(&[]).iter().map(|receipt| receipt.seq).collect();
     seqs.sort_unstable();
@@ -61,7 +61,7 @@ fn a_frame_takes_a_limited_batch_plus_all_receipts_of_a_departing_conversation()
     assert_eq!(taken.last(), Some(&read(2, "ann", 1)));
     assert_eq!(waiting.take(&[conversation(1)]).len(), 72);
     assert!(
-        !waiting.is_leaving() && !waiting.is_empty(),
+        !waiting.has_released() && !waiting.is_empty(),
         "the third conversation's receipt is not released yet"
     );
 }
@@ -74,13 +74,13 @@ fn pending_receipts_are_bounded_and_pending_cursors_still_advance() {
     assert!(waiting.add(read(1, "u0", 2)));
 }
 
-fn told(name: &str, seq: u64) -> SignalDelivery {
+fn read_signal(name: &str, seq: u64) -> SignalDelivery {
     let signal = Signal::Receipt { read: true, seq, private: false };
     SignalDelivery { conversation: conversation(1), user: user(name), signal }
 }
 
-fn seq(signalled: &SignalDelivery) -> u64 {
-    match signalled.signal {
+fn seq(delivery: &SignalDelivery) -> u64 {
+    match delivery.signal {
         Signal::Receipt { seq, .. } => seq,
         Signal::Typing { .. } | Signal::Unknown(_) => panic!("a receipt"),
     }
@@ -90,15 +90,16 @@ fn seq(signalled: &SignalDelivery) -> u64 {
 fn receipts_are_announced_immediately_for_two_users_and_in_batches_for_a_hundred() {
     let mut announcer = Announcer::default();
     for n in 1..100 {
-        assert!(announcer.announce(told("ann", n), 2).is_some());
+        assert!(announcer.announce(read_signal("ann", n), 2).is_some());
     }
     announcer.next_interval();
     assert!(announcer.next_interval().is_empty() && !announcer.is_in_use());
 
-    let at_once =
-        (0..100).filter(|n| announcer.announce(told(&format!("u{n}"), 1), 100).is_some()).count();
+    let at_once = (0..100)
+        .filter(|n| announcer.announce(read_signal(&format!("u{n}"), 1), 100).is_some())
+        .count();
     assert_eq!(at_once, 10);
-    announcer.announce(told("u10", 2), 100);
+    announcer.announce(read_signal("u10", 2), 100);
     let next = announcer.next_interval();
     assert_eq!(
         (next.len(), seq(&next[0])),
@@ -124,9 +125,10 @@ fn members_show_their_highest_cursors_and_private_reads_are_hidden_from_others()
         ]
     };
     let members = [user("ann"), user("bob"), user("cat")];
-    let seen = of_members(&members, receipts(), &user("ann"));
-    let cursors: Vec<_> = seen.iter().map(|of| (of.read_seq, of.delivered_seq)).collect();
+    let seen = member_receipts(&members, receipts(), &user("ann"));
+    let cursors: Vec<_> =
+        seen.iter().map(|member| (member.read_seq, member.delivered_seq)).collect();
     assert_eq!(cursors, [(Some(6), 8), (None, 3), (Some(0), 0)]);
     assert_eq!(seen[0].devices, [(DeviceId::new("phone").unwrap(), 8)]);
-    assert_eq!(of_members(&members, receipts(), &user("bob"))[1].read_seq, Some(3));
+    assert_eq!(member_receipts(&members, receipts(), &user("bob"))[1].read_seq, Some(3));
 }

@@ -17,8 +17,8 @@ const PER_FRAME: usize = 64;
 /// accumulate until [`Uncommitted::release`], and are written with the frames that follow.
 #[derive(Debug, Default)]
 pub struct Uncommitted {
-    gathering: BTreeMap<(ConversationId, UserId, Option<u8>), Receipt>,
-    leaving: VecDeque<Receipt>,
+    buffered: BTreeMap<(ConversationId, UserId, Option<u8>), Receipt>,
+    released: VecDeque<Receipt>,
 }
 
 impl Uncommitted {
@@ -29,12 +29,12 @@ impl Uncommitted {
         // Channel receipts may use only half of the buffer, leaving the rest for other
         // conversations.
         let is_channel = receipt.conversation.kind == ConversationKind::Channel;
-        let room = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
-        let has_room = self.gathering.len() + self.leaving.len() < room;
-        match self.gathering.get_mut(&key) {
-            Some(there) if there.seq < receipt.seq => *there = receipt,
+        let limit = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
+        let has_room = self.buffered.len() + self.released.len() < limit;
+        match self.buffered.get_mut(&key) {
+            Some(existing) if existing.seq < receipt.seq => *existing = receipt,
             Some(_) => {}
-            None if has_room => drop(self.gathering.insert(key, receipt)),
+            None if has_room => drop(self.buffered.insert(key, receipt)),
             None => return false,
         }
         true
@@ -42,33 +42,33 @@ impl Uncommitted {
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.gathering.is_empty() && self.leaving.is_empty()
+        self.buffered.is_empty() && self.released.is_empty()
     }
 
     /// Returns whether any released receipts are waiting for the next frame.
     #[must_use]
-    pub fn is_leaving(&self) -> bool {
-        !self.leaving.is_empty()
+    pub fn has_released(&self) -> bool {
+        !self.released.is_empty()
     }
 
     /// Releases all accumulated receipts for writing. Returns the number of frames needed.
     pub fn release(&mut self) -> usize {
-        self.leaving.extend(std::mem::take(&mut self.gathering).into_values());
-        self.leaving.len().div_ceil(PER_FRAME)
+        self.released.extend(std::mem::take(&mut self.buffered).into_values());
+        self.released.len().div_ceil(PER_FRAME)
     }
 
     /// Removes and returns the receipts for the next frame. This includes all receipts of the
     /// conversations in `moved_out`, so that their next owner can load them.
     pub fn take(&mut self, moved_out: &[ConversationId]) -> Vec<Receipt> {
-        let count = self.leaving.len().min(PER_FRAME);
-        let mut taken: Vec<Receipt> = self.leaving.drain(..count).collect();
+        let count = self.released.len().min(PER_FRAME);
+        let mut taken: Vec<Receipt> = self.released.drain(..count).collect();
         if !moved_out.is_empty() {
-            let leaves = |receipt: &Receipt| moved_out.contains(&receipt.conversation);
-            let (last, stay) = self.leaving.drain(..).partition::<Vec<_>, _>(&leaves);
-            self.leaving.extend(stay);
-            taken.extend(last);
+            let is_moved = |receipt: &Receipt| moved_out.contains(&receipt.conversation);
+            let (moved, rest) = self.released.drain(..).partition::<Vec<_>, _>(&is_moved);
+            self.released.extend(rest);
+            taken.extend(moved);
             taken.extend(
-                self.gathering.extract_if(.., |_, receipt| leaves(receipt)).map(|(_, r)| r),
+                self.buffered.extract_if(.., |_, receipt| is_moved(receipt)).map(|(_, r)| r),
             );
         }
         taken

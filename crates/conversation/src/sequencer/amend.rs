@@ -16,7 +16,7 @@ use wire::limits::{EMOJI_BYTES, REACTION_KINDS};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
-use super::targets::{LoadedMessage, Sent, Target};
+use super::targets::{LoadedMessage, MessageMeta, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
@@ -96,8 +96,10 @@ impl Conversation {
         seq: u64,
         user: Option<&UserId>,
     ) -> Option<RequiredMessage> {
-        let is_known =
-            self.targets.get(seq).is_some_and(|target| user.is_none_or(|user| target.knows(user)));
+        let is_known = self
+            .targets
+            .get(seq)
+            .is_some_and(|target| user.is_none_or(|user| target.is_user_cached(user)));
         let exists = (1..=self.head_seq).contains(&seq);
         (exists && !is_known).then(|| RequiredMessage { seq, user: user.cloned() })
     }
@@ -122,17 +124,17 @@ impl Conversation {
 
     /// Evicts cached messages if the cache exceeds its limit, given that everything up to
     /// `projected_ver` is projected.
-    pub fn forget_messages(&mut self, projected_ver: u64) {
-        self.targets.forget(projected_ver);
+    pub fn evict_messages(&mut self, projected_ver: u64) {
+        self.targets.evict(projected_ver);
     }
 
     pub(super) fn decide_amend(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         (actor, role): (&Actor, Option<Role>),
         (client_msg_id, seq): (ClientMsgId, u64),
         amendment: Amendment,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
@@ -140,8 +142,10 @@ impl Conversation {
         }
         check_amendment(&amendment)?;
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
-        if let Some(ack) = self.already(moment, actor, &client_msg_id, fingerprint, seen)? {
-            return Ok(Decision::Already(Outcome::Ack(ack)));
+        if let Some(ack) =
+            self.find_duplicate(context, actor, &client_msg_id, fingerprint, stored)?
+        {
+            return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }
         let role = role.ok_or_else(roles::not_a_member)?;
         if !is_retraction(&amendment) {
@@ -152,19 +156,19 @@ impl Conversation {
         }
         let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
         let sent = target
-            .sent
+            .meta
             .as_ref()
             .filter(|sent| !sent.message.is_deleted())
             .ok_or_else(no_message)?;
         let is_author = sent.message.sender == actor.user;
-        let ts_ms = self.ts_ms(moment);
+        let ts_ms = self.ts_ms(context);
         let event = match amendment {
             Amendment::Edit(_) if !is_author => {
                 let message = "only the author can edit a message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(_)
-                if moment
+                if context
                     .edit_window_ms
                     .is_some_and(|window| ts_ms.saturating_sub(sent.ts_ms) >= window) =>
             {
@@ -192,26 +196,28 @@ impl Conversation {
                 Event::Reacted(react(target, sent, by, emoji, active)?)
             }
         };
-        Ok(self.commit(moment, event))
+        Ok(self.commit(context, event))
     }
 
     /// Returns the acknowledgement of an earlier identical request with this `client_msg_id`, if
     /// any. Fails if the id was used for a different request.
-    pub(super) fn already(
+    pub(super) fn find_duplicate(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         client_msg_id: &ClientMsgId,
         fingerprint: u64,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Result<Option<Ack>, Refusal> {
-        let seen = self.dedupe.find(&actor.user, client_msg_id).or(seen);
-        let Some(seen) = seen.filter(|seen| seen.counts(moment.now_ms)) else { return Ok(None) };
-        if seen.fingerprint != fingerprint {
+        let stored = self.dedupe.find(&actor.user, client_msg_id).or(stored);
+        let Some(stored) = stored.filter(|stored| stored.is_live(context.now_ms)) else {
+            return Ok(None);
+        };
+        if stored.fingerprint != fingerprint {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
         }
-        let DedupeEntry { seq, epoch, ts_ms, ver, .. } = *seen;
+        let DedupeEntry { seq, epoch, ts_ms, ver, .. } = *stored;
         Ok(Some(Ack { seq, epoch, ts_ms, duplicate: true, ver }))
     }
 
@@ -219,7 +225,7 @@ impl Conversation {
     pub(super) fn next_reply(&self, thread: Option<u64>) -> Result<Option<u32>, Refusal> {
         let Some(root) = thread else { return Ok(None) };
         let target = self.targets.get(root).ok_or_else(message_not_loaded)?;
-        let sent = target.sent.as_ref().ok_or_else(no_message)?;
+        let sent = target.meta.as_ref().ok_or_else(no_message)?;
         if sent.message.draft.thread.is_some() {
             let message = "thread: this message is itself a reply in a thread";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
@@ -231,19 +237,19 @@ impl Conversation {
     /// `None` if the message is deleted or does not exist.
     pub(super) fn recover_revised(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         stranded: &Revised,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Event> {
         let Revised { message, client_msg_id, fingerprint, .. } = stranded;
         let revision = message.revision.as_ref()?;
-        let target = self.recoverable(&revision.by, client_msg_id, seen, |known| {
-            known.seq_now(message.seq, &message.sender, &message.draft.client_msg_id, first_seq)
+        let target = self.recoverable(&revision.by, client_msg_id, stored, |state| {
+            state.current_seq(message.seq, &message.sender, &message.draft.client_msg_id, first_seq)
         })?;
         let draft = (!revision.deleted).then(|| message.draft.clone());
         let by = (&revision.by, client_msg_id.clone(), *fingerprint);
-        Some(self.without_pins(revise(self.ts_ms(moment), target.sent.as_ref()?, by, draft)))
+        Some(self.without_pins(revise(self.ts_ms(context), target.meta.as_ref()?, by, draft)))
     }
 
     /// Builds the event for a revision, unpinning the message if it is deleted.
@@ -257,15 +263,15 @@ impl Conversation {
     pub(super) fn recover_reacted(
         &self,
         stranded: &Reacted,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Event> {
         let Reacted { seq, by, emoji, active, client_msg_id, fingerprint, .. } = stranded;
-        let target = self.recoverable(by, client_msg_id, seen, |known| {
-            known.seq_now(*seq, &stranded.author, &stranded.sent_as, first_seq)
+        let target = self.recoverable(by, client_msg_id, stored, |state| {
+            state.current_seq(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
         let by = (by, client_msg_id.clone(), *fingerprint);
-        let reacted = react(target, target.sent.as_ref()?, by, emoji.clone(), *active).ok()?;
+        let reacted = react(target, target.meta.as_ref()?, by, emoji.clone(), *active).ok()?;
         Some(Event::Reacted(reacted))
     }
 
@@ -273,19 +279,19 @@ impl Conversation {
         &self,
         by: &UserId,
         client_msg_id: &ClientMsgId,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
         seq: impl Fn(&Self) -> Option<u64>,
     ) -> Option<&Target> {
-        if self.dedupe.find(by, client_msg_id).or(seen).is_some() {
+        if self.dedupe.find(by, client_msg_id).or(stored).is_some() {
             return None;
         }
         let target = self.targets.get(seq(self)?)?;
-        target.sent.as_ref().is_some_and(|sent| !sent.message.is_deleted()).then_some(target)
+        target.meta.as_ref().is_some_and(|sent| !sent.message.is_deleted()).then_some(target)
     }
 
     /// Returns the current seq of a message that had `seq` on the lost branch of a fork. Messages
     /// from `first_seq` on were recovered under new seqs before their amendments.
-    pub(super) fn seq_now(
+    pub(super) fn current_seq(
         &self,
         seq: u64,
         sender: &UserId,
@@ -295,7 +301,7 @@ impl Conversation {
         if seq < first_seq {
             return Some(seq);
         }
-        self.dedupe.find(sender, client_msg_id).map(|seen| seen.seq)
+        self.dedupe.find(sender, client_msg_id).map(|stored| stored.seq)
     }
 }
 
@@ -313,7 +319,7 @@ type Requester<'a> = (&'a UserId, ClientMsgId, u64);
 /// Builds the revision that replaces a message's content, or deletes it if `content` is `None`.
 fn revise(
     ts_ms: u64,
-    sent: &Sent,
+    sent: &MessageMeta,
     (by, client_msg_id, request): Requester<'_>,
     content: Option<Draft>,
 ) -> Revised {
@@ -343,14 +349,14 @@ fn revise(
 /// Builds the event that adds or removes a user's reaction.
 fn react(
     target: &Target,
-    sent: &Sent,
+    sent: &MessageMeta,
     (by, client_msg_id, fingerprint): Requester<'_>,
     emoji: SmolStr,
     active: bool,
 ) -> Result<Reacted, Refusal> {
     // A reaction that changes no count is committed too. Otherwise it would have no dedupe entry,
     // and its retry could undo a later reaction.
-    let was_active = target.reacts(by, &emoji).ok_or_else(message_not_loaded)?;
+    let was_active = target.has_reacted(by, &emoji).ok_or_else(message_not_loaded)?;
     let count = target.reactions.get(&emoji).copied().unwrap_or(0);
     if active && count == 0 && target.reactions.len() >= REACTION_KINDS {
         let message = format!("a message has at most {REACTION_KINDS} kinds of reactions");

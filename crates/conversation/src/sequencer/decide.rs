@@ -31,8 +31,8 @@ impl Conversation {
     }
 
     /// See [`Dedupe::preload`](crate::dedupe::Dedupe::preload).
-    pub fn preload(&mut self, asked: Preload, sent: Option<&[ClientMsgId]>) {
-        self.dedupe.preload(asked, sent);
+    pub fn preload(&mut self, request: Preload, sent: Option<&[ClientMsgId]>) {
+        self.dedupe.preload(request, sent);
     }
 
     /// Returns whether the dedupe cache cannot determine if this id was used before.
@@ -43,140 +43,145 @@ impl Conversation {
 
     /// Decides a command from `actor`.
     ///
-    /// `seen` is the store's dedupe entry for this (sender, `client_msg_id`). The caller passes it
-    /// if [`Conversation::needs_dedupe_lookup`] is true and the entry's position is valid
-    /// ([`Conversation::counts`]).
+    /// `stored` is the store's dedupe entry for this (sender, `client_msg_id`). The caller passes
+    /// it if [`Conversation::needs_dedupe_lookup`] is true and the entry's position is valid
+    /// ([`Conversation::is_entry_valid`]).
     #[must_use]
     pub fn decide(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         command: impl Into<Command>,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Decision {
         let command = command.into();
-        let arrives = matches!(command, Command::Mesh(MeshCommand::AcceptTransfer { .. }));
-        if !arrives && let Err(elsewhere) = self.served_from(moment.shard) {
-            return Decision::Moved(elsewhere);
+        let is_transfer = matches!(command, Command::Mesh(MeshCommand::AcceptTransfer { .. }));
+        if !is_transfer && let Err(home) = self.check_served_by(context.shard) {
+            return Decision::Moved(home);
         }
         let decided = match command {
-            Command::User(command) => self.decide_for_user(moment, actor, command, seen),
-            Command::Mesh(command) => self.decide_for_mesh(moment, actor, command, seen),
+            Command::User(command) => self.decide_for_user(context, actor, command, stored),
+            Command::Mesh(command) => self.decide_for_mesh(context, actor, command, stored),
             Command::Unknown(_) => Err(Refusal::new(
                 ErrorCode::UnknownType,
                 "this node does not support this kind of command",
             )),
         };
-        decided.unwrap_or_else(Decision::Refuse)
+        decided.unwrap_or_else(Decision::Reject)
     }
 
     fn decide_for_user(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         command: UserCommand,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         match command {
             UserCommand::Send(draft) => {
-                self.decide_send(moment, (actor, self.member_role(actor)), draft, seen)
+                self.decide_send(context, (actor, self.member_role(actor)), draft, stored)
             }
             UserCommand::CreateGroup { name, members } => {
-                self.decide_group(moment, actor, name, members)
+                self.decide_group(context, actor, name, members)
             }
-            UserCommand::OpenDirect { with } => self.decide_direct(moment, actor, with),
+            UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
             UserCommand::ChangeMembers { add, remove, roles } => self.decide_members(
-                moment,
+                context,
                 actor,
                 MembershipRequest { add: &add, remove: &remove, roles: &roles },
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
                 let by = (actor, self.member_role(actor));
-                self.decide_amend(moment, by, (client_msg_id, seq), amendment, seen)
+                self.decide_amend(context, by, (client_msg_id, seq), amendment, stored)
             }
-            UserCommand::Register => self.decide_register(moment, actor),
-            UserCommand::ChangeSettings(settings) => self.decide_settings(moment, actor, settings),
-            UserCommand::Leave => self.decide_leave(moment, actor),
-            UserCommand::Pin { seq, pinned } => self.decide_pin(moment, actor, seq, pinned),
+            UserCommand::Register => self.decide_register(context, actor),
+            UserCommand::ChangeSettings(settings) => self.decide_settings(context, actor, settings),
+            UserCommand::Leave => self.decide_leave(context, actor),
+            UserCommand::Pin { seq, pinned } => self.decide_pin(context, actor, seq, pinned),
             UserCommand::Invite { key, max_uses, ttl_ms } => {
-                self.decide_invite(moment, actor, key, max_uses, ttl_ms)
+                self.decide_invite(context, actor, key, max_uses, ttl_ms)
             }
-            UserCommand::Join { key } => self.decide_join(moment, actor, &key),
-            UserCommand::RevokeInvites { key } => self.decide_revoke(moment, actor, key),
-            UserCommand::ChangeProfile(change) => self.decide_profile(moment, actor, &change),
+            UserCommand::Join { key } => self.decide_join(context, actor, &key),
+            UserCommand::RevokeInvites { key } => self.decide_revoke(context, actor, key),
+            UserCommand::ChangeProfile(change) => self.decide_profile(context, actor, &change),
             UserCommand::Block { user, active, since } => {
-                self.decide_block(moment, actor, (user, active), since)
+                self.decide_block(context, actor, (user, active), since)
             }
             UserCommand::Configure { conversation, change } => {
-                self.decide_configure(moment, actor, conversation, change)
+                self.decide_configure(context, actor, conversation, change)
             }
         }
     }
 
     fn decide_for_mesh(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         command: MeshCommand,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         match command {
             MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver } => {
                 let joined = Event::Joined(Joined { conversation, name, joined_seq, at_ver });
-                self.decide_note(moment, actor, &conversation, at_ver, joined)
+                self.decide_note(context, actor, &conversation, at_ver, joined)
             }
             MeshCommand::NoteLeft { conversation, at_ver } => {
                 let left = Event::Left(Left { conversation, at_ver });
-                self.decide_note(moment, actor, &conversation, at_ver, left)
+                self.decide_note(context, actor, &conversation, at_ver, left)
             }
             MeshCommand::NoteActive { conversations } => {
-                self.decide_activity(moment, actor, &conversations)
+                self.decide_activity(context, actor, &conversations)
             }
             MeshCommand::NoteBlocked { user, active, since } => {
-                self.decide_block(moment, actor, (user, active), Some(since))
+                self.decide_block(context, actor, (user, active), Some(since))
             }
             MeshCommand::NoteListed { letter, display_name, since } => {
-                self.decide_listed(moment, actor, (letter, display_name), since)
+                self.decide_listed(context, actor, (letter, display_name), since)
             }
-            MeshCommand::Write(write) => self.decide_write(moment, actor, write),
+            MeshCommand::Write(write) => self.decide_write(context, actor, write),
             // A hook is created by an admin, so it may post wherever admins may.
             MeshCommand::Post(draft) => {
                 let role = actor.user.is_hook().then_some(Role::Admin);
-                self.decide_send(moment, (actor, role), draft, seen)
+                self.decide_send(context, (actor, role), draft, stored)
             }
             MeshCommand::Remove { client_msg_id, seq } => {
                 let by = (actor, Some(Role::Admin));
-                self.decide_amend(moment, by, (client_msg_id, seq), Amendment::Delete, seen)
+                self.decide_amend(context, by, (client_msg_id, seq), Amendment::Delete, stored)
             }
-            MeshCommand::Move { to } => self.decide_move(moment, to),
-            MeshCommand::AcceptTransfer { n, .. } => Ok(self.decide_accept_transfer(n)),
+            MeshCommand::Move { to } => self.decide_move(context, to),
+            MeshCommand::AcceptTransfer { generation: n, .. } => Ok(self.decide_accept_transfer(n)),
         }
     }
 
     /// Returns the client-visible epoch for a change decided now. It never decreases.
-    pub(super) fn visible_epoch(&self, moment: DecisionContext<'_>) -> Epoch {
-        self.location.visible(moment.epoch).max(self.last_epoch)
+    pub(super) fn visible_epoch(&self, context: DecisionContext<'_>) -> Epoch {
+        self.location.visible_epoch(context.epoch).max(self.last_epoch)
     }
 
-    /// Wraps an event in a change that comes `ahead` changes after the next `ver`. The epoch and
+    /// Wraps an event in a change that comes `offset` changes after the next `ver`. The epoch and
     /// timestamp never decrease.
-    pub(super) fn number(&self, moment: DecisionContext<'_>, ahead: u64, event: Event) -> Change {
+    pub(super) fn new_change(
+        &self,
+        context: DecisionContext<'_>,
+        offset: u64,
+        event: Event,
+    ) -> Change {
         Change {
             conversation: self.id,
-            ver: self.head_ver + 1 + ahead,
-            epoch: self.visible_epoch(moment),
-            ts_ms: self.ts_ms(moment),
+            ver: self.head_ver + 1 + offset,
+            epoch: self.visible_epoch(context),
+            ts_ms: self.ts_ms(context),
             event,
         }
     }
 
     /// Returns the timestamp for a change decided now. It never decreases.
-    pub(super) fn ts_ms(&self, moment: DecisionContext<'_>) -> u64 {
-        moment.now_ms.max(self.last_ts_ms)
+    pub(super) fn ts_ms(&self, context: DecisionContext<'_>) -> u64 {
+        context.now_ms.max(self.last_ts_ms)
     }
 
-    pub(super) fn commit(&self, moment: DecisionContext<'_>, event: Event) -> Decision {
-        Decision::Commit(vec![self.number(moment, 0, event)])
+    pub(super) fn commit(&self, context: DecisionContext<'_>, event: Event) -> Decision {
+        Decision::Commit(vec![self.new_change(context, 0, event)])
     }
 
     fn member_role(&self, actor: &Actor) -> Option<Role> {
@@ -186,10 +191,10 @@ impl Conversation {
     /// Decides a send by an actor with the given role, which is `None` for a non-member.
     fn decide_send(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         (actor, role): (&Actor, Option<Role>),
         draft: Draft,
-        seen: Option<&DedupeEntry>,
+        stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
@@ -202,10 +207,10 @@ impl Conversation {
         check_draft(&draft)?;
         // Deduplicate before checking membership, so that a sender who has since been removed still
         // gets the result of their send.
-        let already =
-            self.already(moment, actor, &draft.client_msg_id, fingerprint(&draft), seen)?;
-        if let Some(ack) = already {
-            return Ok(Decision::Already(Outcome::Ack(ack)));
+        let duplicate =
+            self.find_duplicate(context, actor, &draft.client_msg_id, fingerprint(&draft), stored)?;
+        if let Some(ack) = duplicate {
+            return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }
         let role = role.ok_or_else(roles::not_a_member)?;
         self.may_post(role)?;
@@ -220,7 +225,7 @@ impl Conversation {
         }
         let reply_no = self.next_reply(draft.thread)?;
         Ok(self.commit(
-            moment,
+            context,
             Event::Message(Message {
                 seq: self.head_seq + 1,
                 sender: actor.user.clone(),
@@ -236,7 +241,7 @@ impl Conversation {
 
     fn decide_group(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         name: SmolStr,
         members: Vec<UserId>,
@@ -250,7 +255,7 @@ impl Conversation {
                 && facts.by == actor.user
                 && self.members.contains_key(&actor.user)
             {
-                return Ok(Decision::Already(Outcome::View { created: true }));
+                return Ok(Decision::AlreadyApplied(Outcome::View { created: true }));
             }
             return Err(not_found());
         }
@@ -263,10 +268,10 @@ impl Conversation {
             members.into_iter().filter(|user| *user != actor.user).collect();
         let mut members: Vec<(UserId, Role)> =
             others.into_iter().map(|user| (user, Role::Member)).collect();
-        let at = members.partition_point(|(user, _)| *user < actor.user);
-        members.insert(at, (actor.user.clone(), Created::creator_role(self.id.kind)));
+        let index = members.partition_point(|(user, _)| *user < actor.user);
+        members.insert(index, (actor.user.clone(), Created::creator_role(self.id.kind)));
         Ok(self.commit(
-            moment,
+            context,
             Event::Created(Created {
                 tenant: actor.tenant.clone(),
                 name: Some(name),
@@ -278,7 +283,7 @@ impl Conversation {
 
     fn decide_direct(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         with: UserId,
     ) -> Result<Decision, Refusal> {
@@ -288,15 +293,15 @@ impl Conversation {
                 "a direct conversation must be with another user",
             ));
         }
-        let named = ConversationId::direct_key(&actor.tenant, &actor.user, &with);
-        if self.id.kind != ConversationKind::Direct || self.id.unique != named {
+        let expected_key = ConversationId::direct_key(&actor.tenant, &actor.user, &with);
+        if self.id.kind != ConversationKind::Direct || self.id.unique != expected_key {
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
                 "not the id of this direct conversation",
             ));
         }
         if self.facts.is_some() {
-            return Ok(Decision::Already(Outcome::View { created: false }));
+            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
         self.check_not_blocked(&actor.user)?;
         let role = Created::creator_role(ConversationKind::Direct);
@@ -304,16 +309,16 @@ impl Conversation {
         members.sort_unstable();
         let by = actor.user.clone();
         Ok(self.commit(
-            moment,
+            context,
             Event::Created(Created { tenant: actor.tenant.clone(), name: None, by, members }),
         ))
     }
 
     fn decide_members(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
-        wish: MembershipRequest<'_>,
+        request: MembershipRequest<'_>,
     ) -> Result<Decision, Refusal> {
         self.readable_by(&actor.tenant, &actor.user)?;
         if !self.id.kind.has_roles() {
@@ -327,29 +332,30 @@ impl Conversation {
             &self.members,
             |member| member.role,
             &actor.user,
-            wish,
+            request,
             self.head_seq,
         )?;
         Ok(match changed {
-            Some(changed) => self.commit_members(moment, changed),
-            None => Decision::Already(Outcome::View { created: false }),
+            Some(changed) => self.commit_members(context, changed),
+            None => Decision::AlreadyApplied(Outcome::View { created: false }),
         })
     }
 
     fn decide_leave(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
     ) -> Result<Decision, Refusal> {
         self.role_in_group(actor)?;
-        let standing = |member: &Member| (member.role, member.joined_seq);
-        let left = roles::leave(self.id.kind, &self.members, standing, &actor.user, self.head_seq)?;
-        Ok(self.commit_members(moment, left))
+        let seniority = |member: &Member| (member.role, member.joined_seq);
+        let left =
+            roles::leave(self.id.kind, &self.members, seniority, &actor.user, self.head_seq)?;
+        Ok(self.commit_members(context, left))
     }
 
     fn decide_activity(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         reported: &[Activity],
     ) -> Result<Decision, Refusal> {
@@ -357,8 +363,8 @@ impl Conversation {
         if reported.len() > ACTIVITIES_PER_NOTE {
             return Err(Refusal::new(ErrorCode::TooLarge, "too many conversations in one note"));
         }
-        let committed_note = self.new_activity(reported).map(|event| self.commit(moment, event));
-        Ok(committed_note.unwrap_or(Decision::Already(Outcome::Noted)))
+        let committed_note = self.new_activity(reported).map(|event| self.commit(context, event));
+        Ok(committed_note.unwrap_or(Decision::AlreadyApplied(Outcome::Noted)))
     }
 
     /// Returns an event with the activities that are new to this stream, or `None` if there are
@@ -376,22 +382,22 @@ impl Conversation {
 
     fn decide_note(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
-        about: &ConversationId,
+        conversation: &ConversationId,
         at_ver: u64,
         event: Event,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
-        if self.inbox.get(about).is_some_and(|join| join.at_ver >= at_ver) {
-            return Ok(Decision::Already(Outcome::Noted));
+        if self.inbox.get(conversation).is_some_and(|join| join.at_ver >= at_ver) {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        Ok(self.commit_own(moment, actor, |_| event))
+        Ok(self.commit_own(context, actor, |_| event))
     }
 
     fn decide_register(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
     ) -> Result<Decision, Refusal> {
         if self.id.kind != ConversationKind::User {
@@ -399,14 +405,14 @@ impl Conversation {
         }
         self.readable_by(&actor.tenant, &actor.user)?;
         Ok(match self.facts {
-            Some(_) => Decision::Already(Outcome::Noted),
-            None => self.commit(moment, founded_by(actor)),
+            Some(_) => Decision::AlreadyApplied(Outcome::Noted),
+            None => self.commit(context, stream_created(actor)),
         })
     }
 }
 
 /// Returns the event that creates a user's own stream.
-pub(super) fn founded_by(actor: &Actor) -> Event {
+pub(super) fn stream_created(actor: &Actor) -> Event {
     Event::Created(Created {
         tenant: actor.tenant.clone(),
         name: None,

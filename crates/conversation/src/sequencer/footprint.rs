@@ -18,7 +18,7 @@ impl Conversation {
         size_of::<Self>()
             + self.members.len() * MEMBER_BYTES
             + self.inbox.joins().len() * JOIN_BYTES
-            + self.person.blocks_known() * BLOCK_BYTES
+            + self.person.block_count() * BLOCK_BYTES
             + self.directory.len() * LISTED_BYTES
             + self.inbox.configured_count() * CONFIGURED_BYTES
             + self.location.tenures.len() * TENURE_BYTES

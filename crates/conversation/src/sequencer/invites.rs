@@ -42,10 +42,10 @@ impl Invites {
     /// Returns an unused number, or else the number of the invalid invite with the earliest expiry
     /// time.
     fn free_number(&self, now_ms: u64) -> Option<u16> {
-        let never = (0..INVITES as u16).find(|number| !self.0.contains_key(number));
-        let over = || self.0.values().filter(|invite| !is_valid(invite, now_ms));
-        let longest = || over().min_by_key(|invite| invite.expires_at_ms).map(|it| it.number);
-        never.or_else(longest)
+        let unused = (0..INVITES as u16).find(|number| !self.0.contains_key(number));
+        let invalid = || self.0.values().filter(|invite| !is_valid(invite, now_ms));
+        let oldest = || invalid().min_by_key(|invite| invite.expires_at_ms).map(|it| it.number);
+        unused.or_else(oldest)
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
@@ -54,7 +54,7 @@ impl Invites {
 }
 
 fn is_used_up(invite: &Invite) -> bool {
-    invite.max_uses.is_some_and(|most| invite.uses >= most)
+    invite.max_uses.is_some_and(|max| invite.uses >= max)
 }
 
 fn is_valid(invite: &Invite, now_ms: u64) -> bool {
@@ -80,7 +80,7 @@ fn forbidden(message: &str) -> Refusal {
 impl Conversation {
     pub(super) fn decide_invite(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         key: InviteKey,
         max_uses: Option<u32>,
@@ -91,55 +91,60 @@ impl Conversation {
             return Err(forbidden("only admins and owners can create invite links to this group"));
         }
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
-            return Ok(Decision::Already(Outcome::Invited { expires_at_ms: *expires_at_ms }));
+            return Ok(Decision::AlreadyApplied(Outcome::Invited {
+                expires_at_ms: *expires_at_ms,
+            }));
         }
         if max_uses == Some(0) || !(1..=INVITE_MS_MAX).contains(&ttl_ms) {
             let message = "max_uses must be at least 1, and ttl_s between 1 and one year";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
-        let now_ms = self.ts_ms(moment);
-        let own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, now_ms);
-        if !is_admin && self.invites.0.values().filter(own).count() >= INVITES_PER_MEMBER {
+        let now_ms = self.ts_ms(context);
+        let is_own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, now_ms);
+        if !is_admin && self.invites.0.values().filter(is_own).count() >= INVITES_PER_MEMBER {
             let message =
                 format!("you already have {INVITES_PER_MEMBER} active invite links to this group");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        let good = self.invites.0.values().filter(|invite| is_valid(invite, now_ms)).count();
-        let has_room = is_admin || good < INVITES - RESERVED;
+        let active = self.invites.0.values().filter(|invite| is_valid(invite, now_ms)).count();
+        let has_room = is_admin || active < INVITES - RESERVED;
         let number = self.invites.free_number(now_ms).filter(|_| has_room).ok_or_else(|| {
-            let message = format!("this group has {good} active invite links: revoke some");
+            let message = format!("this group has {active} active invite links: revoke some");
             Refusal::new(ErrorCode::QuotaExceeded, message)
         })?;
         let (by, expires_at_ms) = (actor.user.clone(), now_ms + ttl_ms);
         let invite = Invite { number, key, by, expires_at_ms, max_uses, uses: 0, revoked: false };
-        Ok(self.invites_changed(moment, &actor.user, vec![invite]))
+        Ok(self.invites_changed(context, &actor.user, vec![invite]))
     }
 
     fn invites_changed(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         by: &UserId,
         invites: Vec<Invite>,
     ) -> Decision {
-        self.commit(moment, Event::InvitesChanged(InvitesChanged { by: by.clone(), invites }))
+        self.commit(context, Event::InvitesChanged(InvitesChanged { by: by.clone(), invites }))
     }
 
     /// Commits a membership change. Invites created by the removed users are revoked first, or they
     /// would become valid again if those users rejoined.
     pub(super) fn commit_members(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         changed: MembersChanged,
     ) -> Decision {
-        let ends = |invite: &&Invite| {
-            is_valid(invite, self.ts_ms(moment))
+        let is_affected = |invite: &&Invite| {
+            is_valid(invite, self.ts_ms(context))
                 && changed.removed.binary_search(&invite.by).is_ok()
         };
-        let invites: Vec<Invite> = self.invites.0.values().filter(ends).map(revoked).collect();
+        let invites: Vec<Invite> =
+            self.invites.0.values().filter(is_affected).map(revoked).collect();
         let first = (!invites.is_empty())
             .then(|| Event::InvitesChanged(InvitesChanged { by: changed.by.clone(), invites }));
         let events = (0..).zip(first.into_iter().chain([Event::MembersChanged(changed)]));
-        Decision::Commit(events.map(|(ahead, event)| self.number(moment, ahead, event)).collect())
+        Decision::Commit(
+            events.map(|(offset, event)| self.new_change(context, offset, event)).collect(),
+        )
     }
 
     /// Looks up an invite by key for a user of the group's tenant. The invite may be expired or
@@ -152,24 +157,24 @@ impl Conversation {
 
     pub(super) fn decide_join(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
         let invite = self.invite(actor, key)?;
         // This also covers a retry of the invite's last permitted use.
         if self.members.contains_key(&actor.user) {
-            return Ok(Decision::Already(Outcome::View { created: false }));
+            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
         if is_used_up(invite) {
             let message = "this invite has reached its maximum number of uses";
             return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
         }
-        if !is_valid(invite, self.ts_ms(moment)) {
+        if !is_valid(invite, self.ts_ms(context)) {
             return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
         }
         roles::check_size(self.id.kind, self.members.len() + 1)?;
-        Ok(self.commit(moment, Event::MembersChanged(self.joined_by(&actor.user, invite))))
+        Ok(self.commit(context, Event::MembersChanged(self.joined_by(&actor.user, invite))))
     }
 
     fn joined_by(&self, user: &UserId, invite: &Invite) -> MembersChanged {
@@ -186,7 +191,7 @@ impl Conversation {
 
     pub(super) fn decide_revoke(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         key: Option<InviteKey>,
     ) -> Result<Decision, Refusal> {
@@ -215,9 +220,9 @@ impl Conversation {
         let invites = invites.into_iter().filter(|invite| !invite.revoked);
         let revoked: Vec<Invite> = invites.map(revoked).collect();
         if revoked.is_empty() {
-            return Ok(Decision::Already(Outcome::Noted));
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        Ok(self.invites_changed(moment, &actor.user, revoked))
+        Ok(self.invites_changed(context, &actor.user, revoked))
     }
 
     /// Re-adds a user who joined by invite in a lost region and counts the use, unless the invite
@@ -232,23 +237,23 @@ impl Conversation {
     /// (R7).
     pub(super) fn recover_invites(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         stranded: &InvitesChanged,
     ) -> Option<InvitesChanged> {
         let mut known = self.invites.clone();
         let mut invites = Vec::new();
         for invite in &stranded.invites {
-            let again = match known.find(&invite.key) {
-                Some(here) if invite.revoked && !here.revoked => revoked(here),
+            let recovered = match known.find(&invite.key) {
+                Some(existing) if invite.revoked && !existing.revoked => revoked(existing),
                 Some(_) => continue,
                 None if invite.revoked => continue,
-                None => match known.free_number(self.ts_ms(moment)) {
+                None => match known.free_number(self.ts_ms(context)) {
                     Some(number) => Invite { number, ..invite.clone() },
                     None => continue,
                 },
             };
-            known.apply(&again);
-            invites.push(again);
+            known.apply(&recovered);
+            invites.push(recovered);
         }
         let by = stranded.by.clone();
         (!invites.is_empty()).then_some(InvitesChanged { by, invites })

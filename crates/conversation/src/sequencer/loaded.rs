@@ -63,19 +63,19 @@ impl LoadedConversation {
     pub fn location(&self, id: ConversationId) -> Location {
         self.placement
             .as_ref()
-            .map_or_else(|| Location::born_in(id.shard), |row| row.location.clone())
+            .map_or_else(|| Location::initial(id.shard), |row| row.location.clone())
     }
 
     /// Returns whether all of these rows are valid. Applies only to single-region durability.
-    /// `starts` belongs to the shard returned by [`Location::judge`].
+    /// `starts` belongs to the shard returned by [`Location::validating_shard`].
     ///
     /// If this returns `false`, rows from changes that were lost with a region have overwritten
     /// valid rows, or some rows are too old to validate. The caller must then
     /// [replay](Conversation::replay) the changes.
     #[must_use]
-    pub fn counts(&self, id: ConversationId, starts: &Starts) -> bool {
+    pub fn is_valid(&self, id: ConversationId, starts: &Starts) -> bool {
         let location = self.location(id);
-        let one = [
+        let single = [
             self.facts.as_ref().map(|row| row.at),
             self.head.map(|row| row.at),
             self.last_message.map(|row| row.at),
@@ -90,11 +90,11 @@ impl LoadedConversation {
         let settings = self.settings.iter().map(|row| row.at);
         let settings = settings.chain(self.invites.iter().map(|row| row.at));
         let blocks = self.blocks.iter().map(|row| row.at);
-        let wishes = blocks.chain(self.configured.iter().map(|row| row.at));
-        let wishes = wishes.chain(self.listed.iter().map(|row| row.at));
-        let all = one.into_iter().flatten().chain(members).chain(notes);
-        let all = all.chain(settings).chain(wishes).chain(self.entries.iter().map(|row| row.at));
-        all_count(all, &location, starts)
+        let per_user = blocks.chain(self.configured.iter().map(|row| row.at));
+        let per_user = per_user.chain(self.listed.iter().map(|row| row.at));
+        let all = single.into_iter().flatten().chain(members).chain(notes);
+        let all = all.chain(settings).chain(per_user).chain(self.entries.iter().map(|row| row.at));
+        all_valid(all, &location, starts)
     }
 }
 
@@ -107,17 +107,17 @@ pub struct LoadedSegment {
 }
 
 impl LoadedSegment {
-    /// See [`LoadedConversation::counts`].
+    /// See [`LoadedConversation::is_valid`].
     #[must_use]
-    pub fn counts(&self, location: &Location, starts: &Starts) -> bool {
+    pub fn is_valid(&self, location: &Location, starts: &Starts) -> bool {
         let members = self.members.iter().map(|row| row.at);
-        all_count(members.chain(self.roles.iter().map(|row| row.at)), location, starts)
+        all_valid(members.chain(self.roles.iter().map(|row| row.at)), location, starts)
     }
 
     /// Returns the current members.
-    pub(super) fn present(self) -> impl Iterator<Item = (UserId, Member)> {
-        let raised = self.roles.into_iter().filter(|row| row.role != Role::Member);
-        let role_of: BTreeMap<UserId, Role> = raised.map(|row| (row.user, row.role)).collect();
+    pub(super) fn current_members(self) -> impl Iterator<Item = (UserId, Member)> {
+        let elevated = self.roles.into_iter().filter(|row| row.role != Role::Member);
+        let role_of: BTreeMap<UserId, Role> = elevated.map(|row| (row.user, row.role)).collect();
         self.members.into_iter().filter(|row| !row.gone).map(move |row| {
             let role = role_of.get(&row.user).copied().unwrap_or(Role::Member);
             (row.user, Member { role, joined_seq: row.joined_seq })
@@ -125,9 +125,9 @@ impl LoadedSegment {
     }
 }
 
-fn all_count(rows: impl Iterator<Item = Position>, location: &Location, starts: &Starts) -> bool {
+fn all_valid(rows: impl Iterator<Item = Position>, location: &Location, starts: &Starts) -> bool {
     // Rows written by old versions have no position. They predate region failover, so they are
     // valid.
     let mut positions = rows.filter(|at| *at != Position::default());
-    positions.all(|at| location.row_counts(at, starts) == Some(true))
+    positions.all(|at| location.is_row_valid(at, starts) == Some(true))
 }

@@ -9,7 +9,7 @@ use wire::limits::{
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
-use super::decide::founded_by;
+use super::decide::stream_created;
 use super::settings::{check_media_id, check_text};
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
@@ -25,8 +25,8 @@ fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
         ("display_name", &change.display_name, DISPLAY_NAME_BYTES),
         ("status_text", &change.status_text, STATUS_TEXT_BYTES),
     ];
-    for (field, text, most) in texts {
-        text.as_ref().map_or(Ok(()), |text| check_text(field, text, most))?;
+    for (field, text, max_bytes) in texts {
+        text.as_ref().map_or(Ok(()), |text| check_text(field, text, max_bytes))?;
     }
     change.avatar_media_id.as_ref().map_or(Ok(()), |id| check_media_id(id))
 }
@@ -73,37 +73,37 @@ impl Conversation {
     /// Commits an event to a user's own stream, creating the stream first if it does not exist.
     pub(super) fn commit_own(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         event: impl FnOnce(StreamPosition) -> Event,
     ) -> Decision {
-        let epoch = self.visible_epoch(moment);
-        let event = |ahead| event(StreamPosition { epoch, ver: self.head_ver + 1 + ahead });
+        let epoch = self.visible_epoch(context);
+        let event = |offset| event(StreamPosition { epoch, ver: self.head_ver + 1 + offset });
         if self.facts.is_some() {
-            return self.commit(moment, event(0));
+            return self.commit(context, event(0));
         }
-        let founded = self.number(moment, 0, founded_by(actor));
-        let changes = vec![founded, self.number(moment, 1, event(1))];
+        let created = self.new_change(context, 0, stream_created(actor));
+        let changes = vec![created, self.new_change(context, 1, event(1))];
         Decision::Commit(changes)
     }
 
     pub(super) fn decide_profile(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         change: &ProfileChange,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
         check_profile(change)?;
-        let (profile, settings) = change.on(self.person.profile(), self.person.settings());
+        let (profile, settings) = change.apply_to(self.person.profile(), self.person.settings());
         // The first profile change is always committed, because it lists the user in the directory.
         let is_first = self.person.since() == StreamPosition::default();
         if !is_first && (&profile, &settings) == (self.person.profile(), self.person.settings()) {
-            return Ok(Decision::Already(Outcome::Person));
+            return Ok(Decision::AlreadyApplied(Outcome::Person));
         }
         let by = actor.user.clone();
         let name_before = (!is_first).then(|| self.person.profile().display_name.clone());
-        Ok(self.commit_own(moment, actor, |since| {
+        Ok(self.commit_own(context, actor, |since| {
             Event::ProfileChanged(ProfileChanged { by, profile, settings, since, name_before })
         }))
     }
@@ -112,7 +112,7 @@ impl Conversation {
     /// that receives a note about it.
     pub(super) fn decide_block(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         (user, active): (UserId, bool),
         since: Option<StreamPosition>,
@@ -130,27 +130,28 @@ impl Conversation {
             }
             return Ok(match since.filter(|since| known_since < Some(*since)) {
                 Some(since) => {
-                    self.commit(moment, Event::Blocked(Blocked { by, user, active, since }))
+                    self.commit(context, Event::Blocked(Blocked { by, user, active, since }))
                 }
-                None => Decision::Already(Outcome::Blocked(known_since)),
+                None => Decision::AlreadyApplied(Outcome::Blocked(known_since)),
             });
         }
         self.check_own_stream(actor)?;
         if known.is_some_and(|block| block.active) == active {
-            return Ok(Decision::Already(Outcome::Blocked(known_since)));
+            return Ok(Decision::AlreadyApplied(Outcome::Blocked(known_since)));
         }
-        if known.is_none() && self.person.blocks_known() >= BLOCKS {
+        if known.is_none() && self.person.block_count() >= BLOCKS {
             let message = format!("you have reached the limit of {BLOCKS} blocked users");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        Ok(self
-            .commit_own(moment, actor, |since| Event::Blocked(Blocked { by, user, active, since })))
+        Ok(self.commit_own(context, actor, |since| {
+            Event::Blocked(Blocked { by, user, active, since })
+        }))
     }
 
     /// Decides a note that lists a user in the directory for `letter`.
     pub(super) fn decide_listed(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         (letter, display_name): (char, SmolStr),
         since: StreamPosition,
@@ -162,7 +163,7 @@ impl Conversation {
         }
         let known = self.directory.since(&actor.user);
         if known >= Some(since) {
-            return Ok(Decision::Already(Outcome::Noted));
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         if known.is_none() && self.directory.len() >= PEOPLE_PER_LETTER {
             let message = "the directory for this letter is full";
@@ -170,12 +171,12 @@ impl Conversation {
         }
         let user = actor.user.clone();
         let listed = Listed { letter, user, display_name, since };
-        Ok(self.commit(moment, Event::Listed(listed)))
+        Ok(self.commit(context, Event::Listed(listed)))
     }
 
     pub(super) fn decide_configure(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         conversation: ConversationId,
         change: ConversationSettingsChange,
@@ -186,9 +187,9 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::NotAMember, message));
         }
         let before = self.inbox.settings(&conversation);
-        let settings = change.on(before);
+        let settings = change.apply_to(before);
         if settings == before {
-            return Ok(Decision::Already(Outcome::Configured(conversation)));
+            return Ok(Decision::AlreadyApplied(Outcome::Configured(conversation)));
         }
         if settings.pinned && !before.pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS {
             let message = format!(
@@ -196,7 +197,7 @@ impl Conversation {
             );
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        Ok(self.commit_own(moment, actor, |since| {
+        Ok(self.commit_own(context, actor, |since| {
             Event::Configured(Configured { conversation, settings, since })
         }))
     }

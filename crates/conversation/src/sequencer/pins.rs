@@ -8,7 +8,7 @@ use wire::limits::PINS;
 use wire::{ConversationKind, ErrorCode, UserId};
 
 use super::amend::{message_not_loaded, no_message};
-use super::targets::Sent;
+use super::targets::MessageMeta;
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::DecisionContext;
 use crate::roles;
@@ -16,7 +16,7 @@ use crate::roles;
 impl Conversation {
     pub(super) fn decide_pin(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         seq: u64,
         pinned: bool,
@@ -32,27 +32,27 @@ impl Conversation {
             return Err(no_message());
         }
         if self.pins.contains(&seq) == pinned {
-            return Ok(Decision::Already(Outcome::View { created: false }));
+            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
-        let sent = self.targets.get(seq).ok_or_else(message_not_loaded)?.sent.as_ref();
+        let sent = self.targets.get(seq).ok_or_else(message_not_loaded)?.meta.as_ref();
         let sent = sent.filter(|sent| !sent.message.is_deleted()).ok_or_else(no_message)?;
         if pinned && self.pins.len() >= PINS {
             let message = format!("a conversation has at most {PINS} pinned messages");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
-        Ok(self.commit(moment, Event::Pinned(self.pin(sent, &actor.user, pinned))))
+        Ok(self.commit(context, Event::Pinned(self.pin(sent, &actor.user, pinned))))
     }
 
     /// Recovers a stranded pin or unpin if it still has an effect (R7).
     pub(super) fn recover_pinned(&self, stranded: &Pinned, first_seq: u64) -> Option<Pinned> {
         let Pinned { seq, by, pinned, author, sent_as, .. } = stranded;
-        let seq = self.seq_now(*seq, author, sent_as, first_seq)?;
-        let sent = self.targets.get(seq)?.sent.as_ref()?;
-        let changes = !sent.message.is_deleted() && self.pins.contains(&seq) != *pinned;
-        (changes && (!pinned || self.pins.len() < PINS)).then(|| self.pin(sent, by, *pinned))
+        let seq = self.current_seq(*seq, author, sent_as, first_seq)?;
+        let sent = self.targets.get(seq)?.meta.as_ref()?;
+        let has_effect = !sent.message.is_deleted() && self.pins.contains(&seq) != *pinned;
+        (has_effect && (!pinned || self.pins.len() < PINS)).then(|| self.pin(sent, by, *pinned))
     }
 
-    fn pin(&self, sent: &Sent, by: &UserId, pinned: bool) -> Pinned {
+    fn pin(&self, sent: &MessageMeta, by: &UserId, pinned: bool) -> Pinned {
         let seq = sent.message.seq;
         let mut pins = self.without_pin(seq);
         pins.extend(pinned.then_some(seq));

@@ -21,7 +21,7 @@ impl Conversation {
         // In a channel or a blocked direct conversation, keep only what the reader's own unread
         // badge needs.
         let keeps_delivered = conversation.kind != ConversationKind::Channel && !self.has_block();
-        let may = conversation.kind != ConversationKind::User
+        let is_allowed = conversation.kind != ConversationKind::User
             && (reported.read || keeps_delivered)
             && self.readable_by(&actor.tenant, &actor.user).is_ok();
         let reported = ReportedReceipt {
@@ -29,11 +29,11 @@ impl Conversation {
             private: reported.private || !keeps_delivered,
             ..reported
         };
-        if !may || reported.seq == 0 {
+        if !is_allowed || reported.seq == 0 {
             return None;
         }
         let (user, device) = (&actor.user, actor.device.as_ref());
-        let [read, of_device, delivered] = self.receipts.raise(user, device, reported);
+        let [read, device_advanced, delivered] = self.receipts.advance(user, device, reported);
         let receipt = |read: bool| Receipt {
             conversation,
             user: user.clone(),
@@ -42,7 +42,7 @@ impl Conversation {
             seq: reported.seq,
             private: read && reported.private,
         };
-        let receipts: Vec<Receipt> = [(read, true), (of_device && keeps_delivered, false)]
+        let receipts: Vec<Receipt> = [(read, true), (device_advanced && keeps_delivered, false)]
             .into_iter()
             .filter(|(is_change, _)| *is_change)
             .map(|(_, read)| receipt(read))
@@ -55,8 +55,8 @@ impl Conversation {
         // Reading implies delivery, so a single signal covers both.
         let signal =
             (read || delivered).then(|| Signal::Receipt { read, seq: reported.seq, private });
-        let signalled =
+        let delivery =
             signal.map(|signal| SignalDelivery { conversation, user: user.clone(), signal });
-        Some(ReceiptUpdate { receipts, signalled, audience: if private { 1 } else { members } })
+        Some(ReceiptUpdate { receipts, delivery, audience: if private { 1 } else { members } })
     }
 }

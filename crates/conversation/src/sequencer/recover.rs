@@ -29,14 +29,14 @@ impl Conversation {
         let (seq, user) = match &stranded.event {
             Event::Revised(Revised { message, .. }) => {
                 let sent_as = &message.draft.client_msg_id;
-                (self.seq_now(message.seq, &message.sender, sent_as, first_seq)?, None)
+                (self.current_seq(message.seq, &message.sender, sent_as, first_seq)?, None)
             }
             Event::Reacted(reacted) => {
                 let Reacted { seq, author, sent_as, by, .. } = reacted;
-                (self.seq_now(*seq, author, sent_as, first_seq)?, Some(by))
+                (self.current_seq(*seq, author, sent_as, first_seq)?, Some(by))
             }
             Event::Pinned(Pinned { seq, author, sent_as, .. }) => {
-                (self.seq_now(*seq, author, sent_as, first_seq)?, None)
+                (self.current_seq(*seq, author, sent_as, first_seq)?, None)
             }
             Event::Message(message) => {
                 (message.draft.thread.filter(|&root| root < first_seq)?, None)
@@ -65,20 +65,20 @@ impl Conversation {
     /// is marked as recovered. It is recovered even if its sender has since left, because it was
     /// acknowledged.
     ///
-    /// `seen` is the same as for [`Conversation::decide`]. `first_seq` is the seq of this
+    /// `dedupe_entry` is the same as for [`Conversation::decide`]. `first_seq` is the seq of this
     /// conversation's first stranded message. Seqs from there on now refer to different messages,
     /// so references to them are dropped.
     #[must_use]
     pub fn recover(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         stranded: &Change,
-        seen: Option<&DedupeEntry>,
+        dedupe_entry: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Change> {
         let event = match &stranded.event {
             Event::Message(message) => {
-                Event::Message(self.recover_message(message, seen, first_seq)?)
+                Event::Message(self.recover_message(message, dedupe_entry, first_seq)?)
             }
             Event::Created(created) => {
                 self.facts.is_none().then(|| Event::Created(created.clone()))?
@@ -94,14 +94,16 @@ impl Conversation {
                 let is_known = known.is_some_and(|join| join.at_ver >= left.at_ver);
                 (!is_known).then(|| stranded.event.clone())?
             }
-            Event::Revised(revised) => self.recover_revised(moment, revised, seen, first_seq)?,
-            Event::Reacted(reacted) => self.recover_reacted(reacted, seen, first_seq)?,
+            Event::Revised(revised) => {
+                self.recover_revised(context, revised, dedupe_entry, first_seq)?
+            }
+            Event::Reacted(reacted) => self.recover_reacted(reacted, dedupe_entry, first_seq)?,
             Event::SettingsChanged(changed) => {
                 Event::SettingsChanged(self.recover_settings(stranded, changed)?)
             }
             Event::Pinned(pinned) => Event::Pinned(self.recover_pinned(pinned, first_seq)?),
             Event::InvitesChanged(changed) => {
-                Event::InvitesChanged(self.recover_invites(moment, changed)?)
+                Event::InvitesChanged(self.recover_invites(context, changed)?)
             }
             Event::Active(active) => self.new_activity(&active.conversations)?,
             // A later change by the user takes precedence.
@@ -128,22 +130,25 @@ impl Conversation {
             // Only a newer node knows how to recover this event.
             Event::Unknown(_) => return None,
         };
-        Some(self.number(moment, 0, event))
+        Some(self.new_change(context, 0, event))
     }
 
     fn recover_message(
         &self,
         stranded: &Message,
-        seen: Option<&DedupeEntry>,
+        dedupe_entry: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Message> {
-        let here =
-            self.dedupe.find(&stranded.sender, &stranded.draft.client_msg_id).or(seen).is_some();
-        if here || self.facts.is_none() {
+        let is_present = self
+            .dedupe
+            .find(&stranded.sender, &stranded.draft.client_msg_id)
+            .or(dedupe_entry)
+            .is_some();
+        if is_present || self.facts.is_none() {
             return None;
         }
-        let kept = |seq: Option<u64>| seq.filter(|&seq| seq < first_seq);
-        let thread = kept(stranded.draft.thread);
+        let before_fork = |seq: Option<u64>| seq.filter(|&seq| seq < first_seq);
+        let thread = before_fork(stranded.draft.thread);
         let (thread, reply_no) = match self.next_reply(thread) {
             Ok(reply_no) => (thread, reply_no),
             Err(_) => (None, None),
@@ -151,7 +156,7 @@ impl Conversation {
         Some(Message {
             seq: self.head_seq + 1,
             draft: Draft {
-                reply_to: kept(stranded.draft.reply_to),
+                reply_to: before_fork(stranded.draft.reply_to),
                 thread,
                 ..stranded.draft.clone()
             },
@@ -168,22 +173,22 @@ impl Conversation {
             return self.recover_joined(&stranded.by, invite);
         }
         let add: Vec<UserId> = stranded.added.iter().map(|(user, _)| user.clone()).collect();
-        let raised = stranded.added.iter().filter(|(_, role)| *role != Role::Member);
-        let roles: Vec<(UserId, Role)> = raised.chain(&stranded.roles).cloned().collect();
-        let wish = MembershipRequest { add: &add, remove: &stranded.removed, roles: &roles };
+        let promoted = stranded.added.iter().filter(|(_, role)| *role != Role::Member);
+        let roles: Vec<(UserId, Role)> = promoted.chain(&stranded.roles).cloned().collect();
+        let request = MembershipRequest { add: &add, remove: &stranded.removed, roles: &roles };
         let changed = roles::change_members(
             self.id.kind,
             &self.members,
             |member| member.role,
             &stranded.by,
-            wish,
+            request,
             self.head_seq,
         );
         match changed {
             // A user who left must stay out, even if other members have left since.
             Err(_) if stranded.removed == [stranded.by.clone()] => {
-                let standing = |member: &Member| (member.role, member.joined_seq);
-                roles::leave(self.id.kind, &self.members, standing, &stranded.by, self.head_seq)
+                let seniority = |member: &Member| (member.role, member.joined_seq);
+                roles::leave(self.id.kind, &self.members, seniority, &stranded.by, self.head_seq)
                     .ok()
             }
             changed => changed.ok()?,

@@ -11,7 +11,7 @@ impl Conversation {
     /// Decides a move. Called only in the shard that serves the conversation.
     pub(super) fn decide_move(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         to: ShardId,
     ) -> Result<Decision, Refusal> {
         if self.facts.is_none() {
@@ -20,18 +20,19 @@ impl Conversation {
         if self.id.kind == ConversationKind::User {
             return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
         }
-        if to == moment.shard {
-            return Ok(Decision::Already(Outcome::Moving(self.location.placement)));
+        if to == context.shard {
+            return Ok(Decision::AlreadyApplied(Outcome::Moving(self.location.placement)));
         }
-        let out = self.location.leave(moment, self.visible_epoch(moment), to, self.head_seq)?;
-        Ok(self.commit(moment, Event::MovedOut(out)))
+        let out =
+            self.location.move_out(context, self.visible_epoch(context), to, self.head_seq)?;
+        Ok(self.commit(context, Event::MovedOut(out)))
     }
 
     /// Decides a transfer offer. The in-memory state is conclusive only if it shows that the
     /// transfer was already accepted.
     pub(super) fn decide_accept_transfer(&self, n: u64) -> Decision {
         if self.has_accepted_transfer(n) {
-            Decision::Already(Outcome::TransferAccepted)
+            Decision::AlreadyApplied(Outcome::TransferAccepted)
         } else {
             Decision::NeedsReload
         }
@@ -40,15 +41,15 @@ impl Conversation {
     /// Accepts the transfer of a conversation that was just loaded with [`Conversation::load`]. The
     /// load must have started after the offer arrived.
     #[must_use]
-    pub fn admit(&self, moment: DecisionContext<'_>, offer: Offer) -> Decision {
-        if self.has_accepted_transfer(offer.n) {
-            return Decision::Already(Outcome::TransferAccepted);
+    pub fn admit(&self, context: DecisionContext<'_>, offer: Offer) -> Decision {
+        if self.has_accepted_transfer(offer.generation) {
+            return Decision::AlreadyApplied(Outcome::TransferAccepted);
         }
-        let expected = Home { generation: offer.n, shard: moment.shard };
+        let expected = Home { generation: offer.generation, shard: context.shard };
         if self.location.placement != expected || self.head_ver != offer.ver {
             // The offer arrived too early, or came from a log that was truncated by a fork. A valid
             // offer will be resent.
-            return Decision::Refuse(Refusal::new(
+            return Decision::Reject(Refusal::new(
                 ErrorCode::HomeUnavailable,
                 "the conversation's last change is not readable here yet",
             ));
@@ -59,7 +60,7 @@ impl Conversation {
             epoch_base: self.location.epoch_base,
             tenures: self.location.tenures.clone(),
         };
-        let mut change = self.number(moment, 0, Event::MovedIn(moved));
+        let mut change = self.new_change(context, 0, Event::MovedIn(moved));
         // Keep the timestamp later than every timestamp assigned by the previous owner.
         change.ts_ms = change.ts_ms.max(self.last_ts_ms + 1);
         Decision::Commit(vec![change])
@@ -68,7 +69,7 @@ impl Conversation {
     /// Returns whether move `n` has been accepted. A higher generation implies that the
     /// conversation arrived here before it moved again.
     fn has_accepted_transfer(&self, n: u64) -> bool {
-        let Home { generation: known, .. } = self.location.placement;
-        known > n || (known == n && self.location.arrived)
+        let Home { generation: current, .. } = self.location.placement;
+        current > n || (current == n && self.location.arrived)
     }
 }

@@ -22,11 +22,11 @@ pub(super) struct Settings(BTreeMap<u16, (Setting, Epoch)>);
 
 impl Settings {
     pub(super) fn load(kind: ConversationKind, rows: Vec<SettingRow>) -> Self {
-        let at_birth = (kind == ConversationKind::Channel)
+        let initial = (kind == ConversationKind::Channel)
             .then_some((Setting::PostPolicy(PostPolicy::Admins), Epoch(0)));
         let mut settings = BTreeMap::new();
         let changed = rows.into_iter().map(|row| (row.setting, row.epoch));
-        settings.extend(at_birth.into_iter().chain(changed).map(|set| (set.0.kind(), set)));
+        settings.extend(initial.into_iter().chain(changed).map(|set| (set.0.kind(), set)));
         Self(settings)
     }
 
@@ -49,19 +49,19 @@ impl Settings {
     }
 
     fn post_policy(&self) -> PostPolicy {
-        let given = self.0.values().find_map(|(setting, _)| match setting {
+        let configured = self.0.values().find_map(|(setting, _)| match setting {
             Setting::PostPolicy(policy) => Some(*policy),
             _ => None,
         });
-        given.unwrap_or_default()
+        configured.unwrap_or_default()
     }
 
     pub(super) fn join_policy(&self) -> JoinPolicy {
-        let given = self.0.values().find_map(|(setting, _)| match setting {
+        let configured = self.0.values().find_map(|(setting, _)| match setting {
             Setting::JoinPolicy(policy) => Some(*policy),
             _ => None,
         });
-        given.unwrap_or_default()
+        configured.unwrap_or_default()
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
@@ -69,9 +69,9 @@ impl Settings {
     }
 
     /// Returns whether the setting already has this value.
-    fn holds(&self, setting: &Setting) -> bool {
+    fn has_value(&self, setting: &Setting) -> bool {
         match self.0.get(&setting.kind()) {
-            Some((known, _)) => known == setting,
+            Some((current, _)) => current == setting,
             None => match setting {
                 Setting::Topic(text) | Setting::AvatarMediaId(text) => text.is_empty(),
                 Setting::PostPolicy(policy) => *policy == PostPolicy::default(),
@@ -93,21 +93,24 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     check_text("name", name, GROUP_NAME_BYTES)
 }
 
-pub(super) fn check_text(field: &str, text: &str, most: usize) -> Result<(), Refusal> {
+pub(super) fn check_text(field: &str, text: &str, max_bytes: usize) -> Result<(), Refusal> {
     if text.chars().any(is_unprintable) {
         let message = format!("{field}: has a control character or a text direction override");
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }
-    if text.len() > most {
-        return Err(Refusal::new(ErrorCode::TooLarge, format!("{field}: more than {most} bytes")));
+    if text.len() > max_bytes {
+        return Err(Refusal::new(
+            ErrorCode::TooLarge,
+            format!("{field}: more than {max_bytes} bytes"),
+        ));
     }
     Ok(())
 }
 
 /// Validates a media id. An empty string is allowed and clears the value.
 pub(super) fn check_media_id(id: &str) -> Result<(), Refusal> {
-    let is_fit = |c: u8| c.is_ascii_alphanumeric() || b"-_".contains(&c);
-    if id.len() > MEDIA_ID_CHARS || !id.bytes().all(is_fit) {
+    let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_".contains(&c);
+    if id.len() > MEDIA_ID_CHARS || !id.bytes().all(is_allowed) {
         let message = "avatar_media_id: not a valid media id";
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }
@@ -156,24 +159,24 @@ impl Conversation {
 
     pub(super) fn decide_settings(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
-        wished: Vec<Setting>,
+        requested: Vec<Setting>,
     ) -> Result<Decision, Refusal> {
         if self.role_in_group(actor)? < Role::Admin {
             let message = "only admins and owners can change group settings";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
-        if wished.is_empty() {
+        if requested.is_empty() {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
-        wished.iter().try_for_each(check)?;
-        let settings = self.effective_changes(wished, |_| true);
+        requested.iter().try_for_each(check)?;
+        let settings = self.effective_changes(requested, |_| true);
         if settings.is_empty() {
-            return Ok(Decision::Already(Outcome::View { created: false }));
+            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
         let changed = SettingsChanged { by: actor.user.clone(), settings, recovered_from: None };
-        Ok(self.commit(moment, Event::SettingsChanged(changed)))
+        Ok(self.commit(context, Event::SettingsChanged(changed)))
     }
 
     /// Recovers a stranded settings change, omitting the settings that were changed again after the
@@ -195,21 +198,21 @@ impl Conversation {
     }
 
     /// Returns the requested settings that differ from the current values, one per kind. A setting
-    /// is omitted if `may_overrule` is false for the epoch in which its current value was set.
+    /// is omitted if `may_override` is false for the epoch in which its current value was set.
     fn effective_changes(
         &self,
-        wished: Vec<Setting>,
-        may_overrule: impl Fn(Epoch) -> bool,
+        requested: Vec<Setting>,
+        may_override: impl Fn(Epoch) -> bool,
     ) -> Vec<Setting> {
         let by_kind: BTreeMap<u16, Setting> =
-            wished.into_iter().map(|setting| (setting.kind(), setting)).collect();
+            requested.into_iter().map(|setting| (setting.kind(), setting)).collect();
         let is_change = |setting: &Setting| {
-            let known = self.settings.0.get(&setting.kind());
+            let current = self.settings.0.get(&setting.kind());
             let is_name =
                 matches!(setting, Setting::Name(name) if self.name().as_ref() == Some(name));
             !is_name
-                && !self.settings.holds(setting)
-                && known.is_none_or(|(_, epoch)| may_overrule(*epoch))
+                && !self.settings.has_value(setting)
+                && current.is_none_or(|(_, epoch)| may_override(*epoch))
         };
         by_kind.into_values().filter(is_change).collect()
     }

@@ -51,24 +51,24 @@ impl Table {
     }
 
     /// Validates a write and returns whether it changes the table.
-    fn admit(&self, write: &TableWrite) -> Result<bool, Refusal> {
+    fn validate(&self, write: &TableWrite) -> Result<bool, Refusal> {
         let bytes = write.value.as_ref().map_or(0, |value| value.len());
         if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
             return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
         }
-        let known = self.entries.get(&write.key);
-        if known.is_some_and(|known| known.etag == write.etag) {
+        let existing = self.entries.get(&write.key);
+        if existing.is_some_and(|existing| existing.etag == write.etag) {
             return Ok(false);
         }
-        let present = known.filter(|known| known.value.is_some());
+        let present = existing.filter(|existing| existing.value.is_some());
         if write.if_match.is_some_and(|etag| etag != present.map_or(0, |present| present.etag)) {
             return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
         }
         if write.value.is_none() {
             return Ok(present.is_some());
         }
-        if (known.is_none() && self.entries.len() >= KEYS_MAX)
-            || self.value_bytes - known.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
+        if (existing.is_none() && self.entries.len() >= KEYS_MAX)
+            || self.value_bytes - existing.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
         {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
         }
@@ -85,23 +85,23 @@ impl Conversation {
     /// named in the write.
     pub(super) fn decide_write(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         actor: &Actor,
         write: TableWrite,
     ) -> Result<Decision, Refusal> {
-        if !self.table.admit(&write)? {
-            return Ok(Decision::Already(Outcome::Noted));
+        if !self.table.validate(&write)? {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         let TableWrite { table, key, value, etag, .. } = write;
         let tenant = actor.tenant.clone();
         let event = |since| Event::Stored(Stored { tenant, table, key, value, etag, since });
         if self.id.kind == ConversationKind::Registry {
             let since =
-                StreamPosition { epoch: self.visible_epoch(moment), ver: self.head_ver + 1 };
-            return Ok(self.commit(moment, event(since)));
+                StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 };
+            return Ok(self.commit(context, event(since)));
         }
         self.check_own_stream(actor)?;
-        Ok(self.commit_own(moment, actor, event))
+        Ok(self.commit_own(context, actor, event))
     }
 
     /// Handles [`Query::Entries`](wire::command::Query::Entries).

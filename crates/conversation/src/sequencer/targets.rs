@@ -29,7 +29,7 @@ pub struct LoadedMessage {
     /// The number of users for each reaction.
     pub reactions: Vec<(SmolStr, u32)>,
     /// The reactions of the requested user.
-    pub of_user: Vec<SmolStr>,
+    pub user_reactions: Vec<SmolStr>,
     /// The number of replies in the message's thread.
     pub replies: u32,
 }
@@ -38,10 +38,10 @@ pub struct LoadedMessage {
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     /// The message's metadata, or `None` if it does not exist.
-    pub(super) sent: Option<Sent>,
+    pub(super) meta: Option<MessageMeta>,
     pub(super) reactions: BTreeMap<SmolStr, u32>,
     /// The reactions of each user whose reactions have been loaded.
-    by: BTreeMap<UserId, BTreeSet<SmolStr>>,
+    by_user: BTreeMap<UserId, BTreeSet<SmolStr>>,
     pub(super) replies: u32,
     /// The `ver` of the last change applied to this entry.
     touched_ver: u64,
@@ -50,7 +50,7 @@ pub(super) struct Target {
 /// A message without its text. The attachments are kept, because an edit preserves them and a
 /// deletion lists them.
 #[derive(Clone, Debug)]
-pub(super) struct Sent {
+pub(super) struct MessageMeta {
     pub(super) ver: u64,
     pub(super) epoch: Epoch,
     pub(super) ts_ms: u64,
@@ -61,21 +61,21 @@ pub(super) struct Sent {
 
 impl Target {
     /// Returns whether this user's reactions are cached.
-    pub(super) fn knows(&self, user: &UserId) -> bool {
-        self.by.contains_key(user)
+    pub(super) fn is_user_cached(&self, user: &UserId) -> bool {
+        self.by_user.contains_key(user)
     }
 
     /// Returns whether the user has reacted with `emoji`, or `None` if their reactions are not
     /// cached.
-    pub(super) fn reacts(&self, user: &UserId, emoji: &SmolStr) -> Option<bool> {
-        self.by.get(user).map(|of_user| of_user.contains(emoji))
+    pub(super) fn has_reacted(&self, user: &UserId, emoji: &SmolStr) -> Option<bool> {
+        self.by_user.get(user).map(|user_reactions| user_reactions.contains(emoji))
     }
 }
 
 /// The cached messages of one conversation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Targets {
-    known: BTreeMap<u64, Target>,
+    cached: BTreeMap<u64, Target>,
     /// Incremented on every eviction. A read that started in an earlier generation is discarded,
     /// because it may be older than the evicted state.
     generation: u64,
@@ -83,7 +83,7 @@ pub(super) struct Targets {
 
 impl Targets {
     pub(super) fn get(&self, seq: u64) -> Option<&Target> {
-        self.known.get(&seq)
+        self.cached.get(&seq)
     }
 
     pub(super) fn generation(&self) -> u64 {
@@ -102,55 +102,58 @@ impl Targets {
         if generation != self.generation {
             return;
         }
-        let LoadedMessage { change, reactions, of_user, replies } = loaded;
-        let target = self.known.entry(seq).or_insert_with(|| Target {
-            sent: change.map(Recorded::into_change).and_then(Sent::of),
+        let LoadedMessage { change, reactions, user_reactions, replies } = loaded;
+        let target = self.cached.entry(seq).or_insert_with(|| Target {
+            meta: change.map(Recorded::into_change).and_then(MessageMeta::from_change),
             reactions: reactions.into_iter().collect(),
-            by: BTreeMap::new(),
+            by_user: BTreeMap::new(),
             replies,
             touched_ver: 0,
         });
         if let Some(user) = user {
             // If the user's reactions are already cached, they are newer than the loaded ones.
-            target.by.entry(user.clone()).or_insert_with(|| of_user.into_iter().collect());
+            target
+                .by_user
+                .entry(user.clone())
+                .or_insert_with(|| user_reactions.into_iter().collect());
         }
     }
 
     /// If the cache exceeds its limit, evicts the messages that have not changed after
     /// `projected_ver`.
-    pub(super) fn forget(&mut self, projected_ver: u64) {
-        if self.known.len() <= TARGETS_MAX && self.reactors() <= TARGETS_MAX * TARGETS_MAX {
+    pub(super) fn evict(&mut self, projected_ver: u64) {
+        if self.cached.len() <= TARGETS_MAX && self.reactors() <= TARGETS_MAX * TARGETS_MAX {
             return;
         }
-        let before = self.known.len();
-        self.known.retain(|_, target| target.touched_ver > projected_ver);
-        self.generation += u64::from(self.known.len() < before);
+        let before = self.cached.len();
+        self.cached.retain(|_, target| target.touched_ver > projected_ver);
+        self.generation += u64::from(self.cached.len() < before);
     }
 
     fn reactors(&self) -> usize {
-        self.known.values().map(|target| target.by.len()).sum()
+        self.cached.values().map(|target| target.by_user.len()).sum()
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
-        let sent = self.known.values().filter_map(|target| target.sent.as_ref());
-        let attachments: usize = sent.map(|sent| sent.message.draft.attachments.len()).sum();
-        (self.known.len() + attachments) * TARGET_BYTES + self.reactors() * REACTOR_BYTES
+        let meta = self.cached.values().filter_map(|target| target.meta.as_ref());
+        let attachments: usize = meta.map(|meta| meta.message.draft.attachments.len()).sum();
+        (self.cached.len() + attachments) * TARGET_BYTES + self.reactors() * REACTOR_BYTES
     }
 
-    pub(super) fn revised(&mut self, change: &Change, revised: &Revised) {
-        let Some(target) = self.known.get_mut(&revised.message.seq) else { return };
+    pub(super) fn on_revised(&mut self, change: &Change, revised: &Revised) {
+        let Some(target) = self.cached.get_mut(&revised.message.seq) else { return };
         target.touched_ver = change.ver;
         if revised.message.is_deleted() {
             target.reactions.clear();
-            target.by.values_mut().for_each(BTreeSet::clear);
+            target.by_user.values_mut().for_each(BTreeSet::clear);
         }
-        if let Some(sent) = &mut target.sent {
-            sent.message = without_text(revised.message.clone());
+        if let Some(meta) = &mut target.meta {
+            meta.message = without_text(revised.message.clone());
         }
     }
 
-    pub(super) fn reacted(&mut self, change: &Change, reacted: &Reacted) {
-        let Some(target) = self.known.get_mut(&reacted.seq) else { return };
+    pub(super) fn on_reacted(&mut self, change: &Change, reacted: &Reacted) {
+        let Some(target) = self.cached.get_mut(&reacted.seq) else { return };
         target.touched_ver = change.ver;
         let emoji = reacted.emoji.clone();
         if reacted.count == 0 {
@@ -158,24 +161,24 @@ impl Targets {
         } else {
             target.reactions.insert(emoji.clone(), reacted.count);
         }
-        if let Some(of_user) = target.by.get_mut(&reacted.by) {
+        if let Some(user_reactions) = target.by_user.get_mut(&reacted.by) {
             if reacted.active {
-                of_user.insert(emoji)
+                user_reactions.insert(emoji)
             } else {
-                of_user.remove(&emoji)
+                user_reactions.remove(&emoji)
             };
         }
     }
 
     /// Records a reply in the thread started by message `root`.
-    pub(super) fn replied(&mut self, change: &Change, root: u64, reply_no: u32) {
-        let Some(target) = self.known.get_mut(&root) else { return };
+    pub(super) fn on_reply(&mut self, change: &Change, root: u64, reply_no: u32) {
+        let Some(target) = self.cached.get_mut(&root) else { return };
         (target.touched_ver, target.replies) = (change.ver, reply_no);
     }
 }
 
-impl Sent {
-    fn of(change: Change) -> Option<Self> {
+impl MessageMeta {
+    fn from_change(change: Change) -> Option<Self> {
         let Change { ver, epoch, ts_ms, event, .. } = change;
         let message = event.message()?;
         let fingerprint = fingerprint_of_message(message);

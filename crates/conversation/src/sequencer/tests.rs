@@ -60,7 +60,7 @@ static NEVER_FORKED: LazyLock<Starts> =
     LazyLock::new(|| [(Epoch(1), Slot(0))].into_iter().collect());
 
 /// Returns a decision context for the shard in which all test conversations are created.
-fn moment(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
+fn context(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
     let shard = id(ConversationKind::Group, [0; 16]).shard;
     DecisionContext {
         now_ms,
@@ -75,9 +75,9 @@ fn moment(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
 fn run(conversation: &mut Conversation, by: &str, command: impl Into<Command>) -> Decision {
     let command = command.into();
     if let Some(needed) = conversation.needs_message(&actor(by), &command) {
-        load_said(conversation, &needed);
+        load_stored(conversation, &needed);
     }
-    let decision = conversation.decide(moment(NOW, 1), &actor(by), command, None);
+    let decision = conversation.decide(context(NOW, 1), &actor(by), command, None);
     if let Decision::Commit(changes) = &decision {
         for change in changes {
             conversation.apply(change, at(1, change.ver)).unwrap();
@@ -88,7 +88,7 @@ fn run(conversation: &mut Conversation, by: &str, command: impl Into<Command>) -
 
 fn code(decision: Decision) -> ErrorCode {
     match decision {
-        Decision::Refuse(refusal) => refusal.code,
+        Decision::Reject(refusal) => refusal.code,
         other => panic!("not rejected: {other:?}"),
     }
 }
@@ -106,11 +106,11 @@ fn group() -> Conversation {
 
 fn ack(decision: &Decision) -> Ack {
     match decision {
-        Decision::Commit(changes) => match Outcome::of(changes.last().unwrap()) {
+        Decision::Commit(changes) => match Outcome::from_change(changes.last().unwrap()) {
             Outcome::Ack(ack) => ack,
             other => panic!("not an ack: {other:?}"),
         },
-        Decision::Already(Outcome::Ack(ack)) => ack.clone(),
+        Decision::AlreadyApplied(Outcome::Ack(ack)) => ack.clone(),
         other => panic!("not an ack: {other:?}"),
     }
 }
@@ -130,7 +130,10 @@ fn a_group_begins_with_its_creator_as_owner() {
 fn creating_a_group_twice_is_idempotent() {
     let mut group = group();
     let again = || UserCommand::CreateGroup { name: "tea".into(), members: vec![] };
-    assert_eq!(run(&mut group, "ann", again()), Decision::Already(Outcome::View { created: true }));
+    assert_eq!(
+        run(&mut group, "ann", again()),
+        Decision::AlreadyApplied(Outcome::View { created: true })
+    );
     assert_eq!(
         code(run(&mut group, "bob", again())),
         ErrorCode::NotFound,
@@ -170,7 +173,7 @@ fn both_sides_of_a_direct_conversation_open_the_same_one() {
     assert!(matches!(run(&mut direct, "bob", open("ann")), Decision::Commit(_)));
     assert_eq!(
         run(&mut direct, "ann", open("bob")),
-        Decision::Already(Outcome::View { created: false })
+        Decision::AlreadyApplied(Outcome::View { created: false })
     );
     let leave =
         UserCommand::ChangeMembers { add: vec![], remove: vec![user("ann")], roles: vec![] };
@@ -230,13 +233,13 @@ fn a_retry_across_takeover_keeps_its_seq() {
     let mut loaded = Conversation::load(group.id(), rows_of(&group));
     let retry = send("m1", "hi");
     assert!(loaded.needs_dedupe_lookup(&actor("bob"), &retry));
-    let decision = loaded.decide(moment(NOW + 5, 2), &actor("bob"), retry, Some(&sent));
+    let decision = loaded.decide(context(NOW + 5, 2), &actor("bob"), retry, Some(&sent));
     assert_eq!(
         ack(&decision),
         Ack { seq: 1, epoch: Epoch(1), ts_ms: NOW, duplicate: true, ver: 2 }
     );
     // A send that was never committed is appended once, after the head.
-    let decision = loaded.decide(moment(NOW + 5, 2), &actor("bob"), send("m2", "hi"), None);
+    let decision = loaded.decide(context(NOW + 5, 2), &actor("bob"), send("m2", "hi"), None);
     assert_eq!(
         ack(&decision),
         Ack { seq: 2, epoch: Epoch(2), ts_ms: NOW + 5, duplicate: false, ver: 3 }
@@ -247,7 +250,7 @@ fn a_retry_across_takeover_keeps_its_seq() {
 }
 
 /// Returns a message as stored in its row.
-fn said(seq: u64) -> Recorded {
+fn stored_message(seq: u64) -> Recorded {
     let message = Message {
         seq,
         sender: user("ann"),
@@ -263,8 +266,9 @@ fn said(seq: u64) -> Recorded {
 }
 
 /// Caches a message as if it had been read from the store.
-fn load_said(conversation: &mut Conversation, needed: &RequiredMessage) {
-    let loaded = LoadedMessage { change: Some(said(needed.seq)), ..LoadedMessage::default() };
+fn load_stored(conversation: &mut Conversation, needed: &RequiredMessage) {
+    let loaded =
+        LoadedMessage { change: Some(stored_message(needed.seq)), ..LoadedMessage::default() };
     conversation.load_message(conversation.messages_generation(), needed, loaded);
 }
 
@@ -325,7 +329,7 @@ fn rows_of(conversation: &Conversation) -> LoadedConversation {
 fn a_client_msg_id_can_be_reused_after_thirty_days() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
-    let decide = |now| group.decide(moment(now, 1), &actor("bob"), send("m1", "hi"), None);
+    let decide = |now| group.decide(context(now, 1), &actor("bob"), send("m1", "hi"), None);
     assert!(ack(&decide(NOW + DEDUPE_MS)).duplicate);
     assert_eq!(ack(&decide(NOW + DEDUPE_MS + 1)).seq, 2);
 }
@@ -347,21 +351,21 @@ fn a_removed_sender_still_gets_the_result_of_an_earlier_send() {
 fn non_members_and_other_tenants_learn_nothing() {
     let mut group = group();
     assert_eq!(code(run(&mut group, "eve", send("m1", "hi"))), ErrorCode::NotAMember);
-    let elsewhere = Actor { tenant: TenantId::new("other").unwrap(), ..actor("ann") };
+    let other_tenant = Actor { tenant: TenantId::new("other").unwrap(), ..actor("ann") };
     let commands = [
         send("m1", "hi"),
         UserCommand::CreateGroup { name: "tea".into(), members: vec![] }.into(),
         UserCommand::ChangeMembers { add: vec![user("eve")], remove: vec![], roles: vec![] }.into(),
     ];
     for command in commands {
-        assert!(!group.needs_dedupe_lookup(&elsewhere, &command));
+        assert!(!group.needs_dedupe_lookup(&other_tenant, &command));
         assert_eq!(
-            code(group.decide(moment(NOW, 1), &elsewhere, command, None)),
+            code(group.decide(context(NOW, 1), &other_tenant, command, None)),
             ErrorCode::NotFound
         );
     }
     assert_eq!(
-        group.readable_by(&elsewhere.tenant, &user("ann")).unwrap_err().code,
+        group.readable_by(&other_tenant.tenant, &user("ann")).unwrap_err().code,
         ErrorCode::NotFound
     );
     assert_eq!(
@@ -369,13 +373,13 @@ fn non_members_and_other_tenants_learn_nothing() {
         ErrorCode::NotAMember
     );
     assert!(group.readable_by(&actor("bob").tenant, &user("bob")).is_ok());
-    let nothing = Conversation::empty(group.id());
+    let missing = Conversation::empty(group.id());
     assert_eq!(
-        nothing.readable_by(&actor("bob").tenant, &user("bob")).unwrap_err().code,
+        missing.readable_by(&actor("bob").tenant, &user("bob")).unwrap_err().code,
         ErrorCode::NotFound
     );
     assert_eq!(
-        code(nothing.decide(moment(NOW, 1), &actor("ann"), send("m", "x"), None)),
+        code(missing.decide(context(NOW, 1), &actor("ann"), send("m", "x"), None)),
         ErrorCode::NotFound
     );
 }
@@ -419,7 +423,7 @@ fn draft_limits_are_enforced() {
 #[test]
 fn epoch_and_timestamp_never_decrease() {
     let group = group();
-    let decision = group.decide(moment(NOW - 500, 0), &actor("bob"), send("m1", "hi"), None);
+    let decision = group.decide(context(NOW - 500, 0), &actor("bob"), send("m1", "hi"), None);
     assert_eq!(
         ack(&decision),
         Ack { seq: 1, epoch: Epoch(1), ts_ms: NOW, duplicate: false, ver: 2 }
@@ -428,14 +432,16 @@ fn epoch_and_timestamp_never_decrease() {
 
 #[test]
 fn a_gap_is_rejected_and_a_repeated_change_is_ignored() {
-    let mut ours = group();
-    let Decision::Commit(changes) = run(&mut ours, "bob", send("m1", "hi")) else { unreachable!() };
-    let mut theirs = Conversation::empty(ours.id());
-    let gap = Gap { conversation: ours.id(), head: 0, found: 2 };
-    assert_eq!(theirs.apply(&changes[0], at(1, 2)), Err(gap));
-    assert_eq!(theirs.head_ver(), 0);
-    assert_eq!(ours.apply(&changes[0], at(1, 2)), Ok(()));
-    assert_eq!((ours.head_seq(), ours.head_ver()), (1, 2));
+    let mut original = group();
+    let Decision::Commit(changes) = run(&mut original, "bob", send("m1", "hi")) else {
+        unreachable!()
+    };
+    let mut empty = Conversation::empty(original.id());
+    let gap = Gap { conversation: original.id(), head: 0, found: 2 };
+    assert_eq!(empty.apply(&changes[0], at(1, 2)), Err(gap));
+    assert_eq!(empty.head_ver(), 0);
+    assert_eq!(original.apply(&changes[0], at(1, 2)), Ok(()));
+    assert_eq!((original.head_seq(), original.head_ver()), (1, 2));
 }
 
 #[test]
@@ -465,39 +471,39 @@ fn a_view_is_paginated_by_user() {
 
 #[test]
 fn rows_lost_with_a_region_are_invalid() {
-    let cut = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(3))]);
+    let forked = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(3))]);
     let rows = rows_of(&group());
     let id = group().id();
-    assert!(rows.counts(id, &NEVER_FORKED));
-    assert!(!rows.counts(id, &cut), "slot 3 belongs to the later term");
+    assert!(rows.is_valid(id, &NEVER_FORKED));
+    assert!(!rows.is_valid(id, &forked), "slot 3 belongs to the later term");
     let old = rows.head.map(|row| HeadRow { at: Position::default(), ..row });
     assert!(
-        LoadedConversation { head: old, ..LoadedConversation::default() }.counts(id, &cut),
+        LoadedConversation { head: old, ..LoadedConversation::default() }.is_valid(id, &forked),
         "a row without a position is valid"
     );
     let superseded = Starts::from_iter([(Epoch(0), Slot(0))]);
     assert!(
-        rows.counts(id, &superseded),
+        rows.is_valid(id, &superseded),
         "a row from a later term is valid; the reader's own term has ended"
     );
     // The creation is valid. The second change replaced a lost one in the later term. The third
     // change is lost.
-    let mut whole = group();
-    let mut said = |name: &str| match run(&mut whole, "ann", send(name, "x")) {
+    let mut source = group();
+    let mut commit = |name: &str| match run(&mut source, "ann", send(name, "x")) {
         Decision::Commit(mut changes) => changes.remove(0),
         other => panic!("{other:?}"),
     };
-    let (second, third) = (said("m-1"), said("m-2"));
+    let (second, third) = (commit("m-1"), commit("m-2"));
     let second = Change { epoch: Epoch(2), ..second };
     let mut replayed = group();
-    let known = BTreeMap::from([(id.shard, cut)]);
+    let starts = BTreeMap::from([(id.shard, forked)]);
     assert_eq!(
-        replayed.replay(&[(at(2, 3), second.clone().into()), (at(1, 4), third.into())], &known),
-        Replayed::Cut
+        replayed.replay(&[(at(2, 3), second.clone().into()), (at(1, 4), third.into())], &starts),
+        Replayed::Truncated
     );
     assert_eq!((replayed.head_ver(), replayed.head_seq(), replayed.last_epoch()), (2, 1, Epoch(2)));
     assert_eq!(
-        replayed.replay(&[(at(2, 3), second.into())], &known),
+        replayed.replay(&[(at(2, 3), second.into())], &starts),
         Replayed::All,
         "the change was already applied"
     );

@@ -18,18 +18,22 @@ impl Conversation {
         reader: Option<&UserId>,
         members_after: Option<&UserId>,
     ) -> View {
-        let shown = |(user, member): (&UserId, &Member)| MemberView {
+        let member_view = |(user, member): (&UserId, &Member)| MemberView {
             user_id: user.clone(),
             role: member.role,
             joined_seq: member.joined_seq,
         };
         if self.id.kind == ConversationKind::Channel {
             let own = reader.and_then(|reader| self.members.get_key_value(reader));
-            return View { members: own.map(shown).into_iter().collect(), ..self.outline(acting) };
+            return View {
+                members: own.map(member_view).into_iter().collect(),
+                ..self.outline(acting)
+            };
         }
         let from = members_after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = self.members.range::<UserId, _>((from, Bound::Unbounded));
-        let members: Vec<MemberView> = rest.by_ref().take(MEMBERS_PER_PAGE).map(shown).collect();
+        let members: Vec<MemberView> =
+            rest.by_ref().take(MEMBERS_PER_PAGE).map(member_view).collect();
         let more = rest.next().is_some();
         View {
             members_next: if more { members.last().map(|last| last.user_id.clone()) } else { None },
@@ -87,14 +91,14 @@ impl Conversation {
     /// Heads and read cursors are stored in other shards, so the caller must fill them in. The
     /// values returned here assume that nothing was sent since the user joined.
     #[must_use]
-    pub fn inbox_lines(
+    pub fn inbox_items(
         &self,
         after: Option<&ConversationId>,
         limit: usize,
     ) -> (Vec<InboxItem>, bool) {
-        let mut rest = self.inbox.in_order_of_ids(after);
+        let mut rest = self.inbox.iter_by_id(after);
         let limit = if limit == 0 { usize::MAX } else { limit };
-        let lines = rest
+        let items = rest
             .by_ref()
             .take(limit)
             .map(|(conversation, join)| InboxItem {
@@ -109,6 +113,6 @@ impl Conversation {
                 settings: self.inbox.settings(&conversation),
             })
             .collect();
-        (lines, rest.next().is_some())
+        (items, rest.next().is_some())
     }
 }

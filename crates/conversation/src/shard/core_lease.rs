@@ -76,7 +76,7 @@ impl CoreLease {
     /// Returns the row after revocation by a claimant that observed `beat`, or `None` if the lease
     /// has been renewed since.
     #[must_use]
-    pub fn broken_at(&self, beat: Beat) -> Option<Self> {
+    pub fn revoked_at(&self, beat: Beat) -> Option<Self> {
         (self.beat == beat).then(|| Self { broken: true, ..self.clone() })
     }
 }
@@ -116,7 +116,7 @@ pub enum TimingError {
     #[error(
         "a lease of {lease:?} must be longer than its margin of {margin:?}: shorten the margin"
     )]
-    NothingLeft { lease: Duration, margin: Duration },
+    MarginTooLarge { lease: Duration, margin: Duration },
 }
 
 impl Timing {
@@ -137,14 +137,14 @@ impl Timing {
             return Err(TimingError::MarginTooSmall { lease, margin, needed });
         }
         if margin >= lease {
-            return Err(TimingError::NothingLeft { lease, margin });
+            return Err(TimingError::MarginTooLarge { lease, margin });
         }
         Ok(Self { lease, margin })
     }
 
     /// Returns how long the owner may acknowledge after its first attempt to write a heartbeat.
     #[must_use]
-    pub fn holds(self) -> Duration {
+    pub fn valid_for(self) -> Duration {
         self.lease - self.margin
     }
 
@@ -157,7 +157,7 @@ impl Timing {
 
     /// Returns the time from the first attempt to write a heartbeat until the next one is due.
     #[must_use]
-    pub fn renewal(self) -> Duration {
+    pub fn renew_interval(self) -> Duration {
         self.lease / 3
     }
 }
@@ -177,10 +177,10 @@ mod tests {
         let error = TimingError::MarginTooSmall { lease: 10 * S, margin: short, needed };
         assert_eq!(Timing::new(10 * S, short, CLOCKS), Err(error));
         let timing = Timing::new(10 * S, needed, CLOCKS).unwrap();
-        assert_eq!((timing.holds(), timing.claim_wait()), (10 * S - needed, 10 * S + needed));
+        assert_eq!((timing.valid_for(), timing.claim_wait()), (10 * S - needed, 10 * S + needed));
         assert_eq!(
             Timing::new(S, S, CLOCKS),
-            Err(TimingError::NothingLeft { lease: S, margin: S })
+            Err(TimingError::MarginTooLarge { lease: S, margin: S })
         );
         let forever = Timing::new(Duration::MAX, S, CLOCKS);
         assert!(matches!(forever, Err(TimingError::MarginTooSmall { .. })));
@@ -190,7 +190,7 @@ mod tests {
     fn an_owner_with_a_slow_clock_stops_before_a_claimant_with_a_fast_clock_proceeds() {
         let timing = Timing::new(10 * S, Duration::from_millis(101), CLOCKS).unwrap();
         // In real time, with the owner's clock 1 % slow and the claimant's 1 % fast.
-        let owner = timing.holds().as_secs_f64() / 0.99;
+        let owner = timing.valid_for().as_secs_f64() / 0.99;
         let claimant = timing.claim_wait().as_secs_f64() / 1.01;
         assert!(owner < claimant, "{owner} {claimant}");
     }
@@ -200,9 +200,9 @@ mod tests {
         let row = CoreLease::registered("r1/core/1".parse().unwrap(), Nonce(3));
         let renewed = row.renewed(Beat(1)).unwrap();
         assert_eq!(renewed.renewed(Beat(1)), None, "a beat is never used twice");
-        assert_eq!(renewed.broken_at(Beat(1)), None, "the lease has been renewed since");
-        let broken = row.broken_at(Beat(1)).unwrap();
-        assert_eq!(broken.renewed(Beat(1)), None);
-        assert_eq!(broken.broken_at(Beat(1)), Some(broken.clone()), "revocation is idempotent");
+        assert_eq!(renewed.revoked_at(Beat(1)), None, "the lease has been renewed since");
+        let revoked = row.revoked_at(Beat(1)).unwrap();
+        assert_eq!(revoked.renewed(Beat(1)), None);
+        assert_eq!(revoked.revoked_at(Beat(1)), Some(revoked.clone()), "revocation is idempotent");
     }
 }

@@ -125,7 +125,7 @@ impl Lease {
         nonce: Nonce,
         start: Slot,
     ) -> Option<Self> {
-        (self.is(epoch, nonce) && !self.sealed).then(|| {
+        (self.is_claim(epoch, nonce) && !self.sealed).then(|| {
             let mut sealed = Self { sealed: true, released: None, ..self.clone() };
             sealed.forks.extend(self.fork_at(durability, start));
             sealed.starts.insert(epoch, start);
@@ -142,7 +142,7 @@ impl Lease {
     /// the shard (R2).
     #[must_use]
     pub fn fork_at(&self, durability: Durability, start: Slot) -> Option<Fork> {
-        let from = self.left_by(durability, self.owner.as_ref()?.region)?.region;
+        let from = self.remote_term(durability, self.owner.as_ref()?.region)?.region;
         let old = self.starts.from_slot(start);
         self.released.is_none().then_some(Fork { epoch: self.epoch, start, from, old })
     }
@@ -150,7 +150,7 @@ impl Lease {
     /// Returns the last sealed term if its quorums need not intersect those of a claimant in
     /// `region`. With multi-region durability all quorums intersect, so the result is `None`.
     #[must_use]
-    pub fn left_by(&self, durability: Durability, region: RegionId) -> Option<Acting> {
+    pub fn remote_term(&self, durability: Durability, region: RegionId) -> Option<Acting> {
         self.acting.filter(|acting| durability == Durability::Region && acting.region != region)
     }
 
@@ -158,7 +158,8 @@ impl Lease {
     /// sealed.
     #[must_use]
     pub fn released_at(&self, epoch: Epoch, nonce: Nonce, end: Slot) -> Option<Self> {
-        (self.is(epoch, nonce) && self.sealed).then(|| Self { released: Some(end), ..self.clone() })
+        (self.is_claim(epoch, nonce) && self.sealed)
+            .then(|| Self { released: Some(end), ..self.clone() })
     }
 
     /// Returns the row after a completed salvage, without the fork that began epoch `fork`. Returns
@@ -167,11 +168,11 @@ impl Lease {
     pub fn closed(&self, epoch: Epoch, nonce: Nonce, fork: Epoch) -> Option<Self> {
         let mut closed = self.clone();
         closed.forks.retain(|open| open.epoch != fork);
-        (self.is(epoch, nonce) && self.sealed && closed.forks.len() < self.forks.len())
+        (self.is_claim(epoch, nonce) && self.sealed && closed.forks.len() < self.forks.len())
             .then_some(closed)
     }
 
-    fn is(&self, epoch: Epoch, nonce: Nonce) -> bool {
+    fn is_claim(&self, epoch: Epoch, nonce: Nonce) -> bool {
         self.epoch == epoch && self.nonce == nonce
     }
 }
@@ -224,8 +225,8 @@ mod tests {
         assert!(home.forks.is_empty(), "inside the region");
         // A claimant in the other region crashes after claiming. The next claimant there still
         // forks from the first region.
-        let died = claim(&home, AWAY, 3);
-        let away = seal(&claim(&died, AWAY, 4), 3);
+        let crashed = claim(&home, AWAY, 3);
+        let away = seal(&claim(&crashed, AWAY, 4), 3);
         let old = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(4))]);
         assert_eq!(away.forks, [Fork { epoch: Epoch(4), start: Slot(3), from: RegionId(1), old }]);
         assert_eq!(
@@ -234,12 +235,13 @@ mod tests {
             "the seal removes epoch 2, so the fork must keep the old starts"
         );
         // A claim that was never sealed does not change the acting region.
-        let back = seal(&claim(&claim(&home, AWAY, 5), HOME, 6), 6);
-        assert!(back.forks.is_empty());
-        let wide = claim(&home, AWAY, 7);
-        let wide =
-            wide.sealed_at(Durability::MultiRegion, wide.epoch, wide.nonce, Slot(4)).unwrap();
-        assert!(wide.forks.is_empty(), "the quorums of multi-region shards intersect");
+        let failback = seal(&claim(&claim(&home, AWAY, 5), HOME, 6), 6);
+        assert!(failback.forks.is_empty());
+        let multi_region = claim(&home, AWAY, 7);
+        let multi_region = multi_region
+            .sealed_at(Durability::MultiRegion, multi_region.epoch, multi_region.nonce, Slot(4))
+            .unwrap();
+        assert!(multi_region.forks.is_empty(), "the quorums of multi-region shards intersect");
     }
 
     #[test]

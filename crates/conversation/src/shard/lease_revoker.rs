@@ -24,7 +24,7 @@ enum RevocationScope {
 /// The lease revocation state machine for one takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LeaseRevoker {
-    whose: RevocationScope,
+    scope: RevocationScope,
     /// The claimant's own incarnation, which is not revoked because it knows that it has stopped.
     except: Nonce,
     timing: Timing,
@@ -34,18 +34,18 @@ pub(super) struct LeaseRevoker {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Read,
-    Wait { until: Uptime, lives: Vec<(Nonce, Beat)> },
-    Break { lives: Vec<(Nonce, Beat)> },
-    Over,
+    Wait { until: Uptime, heartbeats: Vec<(Nonce, Beat)> },
+    Revoke { heartbeats: Vec<(Nonce, Beat)> },
+    Done,
 }
 
 impl LeaseRevoker {
     pub(super) fn of_region(region: RegionId, except: Nonce, timing: Timing) -> Self {
-        Self { whose: RevocationScope::Region(region), except, timing, step: Step::Read }
+        Self { scope: RevocationScope::Region(region), except, timing, step: Step::Read }
     }
 
     pub(super) fn of_node(node: NodeId, except: Nonce, timing: Timing) -> Self {
-        Self { whose: RevocationScope::Node(node), except, timing, step: Step::Read }
+        Self { scope: RevocationScope::Node(node), except, timing, step: Step::Read }
     }
 
     /// Returns the next operation, or `None` once all leases in scope are revoked.
@@ -54,44 +54,48 @@ impl LeaseRevoker {
         Some(match &self.step {
             Step::Read => Op::ReadCores { region },
             Step::Wait { until, .. } => Op::WaitUntil { until: *until },
-            Step::Break { lives } => Op::BreakCores { region, lives: lives.clone() },
-            Step::Over => return None,
+            Step::Revoke { heartbeats } => {
+                Op::RevokeCores { region, heartbeats: heartbeats.clone() }
+            }
+            Step::Done => return None,
         })
     }
 
-    pub(super) fn on(&mut self, done: OpResult) -> Result<(), TakeoverError> {
+    pub(super) fn on(&mut self, result: OpResult) -> Result<(), TakeoverError> {
         let step = mem::replace(&mut self.step, Step::Read);
-        self.step = match (step, done) {
-            (Step::Read, OpResult::Cores { leases, replied_at }) => self.watch(leases, replied_at),
-            (Step::Wait { until, lives }, OpResult::Clock(now)) if now >= until => {
-                Step::Break { lives }
+        self.step = match (step, result) {
+            (Step::Read, OpResult::Cores { leases, replied_at }) => {
+                self.start_wait(leases, replied_at)
             }
-            (Step::Break { .. }, OpResult::Cas(Cas::Applied)) => Step::Over,
+            (Step::Wait { until, heartbeats }, OpResult::Clock(now)) if now >= until => {
+                Step::Revoke { heartbeats }
+            }
+            (Step::Revoke { .. }, OpResult::Cas(Cas::Applied)) => Step::Done,
             // A lease was renewed or the outcome is unknown, so both the read and the wait must be
             // repeated.
-            (Step::Break { .. }, OpResult::Cas(Cas::Refused) | OpResult::Unknown) => Step::Read,
+            (Step::Revoke { .. }, OpResult::Cas(Cas::Refused) | OpResult::Unknown) => Step::Read,
             (step @ Step::Wait { .. }, OpResult::Clock(_)) | (step, OpResult::Unknown) => step,
             (_, _) => return Err(TakeoverError::UnexpectedResult),
         };
         Ok(())
     }
 
-    fn watch(&self, leases: Vec<CoreLease>, replied_at: Uptime) -> Step {
-        let holds =
+    fn start_wait(&self, leases: Vec<CoreLease>, replied_at: Uptime) -> Step {
+        let active =
             leases.into_iter().filter(|lease| !lease.broken && lease.incarnation != self.except);
-        let lives = holds.filter(|lease| match &self.whose {
+        let heartbeats = active.filter(|lease| match &self.scope {
             RevocationScope::Region(region) => lease.node.region == *region,
             RevocationScope::Node(node) => lease.node == *node,
         });
-        let lives: Vec<_> = lives.map(|lease| (lease.incarnation, lease.beat)).collect();
-        if lives.is_empty() {
-            return Step::Over;
+        let heartbeats: Vec<_> = heartbeats.map(|lease| (lease.incarnation, lease.beat)).collect();
+        if heartbeats.is_empty() {
+            return Step::Done;
         }
-        Step::Wait { until: replied_at.after(self.timing.claim_wait()), lives }
+        Step::Wait { until: replied_at.after(self.timing.claim_wait()), heartbeats }
     }
 
     fn region(&self) -> RegionId {
-        match &self.whose {
+        match &self.scope {
             RevocationScope::Region(region) => *region,
             RevocationScope::Node(node) => node.region,
         }
@@ -105,7 +109,7 @@ mod tests {
     use super::*;
     use crate::shard::core_lease::ClockError;
 
-    const MINE: Nonce = Nonce(9);
+    const OWN_NONCE: Nonce = Nonce(9);
     const REGION: RegionId = RegionId(1);
 
     fn timing() -> Timing {
@@ -126,16 +130,16 @@ mod tests {
         }
     }
 
-    fn seen(lease_revoker: &mut LeaseRevoker, leases: Vec<CoreLease>, s: u64) {
+    fn supply_leases(lease_revoker: &mut LeaseRevoker, leases: Vec<CoreLease>, s: u64) {
         assert_eq!(lease_revoker.next(), Some(Op::ReadCores { region: REGION }));
         lease_revoker.on(OpResult::Cores { leases, replied_at: at(s) }).unwrap();
     }
 
     #[test]
     fn every_incarnation_in_a_region_is_revoked_after_the_wait() {
-        let mut lease_revoker = LeaseRevoker::of_region(REGION, MINE, timing());
+        let mut lease_revoker = LeaseRevoker::of_region(REGION, OWN_NONCE, timing());
         lease_revoker.on(OpResult::Unknown).unwrap();
-        seen(
+        supply_leases(
             &mut lease_revoker,
             vec![core("a", 1, 5, false), core("a", 2, 1, true), core("b", 3, 7, false)],
             100,
@@ -144,8 +148,8 @@ mod tests {
         lease_revoker.on(OpResult::Clock(at(109))).unwrap();
         assert_eq!(lease_revoker.next(), Some(Op::WaitUntil { until: at(110) }), "not yet");
         lease_revoker.on(OpResult::Clock(at(110))).unwrap();
-        let lives = vec![(Nonce(1), Beat(5)), (Nonce(3), Beat(7))];
-        assert_eq!(lease_revoker.next(), Some(Op::BreakCores { region: REGION, lives }));
+        let heartbeats = vec![(Nonce(1), Beat(5)), (Nonce(3), Beat(7))];
+        assert_eq!(lease_revoker.next(), Some(Op::RevokeCores { region: REGION, heartbeats }));
         lease_revoker.on(OpResult::Cas(Cas::Applied)).unwrap();
         assert_eq!(lease_revoker.next(), None);
     }
@@ -153,23 +157,31 @@ mod tests {
     #[test]
     fn a_renewed_lease_restarts_the_wait() {
         for refused in [OpResult::Cas(Cas::Refused), OpResult::Unknown] {
-            let mut lease_revoker = LeaseRevoker::of_region(REGION, MINE, timing());
-            seen(&mut lease_revoker, vec![core("a", 1, 5, false), core("b", 3, 7, false)], 100);
+            let mut lease_revoker = LeaseRevoker::of_region(REGION, OWN_NONCE, timing());
+            supply_leases(
+                &mut lease_revoker,
+                vec![core("a", 1, 5, false), core("b", 3, 7, false)],
+                100,
+            );
             lease_revoker.on(OpResult::Clock(at(110))).unwrap();
             lease_revoker.on(refused).unwrap();
-            seen(&mut lease_revoker, vec![core("a", 1, 6, false), core("b", 3, 7, true)], 111);
+            supply_leases(
+                &mut lease_revoker,
+                vec![core("a", 1, 6, false), core("b", 3, 7, true)],
+                111,
+            );
             assert_eq!(lease_revoker.next(), Some(Op::WaitUntil { until: at(121) }));
             lease_revoker.on(OpResult::Clock(at(121))).unwrap();
-            let lives = vec![(Nonce(1), Beat(6))];
-            assert_eq!(lease_revoker.next(), Some(Op::BreakCores { region: REGION, lives }));
+            let heartbeats = vec![(Nonce(1), Beat(6))];
+            assert_eq!(lease_revoker.next(), Some(Op::RevokeCores { region: REGION, heartbeats }));
         }
     }
 
     #[test]
     fn all_incarnations_of_a_node_except_our_own_are_revoked() {
         let node: NodeId = "r1/core/a".parse().unwrap();
-        let mut lease_revoker = LeaseRevoker::of_node(node.clone(), MINE, timing());
-        seen(
+        let mut lease_revoker = LeaseRevoker::of_node(node.clone(), OWN_NONCE, timing());
+        supply_leases(
             &mut lease_revoker,
             vec![core("a", 9, 3, false), core("a", 1, 5, false), core("b", 3, 7, false)],
             0,
@@ -177,10 +189,10 @@ mod tests {
         lease_revoker.on(OpResult::Clock(at(10))).unwrap();
         assert_eq!(
             lease_revoker.next(),
-            Some(Op::BreakCores { region: REGION, lives: vec![(Nonce(1), Beat(5))] })
+            Some(Op::RevokeCores { region: REGION, heartbeats: vec![(Nonce(1), Beat(5))] })
         );
-        let mut lease_revoker = LeaseRevoker::of_node(node, MINE, timing());
-        seen(
+        let mut lease_revoker = LeaseRevoker::of_node(node, OWN_NONCE, timing());
+        supply_leases(
             &mut lease_revoker,
             vec![core("a", 9, 3, false), core("a", 1, 5, true), core("b", 3, 7, false)],
             0,

@@ -264,12 +264,12 @@ impl Owner {
         &mut self,
         read: ClockRead,
         now: Uptime,
-        hold: Option<LeaseGrant>,
+        grant: Option<LeaseGrant>,
     ) -> Result<Range<u64>, Stopped> {
         self.check()?;
-        let holds =
-            hold.is_some_and(|hold| Some(hold.incarnation) == self.incarnation && now < hold.until);
-        Ok(self.acknowledge(if holds { read.covers } else { self.acked }))
+        let is_valid = grant
+            .is_some_and(|grant| Some(grant.incarnation) == self.incarnation && now < grant.until);
+        Ok(self.acknowledge(if is_valid { read.covers } else { self.acked }))
     }
 
     fn durable(&self) -> Slot {
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
     use crate::shard::{Nonce, Starts};
 
-    const LIFE: Nonce = Nonce(8);
+    const INCARNATION: Nonce = Nonce(8);
 
     fn owner(start: u64) -> Owner {
         owner_by(AckBy::Fence, start)
@@ -331,7 +331,7 @@ mod tests {
             checkpoint: Slot(0),
             tail: vec![],
             ack_by,
-            incarnation: Some(LIFE),
+            incarnation: Some(INCARNATION),
             loss: None,
             forks: vec![],
         })
@@ -341,8 +341,8 @@ mod tests {
         Uptime(Duration::from_millis(ms))
     }
 
-    fn hold(until_ms: u64) -> Option<LeaseGrant> {
-        Some(LeaseGrant { incarnation: LIFE, until: at(until_ms) })
+    fn grant(until_ms: u64) -> Option<LeaseGrant> {
+        Some(LeaseGrant { incarnation: INCARNATION, until: at(until_ms) })
     }
 
     fn append(owner: &mut Owner, frame: &'static str) -> Slot {
@@ -507,17 +507,17 @@ mod tests {
         let read = owner.start_clock_read().unwrap();
         durable(&mut owner, Slot(1));
         assert_eq!(
-            owner.on_clock(read.clone(), at(99), hold(100)),
+            owner.on_clock(read.clone(), at(99), grant(100)),
             Ok(0..1),
             "the rest became durable after the reading"
         );
-        assert_eq!(owner.on_clock(read, at(99), hold(100)), Ok(1..1), "each slot once");
+        assert_eq!(owner.on_clock(read, at(99), grant(100)), Ok(1..1), "each slot once");
         let read = owner.start_clock_read().unwrap();
-        for late in [hold(100), None, Some(LeaseGrant { incarnation: Nonce(9), until: at(500) })] {
+        for late in [grant(100), None, Some(LeaseGrant { incarnation: Nonce(9), until: at(500) })] {
             assert_eq!(owner.on_clock(read.clone(), at(100), late), Ok(1..1));
         }
         let again = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(again, at(100), hold(200)), Ok(1..3), "renewed");
+        assert_eq!(owner.on_clock(again, at(100), grant(200)), Ok(1..3), "renewed");
     }
 
     #[test]
@@ -529,7 +529,7 @@ mod tests {
         assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..0));
         let clock = owner.start_clock_read().unwrap();
         assert!(owner.on_idle_fence(Some(Epoch(4))).is_err());
-        assert!(owner.on_clock(clock, at(1), hold(100)).is_err());
+        assert!(owner.on_clock(clock, at(1), grant(100)).is_err());
         assert_eq!(owner.start_clock_read(), None);
     }
 
@@ -545,14 +545,14 @@ mod tests {
         assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..0), "the fence alone is not enough");
         let clock = owner.start_clock_read().unwrap();
         assert_eq!(
-            owner.on_clock(clock, at(1), hold(100)),
+            owner.on_clock(clock, at(1), grant(100)),
             Ok(0..1),
             "the fence has not confirmed the second slot"
         );
         let read = owner.start_fence_read().unwrap();
         assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(1..1));
         let clock = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(clock, at(2), hold(100)), Ok(1..2));
+        assert_eq!(owner.on_clock(clock, at(2), grant(100)), Ok(1..2));
     }
 
     #[test]
@@ -562,10 +562,10 @@ mod tests {
         assert_eq!(owner.release(), None, "a frame is still in flight");
         durable(&mut owner, slot);
         let read = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(read.clone(), at(1), hold(100)), Ok(4..5));
+        assert_eq!(owner.on_clock(read.clone(), at(1), grant(100)), Ok(4..5));
         assert_eq!(owner.release(), Some(Slot(5)));
         assert!(
-            owner.append(Bytes::new()).is_err() && owner.on_clock(read, at(2), hold(100)).is_err()
+            owner.append(Bytes::new()).is_err() && owner.on_clock(read, at(2), grant(100)).is_err()
         );
         assert_eq!(owner.release(), None, "once");
     }

@@ -3,8 +3,9 @@
 //!
 //! The driver reads the clock, calls [`Renewal::next`], performs the returned operation, and passes
 //! the result to [`Renewal::on`]. It runs as a single task per process, separate from the shards,
-//! which obtain [`Renewal::hold`] from it. The first heartbeat must be confirmed before the process
-//! claims any shard, so that a claimant that lists a region's incarnations finds every owner (L4).
+//! which obtain [`Renewal::grant`] from it. The first heartbeat must be confirmed before the
+//! process claims any shard, so that a claimant that lists a region's incarnations finds every
+//! owner (L4).
 
 use super::core_lease::{Beat, CoreLease, Timing, Uptime};
 use super::lease::{Cas, Nonce};
@@ -66,9 +67,9 @@ pub struct Renewal {
     beat: Beat,
     /// The clock reading before the first attempt to write `beat`. `None` before the first
     /// heartbeat.
-    begun: Option<Uptime>,
+    started_at: Option<Uptime>,
     attempt: Option<Attempt>,
-    broken: bool,
+    revoked: bool,
 }
 
 /// A write of the next heartbeat that is in progress.
@@ -76,7 +77,7 @@ pub struct Renewal {
 struct Attempt {
     /// The clock reading before the first attempt. It is kept across retries, because any attempt
     /// may have taken effect (L2).
-    first: Uptime,
+    started_at: Uptime,
     /// Whether the last attempt may have taken effect, so that the row must be read.
     outcome_unknown: bool,
 }
@@ -85,7 +86,7 @@ impl Renewal {
     /// Starts a new incarnation.
     #[must_use]
     pub fn new(incarnation: Nonce, timing: Timing) -> Self {
-        Self { incarnation, timing, beat: Beat(0), begun: None, attempt: None, broken: false }
+        Self { incarnation, timing, beat: Beat(0), started_at: None, attempt: None, revoked: false }
     }
 
     /// Returns the next operation. `now` must have been read immediately before the call.
@@ -95,12 +96,15 @@ impl Renewal {
     pub fn next(&mut self, now: Uptime) -> Result<RenewalOp, LeaseRevoked> {
         self.check()?;
         if self.attempt.is_none() {
-            let due = self.begun.map_or(now, |begun| begun.after(self.timing.renewal()));
+            let due = self
+                .started_at
+                .map_or(now, |started_at| started_at.after(self.timing.renew_interval()));
             if now < due {
                 return Ok(RenewalOp::Wait { until: due });
             }
         }
-        let attempt = self.attempt.get_or_insert(Attempt { first: now, outcome_unknown: false });
+        let attempt =
+            self.attempt.get_or_insert(Attempt { started_at: now, outcome_unknown: false });
         let incarnation = self.incarnation;
         Ok(match (attempt.outcome_unknown, self.beat) {
             (true, _) => RenewalOp::Read { incarnation },
@@ -113,10 +117,10 @@ impl Renewal {
     ///
     /// # Errors
     /// Fails if the lease has been revoked.
-    pub fn on(&mut self, renewed: RenewalResult) -> Result<(), LeaseRevoked> {
+    pub fn on(&mut self, result: RenewalResult) -> Result<(), LeaseRevoked> {
         self.check()?;
         let Some(attempt) = &mut self.attempt else { return Ok(()) };
-        match renewed {
+        match result {
             RenewalResult::Cas(Cas::Applied) => self.confirm(),
             // Read the row after a rejection too, because an earlier attempt of ours may have
             // caused it.
@@ -130,16 +134,19 @@ impl Renewal {
                 attempt.outcome_unknown = false
             }
             RenewalResult::Row(None) if self.beat == Beat(0) => attempt.outcome_unknown = false,
-            RenewalResult::Row(_) => self.broken = true,
+            RenewalResult::Row(_) => self.revoked = true,
         }
         self.check()
     }
 
     /// Returns the grant from the last confirmed heartbeat.
     #[must_use]
-    pub fn hold(&self) -> Option<LeaseGrant> {
-        let begun = self.begun.filter(|_| !self.broken)?;
-        Some(LeaseGrant { incarnation: self.incarnation, until: begun.after(self.timing.holds()) })
+    pub fn grant(&self) -> Option<LeaseGrant> {
+        let started_at = self.started_at.filter(|_| !self.revoked)?;
+        Some(LeaseGrant {
+            incarnation: self.incarnation,
+            until: started_at.after(self.timing.valid_for()),
+        })
     }
 
     #[must_use]
@@ -151,18 +158,18 @@ impl Renewal {
     /// the process claim shards.
     #[must_use]
     pub fn is_registered(&self) -> bool {
-        self.beat > Beat(0) && !self.broken
+        self.beat > Beat(0) && !self.revoked
     }
 
     fn confirm(&mut self) {
         if let Some(attempt) = self.attempt.take() {
             self.beat = self.beat.next();
-            self.begun = Some(attempt.first);
+            self.started_at = Some(attempt.started_at);
         }
     }
 
     fn check(&self) -> Result<(), LeaseRevoked> {
-        if self.broken { Err(LeaseRevoked { beat: self.beat }) } else { Ok(()) }
+        if self.revoked { Err(LeaseRevoked { beat: self.beat }) } else { Ok(()) }
     }
 }
 
@@ -173,7 +180,7 @@ mod tests {
     use super::*;
     use crate::shard::core_lease::ClockError;
 
-    const LIFE: Nonce = Nonce(3);
+    const INCARNATION: Nonce = Nonce(3);
 
     fn at(ms: u64) -> Uptime {
         Uptime(Duration::from_millis(ms))
@@ -181,20 +188,25 @@ mod tests {
 
     fn row(beat: u64, broken: bool) -> RenewalResult {
         let node = "r1/core/1".parse().unwrap();
-        RenewalResult::Row(Some(CoreLease { node, incarnation: LIFE, beat: Beat(beat), broken }))
+        RenewalResult::Row(Some(CoreLease {
+            node,
+            incarnation: INCARNATION,
+            beat: Beat(beat),
+            broken,
+        }))
     }
 
     fn until(renewal: &Renewal) -> Option<Uptime> {
-        renewal.hold().map(|hold| hold.until)
+        renewal.grant().map(|grant| grant.until)
     }
 
     /// Returns a 9 s lease with a 1 s margin, registered at 100 ms.
     fn registered() -> Renewal {
         let clocks = ClockError { rate_ppm_max: 1_000, granularity: Duration::from_millis(1) };
         let timing = Timing::new(Duration::from_secs(9), Duration::from_secs(1), clocks).unwrap();
-        let mut renewal = Renewal::new(LIFE, timing);
+        let mut renewal = Renewal::new(INCARNATION, timing);
         assert_eq!((until(&renewal), renewal.is_registered()), (None, false));
-        assert_eq!(renewal.next(at(100)), Ok(RenewalOp::Register { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(100)), Ok(RenewalOp::Register { incarnation: INCARNATION }));
         renewal.on(RenewalResult::Cas(Cas::Applied)).unwrap();
         assert!(renewal.is_registered());
         renewal
@@ -207,13 +219,13 @@ mod tests {
         assert_eq!(renewal.next(at(200)), Ok(RenewalOp::Wait { until: at(3_100) }));
         assert_eq!(
             renewal.next(at(3_100)),
-            Ok(RenewalOp::Beat { incarnation: LIFE, from: Beat(1) })
+            Ok(RenewalOp::Beat { incarnation: INCARNATION, from: Beat(1) })
         );
         // The write took effect but the response was lost. The second read confirms it.
         renewal.on(RenewalResult::Unknown).unwrap();
-        assert_eq!(renewal.next(at(7_000)), Ok(RenewalOp::Read { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(7_000)), Ok(RenewalOp::Read { incarnation: INCARNATION }));
         renewal.on(RenewalResult::Unknown).unwrap();
-        assert_eq!(renewal.next(at(7_500)), Ok(RenewalOp::Read { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(7_500)), Ok(RenewalOp::Read { incarnation: INCARNATION }));
         assert_eq!(
             until(&renewal),
             Some(at(8_100)),
@@ -228,19 +240,19 @@ mod tests {
         let mut renewal = registered();
         assert_eq!(
             renewal.next(at(4_000)),
-            Ok(RenewalOp::Beat { incarnation: LIFE, from: Beat(1) })
+            Ok(RenewalOp::Beat { incarnation: INCARNATION, from: Beat(1) })
         );
         renewal.on(RenewalResult::Unknown).unwrap();
-        assert_eq!(renewal.next(at(5_000)), Ok(RenewalOp::Read { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(5_000)), Ok(RenewalOp::Read { incarnation: INCARNATION }));
         renewal.on(row(1, false)).unwrap();
         assert_eq!(
             renewal.next(at(6_000)),
-            Ok(RenewalOp::Beat { incarnation: LIFE, from: Beat(1) })
+            Ok(RenewalOp::Beat { incarnation: INCARNATION, from: Beat(1) })
         );
         renewal.on(RenewalResult::Cas(Cas::Refused)).unwrap();
         assert_eq!(
             renewal.next(at(6_500)),
-            Ok(RenewalOp::Read { incarnation: LIFE }),
+            Ok(RenewalOp::Read { incarnation: INCARNATION }),
             "the first attempt took effect after all"
         );
         renewal.on(row(2, false)).unwrap();
@@ -252,7 +264,7 @@ mod tests {
         let mut renewal = registered();
         assert_eq!(
             renewal.next(at(60_000)),
-            Ok(RenewalOp::Beat { incarnation: LIFE, from: Beat(1) })
+            Ok(RenewalOp::Beat { incarnation: INCARNATION, from: Beat(1) })
         );
         renewal.on(RenewalResult::Cas(Cas::Applied)).unwrap();
         assert_eq!(until(&renewal), Some(at(68_000)));
@@ -264,22 +276,22 @@ mod tests {
             let mut renewal = registered();
             renewal.next(at(4_000)).unwrap();
             renewal.on(RenewalResult::Cas(Cas::Refused)).unwrap();
-            let broken = LeaseRevoked { beat: Beat(1) };
-            assert_eq!(renewal.on(found), Err(broken));
+            let revoked = LeaseRevoked { beat: Beat(1) };
+            assert_eq!(renewal.on(found), Err(revoked));
             assert_eq!((until(&renewal), renewal.is_registered()), (None, false));
-            assert_eq!(renewal.next(at(4_100)), Err(broken));
-            assert_eq!(renewal.on(RenewalResult::Cas(Cas::Applied)), Err(broken), "for ever");
+            assert_eq!(renewal.next(at(4_100)), Err(revoked));
+            assert_eq!(renewal.on(RenewalResult::Cas(Cas::Applied)), Err(revoked), "for ever");
         }
     }
 
     #[test]
     fn a_registration_with_unknown_outcome_is_resolved_by_a_read() {
-        let mut renewal = Renewal::new(LIFE, registered().timing);
+        let mut renewal = Renewal::new(INCARNATION, registered().timing);
         renewal.next(at(100)).unwrap();
         renewal.on(RenewalResult::Unknown).unwrap();
-        assert_eq!(renewal.next(at(900)), Ok(RenewalOp::Read { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(900)), Ok(RenewalOp::Read { incarnation: INCARNATION }));
         renewal.on(RenewalResult::Row(None)).unwrap();
-        assert_eq!(renewal.next(at(950)), Ok(RenewalOp::Register { incarnation: LIFE }));
+        assert_eq!(renewal.next(at(950)), Ok(RenewalOp::Register { incarnation: INCARNATION }));
         renewal.on(RenewalResult::Cas(Cas::Refused)).unwrap();
         renewal.on(row(1, false)).unwrap();
         assert_eq!(until(&renewal), Some(at(8_100)));

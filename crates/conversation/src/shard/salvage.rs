@@ -71,7 +71,7 @@ pub enum SalvageResult {
     /// Result of [`SalvageOp::WriteFence`]: the fence was written at quorum.
     Fenced,
     /// Result of [`SalvageOp::ReadOld`].
-    Old(Vec<LogRow>),
+    OldRows(Vec<LogRow>),
     /// Result of [`SalvageOp::Recover`].
     Recovered,
     /// Result of [`SalvageOp::Close`].
@@ -117,7 +117,7 @@ enum Step {
     /// The close may have been applied.
     ConfirmClose,
     Closed,
-    Ended(SalvageError),
+    Failed(SalvageError),
 }
 
 impl Salvage {
@@ -140,7 +140,7 @@ impl Salvage {
             Step::Recover { tail, .. } => SalvageOp::Recover { rows: tail.rows().to_vec() },
             Step::Close => SalvageOp::Close { fork: self.fork.epoch, epoch, nonce },
             Step::ConfirmClose => SalvageOp::ReadLease,
-            Step::Closed | Step::Ended(_) => return None,
+            Step::Closed | Step::Failed(_) => return None,
         })
     }
 
@@ -154,24 +154,24 @@ impl Salvage {
     ///
     /// # Errors
     /// Fails if the salvage cannot be completed. The failure is permanent.
-    pub fn on(&mut self, brought: SalvageResult) -> Result<(), SalvageError> {
+    pub fn on(&mut self, result: SalvageResult) -> Result<(), SalvageError> {
         let step = mem::replace(&mut self.step, Step::Fence);
-        match self.step_after(step, brought) {
+        match self.step_after(step, result) {
             Ok(step) => {
                 self.step = step;
                 Ok(())
             }
-            Err(unfinished) => {
-                self.step = Step::Ended(unfinished);
-                Err(unfinished)
+            Err(error) => {
+                self.step = Step::Failed(error);
+                Err(error)
             }
         }
     }
 
-    fn step_after(&self, step: Step, brought: SalvageResult) -> Result<Step, SalvageError> {
-        Ok(match (step, brought) {
+    fn step_after(&self, step: Step, result: SalvageResult) -> Result<Step, SalvageError> {
+        Ok(match (step, result) {
             (Step::Fence, SalvageResult::Fenced) => Step::Read(Tail::new(self.fork.start)),
-            (Step::Read(mut tail), SalvageResult::Old(page)) => {
+            (Step::Read(mut tail), SalvageResult::OldRows(page)) => {
                 let more = tail.extend(page, &self.fork.old);
                 match (tail.rows().is_empty(), more) {
                     (true, false) => Step::Close,
@@ -190,7 +190,7 @@ impl Salvage {
                 Step::ConfirmClose
             }
             (Step::ConfirmClose, SalvageResult::Lease(lease)) => self.confirm(&lease)?,
-            (step @ (Step::Closed | Step::Ended(_)), _) => step,
+            (step @ (Step::Closed | Step::Failed(_)), _) => step,
             (step, SalvageResult::Unknown) => step,
             (_, _) => return Err(SalvageError::UnexpectedResult),
         })
@@ -254,7 +254,7 @@ mod tests {
         // Rows from the terms after the fork have since been replicated there. Slot 8 is missing.
         let rows =
             vec![row(1, 4), row(3, 4), row(1, 5), row(1, 6), row(2, 6), row(2, 7), row(2, 9)];
-        salvage.on(SalvageResult::Old(rows)).unwrap();
+        salvage.on(SalvageResult::OldRows(rows)).unwrap();
         let stranded = vec![row(1, 4), row(1, 5), row(2, 6), row(2, 7)];
         assert_eq!(salvage.next(), Some(SalvageOp::Recover { rows: stranded }));
         salvage.on(SalvageResult::Recovered).unwrap();
@@ -268,7 +268,7 @@ mod tests {
     fn a_fork_without_stranded_rows_is_closed_immediately() {
         let mut salvage = salvage();
         salvage.on(SalvageResult::Fenced).unwrap();
-        salvage.on(SalvageResult::Old(vec![row(3, 4)])).unwrap();
+        salvage.on(SalvageResult::OldRows(vec![row(3, 4)])).unwrap();
         assert_eq!(salvage.next(), Some(CLOSE));
     }
 
@@ -278,7 +278,7 @@ mod tests {
         salvage.on(SalvageResult::Fenced).unwrap();
         let full = TAIL_PAGE_ROWS as u64;
         salvage
-            .on(SalvageResult::Old(
+            .on(SalvageResult::OldRows(
                 [row(1, 4), row(1, 5)]
                     .into_iter()
                     .chain((6..4 + full).map(|slot| row(2, slot)))
@@ -292,7 +292,7 @@ mod tests {
             salvage.next(),
             Some(SalvageOp::ReadOld { region: HOME, from: Slot(4 + full), limit: TAIL_PAGE_ROWS })
         );
-        salvage.on(SalvageResult::Old(vec![])).unwrap();
+        salvage.on(SalvageResult::OldRows(vec![])).unwrap();
         assert_eq!(salvage.next(), Some(CLOSE));
     }
 
@@ -301,7 +301,7 @@ mod tests {
         for first in [SalvageResult::Unknown, SalvageResult::Cas(Cas::Refused)] {
             let mut open = salvage();
             open.on(SalvageResult::Fenced).unwrap();
-            open.on(SalvageResult::Old(vec![])).unwrap();
+            open.on(SalvageResult::OldRows(vec![])).unwrap();
             open.on(first).unwrap();
             assert_eq!(open.next(), Some(SalvageOp::ReadLease));
             let mut closed = open.clone();

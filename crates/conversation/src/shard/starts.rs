@@ -14,7 +14,7 @@ impl Starts {
     /// Records a seal. Removes epochs that no longer own any slot, so that the lease row does not
     /// grow when a core repeatedly crashes and restarts without writing.
     pub fn insert(&mut self, epoch: Epoch, start: Slot) {
-        self.0.retain(|&older, &mut its| older > epoch || its < start);
+        self.0.retain(|&older, &mut its_start| older > epoch || its_start < start);
         if self.0.range(epoch..).all(|(_, &newer)| newer > start) {
             self.0.insert(epoch, start);
         }
@@ -88,8 +88,8 @@ impl FromIterator<(Epoch, Slot)> for Starts {
 mod tests {
     use super::*;
 
-    fn starts(of: &[(u64, u64)]) -> Starts {
-        of.iter().map(|&(epoch, start)| (Epoch(epoch), Slot(start))).collect()
+    fn starts(pairs: &[(u64, u64)]) -> Starts {
+        pairs.iter().map(|&(epoch, start)| (Epoch(epoch), Slot(start))).collect()
     }
 
     fn at(epoch: u64, slot: u64) -> Position {
@@ -146,18 +146,18 @@ mod tests {
         for code in 0..4u64.pow(4) {
             let seals: Vec<_> =
                 (0..4).map(|n| (Epoch(n + 1), Slot(code / 4u64.pow(n as u32) % 4))).collect();
-            let kept = Starts::from_iter(seals.clone());
+            let pruned = Starts::from_iter(seals.clone());
             let all = Starts(seals.iter().copied().collect());
             for slot in (0..5).map(Slot) {
-                assert_eq!(kept.owner_of(slot), all.owner_of(slot), "{seals:?}");
+                assert_eq!(pruned.owner_of(slot), all.owner_of(slot), "{seals:?}");
                 for epoch in (0..5).map(Epoch) {
                     let mark = Position { epoch, slot };
-                    assert_eq!(kept.bound(mark), all.bound(mark), "{seals:?}");
+                    assert_eq!(pruned.bound(mark), all.bound(mark), "{seals:?}");
                 }
             }
-            assert_eq!(kept.last(), all.last());
+            assert_eq!(pruned.last(), all.last());
             let backwards = Starts::from_iter(seals.into_iter().rev());
-            assert_eq!(backwards, kept, "the insertion order does not matter");
+            assert_eq!(backwards, pruned, "the insertion order does not matter");
         }
     }
 }

@@ -13,7 +13,7 @@
 //! The lease row is read again between steps 1 and 2. An older epoch can still seal until the claim
 //! is applied, so only then are the epoch starts that validate the tail final, and only then is the
 //! previous region certain. For multi-region shards, that read, the fence write and the read of the
-//! marks run concurrently; see [`Takeover::ahead`].
+//! marks run concurrently; see [`Takeover::concurrent_ops`].
 //!
 //! **Single-region durability.** Within the region of the last sealed term, all of this uses local
 //! quorums. A claimant in another region uses its own region's quorums, which do not intersect
@@ -75,24 +75,24 @@ impl Claimant {
     /// Returns a revoker for the leases that must be revoked before a term can follow the one in
     /// `lease`, if any.
     fn lease_revoker(&self, lease: &Lease) -> Result<Option<LeaseRevoker>, TakeoverError> {
-        if let Some(left) = lease.left_by(self.durability, self.region) {
+        if let Some(previous) = lease.remote_term(self.durability, self.region) {
             // Claims made since the release are irrelevant, because none of them was sealed.
             if lease.released.is_some() {
                 return Ok(None);
             }
-            if left.fence_mode == FenceMode::Read {
-                return Err(TakeoverError::Untimed { region: left.region });
+            if previous.fence_mode == FenceMode::Read {
+                return Err(TakeoverError::Untimed { region: previous.region });
             }
             let Incarnation { nonce, timing } =
                 self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
-            return Ok(Some(LeaseRevoker::of_region(left.region, nonce, timing)));
+            return Ok(Some(LeaseRevoker::of_region(previous.region, nonce, timing)));
         }
         let by_lease_alone =
             self.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
         // Another claim made after the release may seal before our claim, and then acknowledge.
-        let let_go = lease.released.is_some() && lease.sealed;
+        let is_released = lease.released.is_some() && lease.sealed;
         match &lease.owner {
-            Some(owner) if by_lease_alone && !let_go => {
+            Some(owner) if by_lease_alone && !is_released => {
                 let Incarnation { nonce, timing } =
                     self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
                 Ok(Some(LeaseRevoker::of_node(owner.clone(), nonce, timing)))
@@ -120,23 +120,23 @@ pub struct Takeover {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
-    Look,
+    ReadLease,
     /// Revoking leases, because the previous owner may still acknowledge.
-    Break {
+    Revoke {
         lease_revoker: LeaseRevoker,
         then: AfterRevocation,
     },
-    /// Claiming the epoch after `observed`. `broken` is the region whose leases have all been
+    /// Claiming the epoch after `observed`. `revoked` is the region whose leases have all been
     /// revoked.
     Claim {
         observed: Epoch,
-        broken: Option<RegionId>,
+        revoked: Option<RegionId>,
     },
     /// The claim may have been applied. Read the current claimant and the epoch starts, because the
     /// previous epoch could still seal and serve until the claim.
     Confirm {
         observed: Epoch,
-        broken: Option<RegionId>,
+        revoked: Option<RegionId>,
         /// Whether the store confirmed that the claim was applied.
         is_applied: bool,
     },
@@ -148,13 +148,13 @@ enum Step {
     /// The seal may have been applied.
     ConfirmSeal(Claimed, Tail, LogBounds),
     Finished(Term),
-    Ended(TakeoverError),
+    Failed(TakeoverError),
 }
 
 /// The step that follows once the leases are revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum AfterRevocation {
-    Claim { observed: Epoch, broken: Option<RegionId> },
+    Claim { observed: Epoch, revoked: Option<RegionId> },
     Fence(Claimed),
 }
 
@@ -163,7 +163,7 @@ struct Claimed {
     /// The lease row with our claim. Until we seal, only a later claim can change it.
     lease: Lease,
     /// The previous region, if the shard is changing region.
-    left: Option<RegionId>,
+    old_region: Option<RegionId>,
 }
 
 /// Bounds on the end of the log that are known before it is read.
@@ -180,7 +180,7 @@ impl Takeover {
     /// Creates a takeover that starts by reading the lease row.
     #[must_use]
     pub fn new(claimant: Claimant) -> Self {
-        Self { claimant, step: Step::Look }
+        Self { claimant, step: Step::ReadLease }
     }
 
     /// Creates a takeover from a lease row that the driver has just read. If the row is stale, the
@@ -188,7 +188,7 @@ impl Takeover {
     ///
     /// # Errors
     /// Fails if the claim cannot succeed.
-    pub fn over(observed: &Lease, claimant: Claimant) -> Result<Self, TakeoverError> {
+    pub fn from_lease(observed: &Lease, claimant: Claimant) -> Result<Self, TakeoverError> {
         let step = observe(&claimant, observed)?;
         Ok(Self { claimant, step })
     }
@@ -199,19 +199,19 @@ impl Takeover {
     pub fn next(&self) -> Option<Op> {
         let nonce = self.claimant.nonce;
         Some(match &self.step {
-            Step::Look | Step::Confirm { .. } | Step::ConfirmSeal(..) => Op::ReadLease,
-            Step::Break { lease_revoker, .. } => lease_revoker.next()?,
+            Step::ReadLease | Step::Confirm { .. } | Step::ConfirmSeal(..) => Op::ReadLease,
+            Step::Revoke { lease_revoker, .. } => lease_revoker.next()?,
             Step::Claim { observed, .. } => {
                 Op::Claim { observed: *observed, nonce, fence_mode: self.claimant.fence_mode() }
             }
             Step::Fence(claimed) => Op::WriteFence { epoch: claimed.lease.epoch },
-            Step::Marks(claimed) => Op::ReadMarks { across: claimed.left.is_some() },
+            Step::Marks(claimed) => Op::ReadMarks { cross_region: claimed.old_region.is_some() },
             Step::Tail(_, tail, _) => Op::ReadTail { from: tail.end(), limit: tail.limit() },
             Step::Rewrite(_, tail, _) => Op::Rewrite { rows: tail.rows().to_vec() },
             Step::Seal(claimed, tail, _) => {
                 Op::Seal { epoch: claimed.lease.epoch, nonce, start: tail.end() }
             }
-            Step::Finished(_) | Step::Ended(_) => return None,
+            Step::Finished(_) | Step::Failed(_) => return None,
         })
     }
 
@@ -223,10 +223,13 @@ impl Takeover {
     /// claimant cannot run ahead, because only the lease row shows which marks apply and whether it
     /// must wait first.
     #[must_use]
-    pub fn ahead(&self) -> Vec<Op> {
+    pub fn concurrent_ops(&self) -> Vec<Op> {
         match (&self.step, self.claimant.durability) {
             (Step::Confirm { observed, is_applied: true, .. }, Durability::MultiRegion) => {
-                vec![Op::WriteFence { epoch: observed.next() }, Op::ReadMarks { across: false }]
+                vec![
+                    Op::WriteFence { epoch: observed.next() },
+                    Op::ReadMarks { cross_region: false },
+                ]
             }
             _ => Vec::new(),
         }
@@ -236,9 +239,9 @@ impl Takeover {
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.step {
-            Step::Look | Step::Claim { .. } | Step::Confirm { .. } | Step::Ended(_) => None,
-            Step::Break { then: AfterRevocation::Claim { .. }, .. } => None,
-            Step::Break { then: AfterRevocation::Fence(claimed), .. }
+            Step::ReadLease | Step::Claim { .. } | Step::Confirm { .. } | Step::Failed(_) => None,
+            Step::Revoke { then: AfterRevocation::Claim { .. }, .. } => None,
+            Step::Revoke { then: AfterRevocation::Fence(claimed), .. }
             | Step::Fence(claimed)
             | Step::Marks(claimed)
             | Step::Tail(claimed, ..)
@@ -262,82 +265,88 @@ impl Takeover {
     ///
     /// # Errors
     /// Fails if the takeover cannot succeed. The failure is permanent.
-    pub fn on(&mut self, done: OpResult) -> Result<(), TakeoverError> {
-        match self.step_after(done) {
+    pub fn on(&mut self, result: OpResult) -> Result<(), TakeoverError> {
+        match self.step_after(result) {
             Ok(step) => {
                 self.step = step;
                 Ok(())
             }
-            Err(lost) => {
-                self.step = Step::Ended(lost.clone());
-                Err(lost)
+            Err(error) => {
+                self.step = Step::Failed(error.clone());
+                Err(error)
             }
         }
     }
 
-    fn step_after(&mut self, done: OpResult) -> Result<Step, TakeoverError> {
-        let step = mem::replace(&mut self.step, Step::Look);
-        Ok(match (step, done) {
-            (Step::Look, OpResult::Lease(lease)) => observe(&self.claimant, &lease)?,
+    fn step_after(&mut self, result: OpResult) -> Result<Step, TakeoverError> {
+        let step = mem::replace(&mut self.step, Step::ReadLease);
+        Ok(match (step, result) {
+            (Step::ReadLease, OpResult::Lease(lease)) => observe(&self.claimant, &lease)?,
             // The lease was renewed, so its holder is alive and may have released the shard since
             // we read the row. Start over from a fresh read.
             (
-                Step::Break { then: AfterRevocation::Claim { .. }, .. },
+                Step::Revoke { then: AfterRevocation::Claim { .. }, .. },
                 OpResult::Cas(Cas::Refused),
-            ) => Step::Look,
+            ) => Step::ReadLease,
             // Likewise after the claim: a live lease holder may have superseded our claim.
             (
-                Step::Break { then: AfterRevocation::Fence(claimed), .. },
+                Step::Revoke { then: AfterRevocation::Fence(claimed), .. },
                 OpResult::Cas(Cas::Refused),
             ) => {
                 let observed = Epoch(claimed.lease.epoch.0 - 1);
-                Step::Confirm { observed, broken: None, is_applied: false }
+                Step::Confirm { observed, revoked: None, is_applied: false }
             }
-            (Step::Break { mut lease_revoker, then }, done) => {
-                lease_revoker.on(done)?;
+            (Step::Revoke { mut lease_revoker, then }, result) => {
+                lease_revoker.on(result)?;
                 if lease_revoker.next().is_some() {
-                    Step::Break { lease_revoker, then }
+                    Step::Revoke { lease_revoker, then }
                 } else {
                     then.step()
                 }
             }
             // Read the row after a rejection too, because an earlier attempt of ours may have
             // caused it.
-            (Step::Claim { observed, broken }, done @ (OpResult::Cas(_) | OpResult::Unknown)) => {
-                Step::Confirm { observed, broken, is_applied: done == OpResult::Cas(Cas::Applied) }
-            }
-            (Step::Confirm { observed, broken, .. }, OpResult::Lease(lease)) => {
-                self.confirm(observed, broken, lease)?
+            (
+                Step::Claim { observed, revoked },
+                result @ (OpResult::Cas(_) | OpResult::Unknown),
+            ) => Step::Confirm {
+                observed,
+                revoked,
+                is_applied: result == OpResult::Cas(Cas::Applied),
+            },
+            (Step::Confirm { observed, revoked, .. }, OpResult::Lease(lease)) => {
+                self.confirm(observed, revoked, lease)?
             }
             (Step::Fence(claimed), OpResult::Fenced) => Step::Marks(claimed),
             (Step::Marks(claimed), OpResult::Marks { checkpoint, committed }) => {
-                let (from, known) = claimed.known(checkpoint, committed);
-                Step::Tail(claimed, Tail::new(from), known)
+                let (from, bounds) = claimed.log_bounds(checkpoint, committed);
+                Step::Tail(claimed, Tail::new(from), bounds)
             }
-            (Step::Tail(claimed, mut tail, known), OpResult::Tail(page)) => {
+            (Step::Tail(claimed, mut tail, bounds), OpResult::Tail(page)) => {
                 if tail.extend(page, &claimed.lease.starts) {
-                    Step::Tail(claimed, tail, known)
-                } else if tail.end() < known.end_min {
-                    claimed.wait_or_refuse(&tail, known)?
+                    Step::Tail(claimed, tail, bounds)
+                } else if tail.end() < bounds.end_min {
+                    claimed.wait_or_refuse(&tail, bounds)?
                 } else if tail.rows().is_empty() {
-                    Step::Seal(claimed, tail, known)
+                    Step::Seal(claimed, tail, bounds)
                 } else {
-                    Step::Rewrite(claimed, tail, known)
+                    Step::Rewrite(claimed, tail, bounds)
                 }
             }
-            (Step::Rewrite(claimed, tail, known), OpResult::Rewritten) => {
-                Step::Seal(claimed, tail, known)
+            (Step::Rewrite(claimed, tail, bounds), OpResult::Rewritten) => {
+                Step::Seal(claimed, tail, bounds)
             }
-            (Step::Seal(claimed, tail, known), OpResult::Cas(Cas::Applied)) => {
-                self.serve(claimed, tail, known)?
+            (Step::Seal(claimed, tail, bounds), OpResult::Cas(Cas::Applied)) => {
+                self.serve(claimed, tail, bounds)?
             }
-            (Step::Seal(claimed, tail, known), OpResult::Cas(Cas::Refused) | OpResult::Unknown) => {
-                Step::ConfirmSeal(claimed, tail, known)
+            (
+                Step::Seal(claimed, tail, bounds),
+                OpResult::Cas(Cas::Refused) | OpResult::Unknown,
+            ) => Step::ConfirmSeal(claimed, tail, bounds),
+            (Step::ConfirmSeal(claimed, tail, bounds), OpResult::Lease(lease)) => {
+                self.confirm_seal(claimed, tail, bounds, &lease)?
             }
-            (Step::ConfirmSeal(claimed, tail, known), OpResult::Lease(lease)) => {
-                self.confirm_seal(claimed, tail, known, &lease)?
-            }
-            (step @ (Step::Finished(_) | Step::Ended(_)), _) => step,
+            (step @ (Step::Finished(_) | Step::Failed(_)), _) => step,
             // Reads and idempotent writes are retried.
             (step, OpResult::Unknown) => step,
             (_, _) => return Err(TakeoverError::UnexpectedResult),
@@ -347,7 +356,7 @@ impl Takeover {
     fn confirm(
         &self,
         observed: Epoch,
-        broken: Option<RegionId>,
+        revoked: Option<RegionId>,
         lease: Lease,
     ) -> Result<Step, TakeoverError> {
         if lease.epoch < observed {
@@ -356,26 +365,26 @@ impl Takeover {
         if lease.epoch == observed {
             // The claim has not been applied so far, so retry it. If the first attempt takes effect
             // in the meantime, the retry is rejected and the next read finds our nonce.
-            return Ok(Step::Claim { observed, broken });
+            return Ok(Step::Claim { observed, revoked });
         }
         if lease.epoch > observed.next() || lease.nonce != self.claimant.nonce {
             return Err(TakeoverError::Superseded { epoch: lease.epoch, owner: lease.owner });
         }
-        let left = lease
-            .left_by(self.claimant.durability, self.claimant.region)
+        let old_region = lease
+            .remote_term(self.claimant.durability, self.claimant.region)
             .map(|acting| acting.region);
         // The observed epoch may have sealed before our claim. That may have moved the shard to a
         // region whose leases are not revoked, or cancelled a release. Revoke those leases before
         // reading the log.
-        let lease_revoker = if left.is_none() || left == broken {
+        let lease_revoker = if old_region.is_none() || old_region == revoked {
             None
         } else {
             self.claimant.lease_revoker(&lease)?
         };
-        let claimed = Claimed { lease, left };
+        let claimed = Claimed { lease, old_region };
         Ok(match lease_revoker {
             Some(lease_revoker) => {
-                Step::Break { lease_revoker, then: AfterRevocation::Fence(claimed) }
+                Step::Revoke { lease_revoker, then: AfterRevocation::Fence(claimed) }
             }
             None => Step::Fence(claimed),
         })
@@ -385,7 +394,7 @@ impl Takeover {
         &self,
         claimed: Claimed,
         tail: Tail,
-        known: LogBounds,
+        bounds: LogBounds,
         lease: &Lease,
     ) -> Result<Step, TakeoverError> {
         let epoch = claimed.lease.epoch;
@@ -399,13 +408,18 @@ impl Takeover {
             });
         }
         if lease.sealed {
-            self.serve(claimed, tail, known)
+            self.serve(claimed, tail, bounds)
         } else {
-            Ok(Step::Seal(claimed, tail, known))
+            Ok(Step::Seal(claimed, tail, bounds))
         }
     }
 
-    fn serve(&self, claimed: Claimed, tail: Tail, known: LogBounds) -> Result<Step, TakeoverError> {
+    fn serve(
+        &self,
+        claimed: Claimed,
+        tail: Tail,
+        bounds: LogBounds,
+    ) -> Result<Step, TakeoverError> {
         let Claimant { nonce, durability, .. } = self.claimant;
         let (epoch, start) = (claimed.lease.epoch, tail.end());
         let fork = claimed.lease.fork_at(durability, start);
@@ -424,7 +438,7 @@ impl Takeover {
             tail: tail.into_rows(),
             loss: fork.map(|fork| Loss {
                 from: fork.from,
-                frames_min: known.marked.0.saturating_sub(start.0),
+                frames_min: bounds.marked.0.saturating_sub(start.0),
             }),
             forks: sealed.forks,
         }))
@@ -435,18 +449,18 @@ fn observe(claimant: &Claimant, lease: &Lease) -> Result<Step, TakeoverError> {
     let observed = lease.epoch;
     Ok(match claimant.lease_revoker(lease)? {
         Some(lease_revoker) => {
-            let broken =
-                lease.left_by(claimant.durability, claimant.region).map(|acting| acting.region);
-            Step::Break { lease_revoker, then: AfterRevocation::Claim { observed, broken } }
+            let revoked =
+                lease.remote_term(claimant.durability, claimant.region).map(|acting| acting.region);
+            Step::Revoke { lease_revoker, then: AfterRevocation::Claim { observed, revoked } }
         }
-        None => Step::Claim { observed, broken: None },
+        None => Step::Claim { observed, revoked: None },
     })
 }
 
 impl AfterRevocation {
     fn step(self) -> Step {
         match self {
-            Self::Claim { observed, broken } => Step::Claim { observed, broken },
+            Self::Claim { observed, revoked } => Step::Claim { observed, revoked },
             Self::Fence(claimed) => Step::Fence(claimed),
         }
     }
@@ -454,26 +468,27 @@ impl AfterRevocation {
 
 impl Claimed {
     /// Returns the first slot to read and the known bounds of the log.
-    fn known(
+    fn log_bounds(
         &self,
         checkpoint: Option<Position>,
         committed: Option<Position>,
     ) -> (Slot, LogBounds) {
         let starts = &self.lease.starts;
-        let held = |mark: Option<Position>| mark.map_or(Slot(0), |mark| starts.bound(mark));
+        let valid_slot = |mark: Option<Position>| mark.map_or(Slot(0), |mark| starts.bound(mark));
         let released = self.lease.released.unwrap_or_default();
-        let marked = held(committed);
+        let marked = valid_slot(committed);
         // Within the same region, the start of the last sealed epoch is also a lower bound, because
         // everything before it was rewritten here.
         let sealed = starts.last().map_or(Slot(0), |(_, start)| start);
-        let end_min = if self.left.is_some() { released } else { released.max(marked).max(sealed) };
-        (held(checkpoint), LogBounds { end_min, marked })
+        let end_min =
+            if self.old_region.is_some() { released } else { released.max(marked).max(sealed) };
+        (valid_slot(checkpoint), LogBounds { end_min, marked })
     }
 
     /// Handles a tail that ends before the slot that the log must reach.
-    fn wait_or_refuse(self, tail: &Tail, known: LogBounds) -> Result<Step, TakeoverError> {
-        if self.left.is_none() {
-            return Err(TakeoverError::LogTruncated { end: tail.end(), committed: known.end_min });
+    fn wait_or_refuse(self, tail: &Tail, bounds: LogBounds) -> Result<Step, TakeoverError> {
+        if self.old_region.is_none() {
+            return Err(TakeoverError::LogTruncated { end: tail.end(), committed: bounds.end_min });
         }
         // Retry until the rows are replicated, or the follower rebuilds them and advances its mark
         // past them.

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use crate::regions::{Bounds, Mutant, World};
 use crate::search::{self, Outcome};
-use crate::{format_trace, full, seed};
+use crate::{format_trace, is_full_run, seed};
 
 const HOME: usize = 0;
 const AWAY: usize = 1;
@@ -38,21 +38,21 @@ fn world(bounds: Bounds, mutant: Option<Mutant>) -> World {
     World { bounds, mutant, nodes: bounds.claimants.iter().enumerate().map(node).collect() }
 }
 
-fn holds(bounds: Bounds) {
-    let begun = Instant::now();
+fn assert_safe(bounds: Bounds) {
+    let started = Instant::now();
     let outcome = search::search(&world(bounds, None), 100_000_000);
     let Outcome { states, steps, depth, goals, violation } = outcome;
     println!(
         "{bounds:?}: {states} states, {steps} steps, depth {depth}, {:.1} s",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+        panic!("{}\n{}", violation.message, format_trace(&violation.trace));
     }
     assert!(goals > 0, "no goal state was reached");
 }
 
-fn fails(mutant: Mutant, bounds: Bounds) {
+fn assert_caught(mutant: Mutant, bounds: Bounds) {
     let outcome = search::search(&world(bounds, Some(mutant)), 20_000_000);
     let violation = outcome
         .violation
@@ -60,62 +60,66 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     let (steps, states) = (violation.trace.len(), outcome.states);
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
-        violation.what,
+        violation.message,
         format_trace(&violation.trace)
     );
 }
 
 #[test]
 fn a_cross_region_takeover_and_its_salvage_are_safe() {
-    holds(bounds(2, 1, &[HOME, AWAY]));
-    holds(bounds(4, 2, &[HOME, AWAY]));
+    assert_safe(bounds(2, 1, &[HOME, AWAY]));
+    assert_safe(bounds(4, 2, &[HOME, AWAY]));
 }
 
 #[test]
 fn a_second_takeover_during_the_first_is_safe() {
-    holds(bounds(2, 1, &[HOME, AWAY, AWAY]));
-    holds(bounds(2, 1, &[HOME, HOME, AWAY]));
+    assert_safe(bounds(2, 1, &[HOME, AWAY, AWAY]));
+    assert_safe(bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
 fn failover_and_failback_are_safe() {
-    holds(bounds(3, 1, &[HOME, AWAY, HOME]));
+    assert_safe(bounds(3, 1, &[HOME, AWAY, HOME]));
 }
 
 #[test]
 fn everything_is_salvaged_even_with_a_bad_clock() {
-    holds(Bounds { bad_clock: true, ..bounds(3, 2, &[HOME, AWAY]) });
-    holds(Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
+    assert_safe(Bounds { bad_clock: true, ..bounds(3, 2, &[HOME, AWAY]) });
+    assert_safe(Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
 fn a_planned_cross_region_handover_is_safe() {
-    holds(Bounds { releases: true, ..bounds(3, 2, &[HOME, AWAY]) });
-    holds(Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
+    assert_safe(Bounds { releases: true, ..bounds(3, 2, &[HOME, AWAY]) });
+    assert_safe(Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
 fn deduplicating_only_from_the_store_is_safe() {
-    holds(Bounds { forgetful: true, ..bounds(3, 2, &[HOME, AWAY]) });
-    holds(Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
+    assert_safe(Bounds { forgetful: true, ..bounds(3, 2, &[HOME, AWAY]) });
+    assert_safe(Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
 fn consumers_in_either_region_are_safe() {
     for reader in [HOME, AWAY] {
-        holds(Bounds { reader: Some(reader), ..bounds(3, 2, &[HOME, AWAY]) });
+        assert_safe(Bounds { reader: Some(reader), ..bounds(3, 2, &[HOME, AWAY]) });
     }
 }
 
 #[test]
 fn cross_region_invariants_hold_with_larger_bounds() {
-    if full() {
-        holds(bounds(4, 2, &[HOME, AWAY, AWAY]));
-        holds(bounds(2, 1, &[HOME, HOME, AWAY, AWAY]));
-        holds(Bounds { bad_clock: true, ..bounds(4, 2, &[HOME, AWAY, AWAY]) });
-        holds(Bounds { releases: true, ..bounds(4, 2, &[HOME, AWAY, AWAY]) });
-        holds(Bounds { reader: Some(AWAY), ..bounds(3, 1, &[HOME, AWAY, HOME]) });
-        holds(Bounds { bad_clock: true, reader: Some(HOME), ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
+    if is_full_run() {
+        assert_safe(bounds(4, 2, &[HOME, AWAY, AWAY]));
+        assert_safe(bounds(2, 1, &[HOME, HOME, AWAY, AWAY]));
+        assert_safe(Bounds { bad_clock: true, ..bounds(4, 2, &[HOME, AWAY, AWAY]) });
+        assert_safe(Bounds { releases: true, ..bounds(4, 2, &[HOME, AWAY, AWAY]) });
+        assert_safe(Bounds { reader: Some(AWAY), ..bounds(3, 1, &[HOME, AWAY, HOME]) });
+        assert_safe(Bounds {
+            bad_clock: true,
+            reader: Some(HOME),
+            ..bounds(3, 1, &[HOME, AWAY, AWAY])
+        });
     }
 }
 
@@ -123,7 +127,7 @@ fn cross_region_invariants_hold_with_larger_bounds() {
 #[test]
 fn cross_region_invariants_hold_on_random_walks() {
     let seed = seed();
-    let walks = if full() { 200_000 } else { 2_000 };
+    let walks = if is_full_run() { 200_000 } else { 2_000 };
     let all = Bounds {
         bad_clock: false,
         releases: true,
@@ -134,7 +138,7 @@ fn cross_region_invariants_hold_on_random_walks() {
         println!("HEARTH_SEED={seed}: {walks} walks, {bounds:?}");
         let (steps, goals, violation) = search::walk(&world(bounds, None), seed, walks);
         if let Some(violation) = violation {
-            panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+            panic!("{}\n{}", violation.message, format_trace(&violation.trace));
         }
         println!("  {steps} steps, {goals} walks reached a goal");
         assert!(goals > 0, "no goal state was reached");
@@ -143,85 +147,97 @@ fn cross_region_invariants_hold_on_random_walks() {
 
 #[test]
 fn counting_an_unsealed_claim_hides_the_previous_region() {
-    fails(Mutant::LastClaimedCounts, bounds(2, 1, &[HOME, AWAY, AWAY]));
+    assert_caught(Mutant::LastClaimedCounts, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
 fn revoking_only_the_current_lease_lets_an_earlier_owner_acknowledge() {
-    fails(Mutant::OnlyTheCurrentLeaseBroken, bounds(2, 1, &[HOME, HOME, AWAY]));
+    assert_caught(Mutant::OnlyCurrentLeaseRevoked, bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
 fn listing_cores_before_reading_the_epoch_misses_a_new_core() {
-    fails(Mutant::CoresListedBeforeTheEpoch, bounds(2, 1, &[HOME, HOME, AWAY]));
+    assert_caught(Mutant::CoresListedBeforeTheEpoch, bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
 fn without_the_lease_check_the_old_region_acknowledges_void_rows() {
-    fails(Mutant::NoLeaseCheck, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::NoLeaseCheck, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn without_the_regional_fence_a_local_zombie_acknowledges_void_rows() {
-    fails(Mutant::NoLocalFence, bounds(2, 1, &[HOME, HOME]));
+    assert_caught(Mutant::NoLocalFence, bounds(2, 1, &[HOME, HOME]));
 }
 
 #[test]
 fn trusting_unvalidated_dedupe_rows_loses_messages() {
-    fails(Mutant::DedupeTableTrusted, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::DedupeTableTrusted, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn stamping_dedupe_rows_by_wall_clock_appends_twice() {
-    fails(Mutant::WallClockStamps, Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
+    assert_caught(
+        Mutant::WallClockStamps,
+        Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) },
+    );
 }
 
 #[test]
 fn a_salvage_without_deduplication_appends_twice() {
-    fails(Mutant::NoDedupeInSalvage, bounds(3, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::NoDedupeInSalvage, bounds(3, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn an_unfenced_region_with_a_bad_clock_acknowledges_after_the_salvage() {
-    fails(Mutant::OldRegionNotFenced, Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY]) });
+    assert_caught(
+        Mutant::OldRegionNotFenced,
+        Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY]) },
+    );
 }
 
 #[test]
 fn reading_one_replica_of_the_old_region_misses_rows() {
-    fails(Mutant::OneReplicaRead, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::OneReplicaRead, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn closing_a_fork_before_the_salvage_commits_loses_messages() {
-    fails(Mutant::EarlyClose, bounds(2, 1, &[HOME, AWAY, AWAY]));
+    assert_caught(Mutant::EarlyClose, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
 fn starting_a_term_at_the_committed_mark_leaves_a_hole() {
-    fails(Mutant::SealAtTheMark, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::SealAtTheMark, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn counting_rows_reports_unacknowledged_frames_as_missing() {
-    fails(Mutant::RowsCounted, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::RowsCounted, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn the_mark_of_a_truncated_term_overstates_the_loss() {
-    fails(Mutant::StaleMarkReported, bounds(3, 2, &[HOME, AWAY, HOME]));
+    assert_caught(Mutant::StaleMarkReported, bounds(3, 2, &[HOME, AWAY, HOME]));
 }
 
 #[test]
 fn ignoring_the_released_end_truncates_acknowledged_rows() {
-    fails(Mutant::ReleasedEndIgnored, Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY]) });
+    assert_caught(
+        Mutant::ReleasedEndIgnored,
+        Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY]) },
+    );
 }
 
 #[test]
 fn a_mark_without_its_epoch_lets_a_consumer_read_uncommitted_rows() {
-    fails(Mutant::MarkBySlotAlone, Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) });
+    assert_caught(
+        Mutant::MarkBySlotAlone,
+        Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) },
+    );
 }
 
 #[test]
 fn a_cursor_that_does_not_rewind_skips_valid_rows() {
-    fails(Mutant::NoRewind, Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) });
+    assert_caught(Mutant::NoRewind, Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) });
 }

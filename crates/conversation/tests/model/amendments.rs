@@ -40,7 +40,7 @@ const REQUESTS: [Request; 6] =
 #[derive(Clone, Copy, Debug)]
 enum Action {
     /// Sends a request or retries it.
-    Ask(Request),
+    Submit(Request),
     Takeover,
     /// The first owner writes the rows of this slot again.
     ProjectLate(usize),
@@ -108,25 +108,25 @@ impl State {
     }
 
     /// Returns the index of `request` among the acknowledged requests.
-    fn place(&self, request: Request) -> Option<usize> {
+    fn ack_index(&self, request: Request) -> Option<usize> {
         self.acked.iter().position(|(acked, _)| *acked == request)
     }
 
-    fn has(&self, request: Request) -> bool {
-        self.place(request).is_some()
+    fn is_acked(&self, request: Request) -> bool {
+        self.ack_index(request).is_some()
     }
 
     fn check(&self) -> Result<(), String> {
         let change = self.read::<MessageRow>().next().unwrap();
         let message = change.event.message().unwrap();
-        let body = draft(if self.has(BobEdits) { "edited" } else { "first" }).body;
-        let is_deleted = self.has(AnnDeletes);
+        let body = draft(if self.is_acked(BobEdits) { "edited" } else { "first" }).body;
+        let is_deleted = self.is_acked(AnnDeletes);
         if message.is_deleted() != is_deleted || (message.draft.body == body) == is_deleted {
             return Err(format!("the row shows {message:?}"));
         }
-        let cat_reacts = self.place(CatReacts) > self.place(CatRetracts);
+        let cat_reacts = self.ack_index(CatReacts) > self.ack_index(CatRetracts);
         let count: u32 = self.read::<ReactionRow>().map(|row| row.count).sum();
-        if !is_deleted && count != u32::from(self.has(AnnReacts)) + u32::from(cat_reacts) {
+        if !is_deleted && count != u32::from(self.is_acked(AnnReacts)) + u32::from(cat_reacts) {
             return Err(format!("the row counts {count} reactions"));
         }
         Ok(())
@@ -135,7 +135,7 @@ impl State {
 
 impl Amendments {
     /// Handles a request like an owner: loads the missing rows, decides, commits and projects.
-    fn ask(&self, state: &mut State, (by, command): (&str, UserCommand)) -> Decision {
+    fn handle(&self, state: &mut State, (by, command): (&str, UserCommand)) -> Decision {
         let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
         let command = Command::from(command);
         if let Some(needed) = state.owner.needs_message(&actor, &command) {
@@ -144,18 +144,18 @@ impl Amendments {
             let loaded = LoadedMessage {
                 change: state.read::<MessageRow>().next(),
                 reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
-                of_user: own.filter(|_| is_known).map(|row| row.emoji).collect(),
+                user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
                 replies: 0,
             };
             state.owner.load_message(state.owner.messages_generation(), &needed, loaded);
         }
         let key = command.client_msg_id().cloned().map(ClusteringKey::Send);
-        let seen = state.rows.values().find(|row| Some(&row.id.key) == key.as_ref());
-        let seen = seen.filter(|_| self.0 != Some(Mutant::DedupeForgotten));
-        let seen = seen.and_then(StampedRow::read::<DedupeRow>);
+        let dedupe_entry = state.rows.values().find(|row| Some(&row.id.key) == key.as_ref());
+        let dedupe_entry = dedupe_entry.filter(|_| self.0 != Some(Mutant::DedupeForgotten));
+        let dedupe_entry = dedupe_entry.and_then(StampedRow::read::<DedupeRow>);
         let (epoch, shard, starts) = (state.epoch, state.owner.id().shard, &Starts::default());
-        let moment = DecisionContext { now_ms: 1, shard, epoch, starts, edit_window_ms: None };
-        let decision = state.owner.decide(moment, &actor, command, seen.as_ref());
+        let context = DecisionContext { now_ms: 1, shard, epoch, starts, edit_window_ms: None };
+        let decision = state.owner.decide(context, &actor, command, dedupe_entry.as_ref());
         if let Decision::Commit(changes) = &decision {
             let (slot, changes) =
                 (Slot(state.log.len() as u64), changes.iter().cloned().map(Into::into).collect());
@@ -178,12 +178,17 @@ impl Amendments {
 
     fn step(&self, mut state: State, action: Action) -> Result<State, String> {
         match action {
-            Action::Ask(request) => {
-                let is_too_late = (request != AnnRemovesBob && state.has(AnnDeletes))
-                    || (request == BobEdits && state.has(AnnRemovesBob));
-                match (self.ask(&mut state, request.command()), state.has(request), is_too_late) {
+            Action::Submit(request) => {
+                let is_too_late = (request != AnnRemovesBob && state.is_acked(AnnDeletes))
+                    || (request == BobEdits && state.is_acked(AnnRemovesBob));
+                match (
+                    self.handle(&mut state, request.command()),
+                    state.is_acked(request),
+                    is_too_late,
+                ) {
                     (Decision::Commit(_), false, false) => state.acked.push((request, state.epoch)),
-                    (Decision::Already(_), true, _) | (Decision::Refuse(_), false, true) => {}
+                    (Decision::AlreadyApplied(_), true, _) | (Decision::Reject(_), false, true) => {
+                    }
                     (wrong, ..) => return Err(format!("unexpected decision {wrong:?}")),
                 }
             }
@@ -208,8 +213,8 @@ impl Model for Amendments {
         let (owner, rows) = (Conversation::empty(group), BTreeMap::new());
         let mut state = State { owner, epoch: Epoch(1), log: vec![], rows, acked: vec![] };
         let members = vec![user("bob"), user("cat")];
-        self.ask(&mut state, ("ann", UserCommand::CreateGroup { name: "tea".into(), members }));
-        self.ask(&mut state, ("bob", UserCommand::Send(draft("first"))));
+        self.handle(&mut state, ("ann", UserCommand::CreateGroup { name: "tea".into(), members }));
+        self.handle(&mut state, ("bob", UserCommand::Send(draft("first"))));
         state
     }
 
@@ -217,7 +222,7 @@ impl Model for Amendments {
         let takeover = (state.epoch == Epoch(1)).then_some(Action::Takeover);
         let late = (0..state.log.len()).filter(|slot| state.log[*slot].epoch < state.epoch);
         for action in REQUESTS
-            .map(Action::Ask)
+            .map(Action::Submit)
             .into_iter()
             .chain(takeover)
             .chain(late.map(Action::ProjectLate))

@@ -9,17 +9,17 @@
 //! may subscribe late, while changes arrive through a relay, so that changes and the owner's
 //! response can overtake each other.
 //!
-//! **Invariants.** A client that follows docs/reference/protocol.md receives every change once and in order,
-//! and none from outside its membership. Once nothing is in flight, it has exactly the contents of
-//! the log.
+//! **Invariants.** A client that follows docs/reference/protocol.md receives every change once and
+//! in order, and none from outside its membership. Once nothing is in flight, it has exactly the
+//! contents of the log.
 
 mod settling;
 
 use std::collections::VecDeque;
 
 use hearth_conversation::delivery::{
-    ChangePosition, Delivered, Effect, Outboxes, Progress, Pushed, Rejoined, Seqs, Subscriber,
-    SubscriberId, Watched,
+    ChangePosition, Deliverable, Effect, Outboxes, Progress, Pushed, RejoinOutcome, Seqs,
+    Subscriber, SubscriberId, Watched,
 };
 use wire::{Epoch, UserId};
 
@@ -71,7 +71,7 @@ enum Kind {
     Removes,
 }
 
-impl Delivered for TestChange {
+impl Deliverable for TestChange {
     fn ver(&self) -> u64 {
         self.ver
     }
@@ -86,7 +86,7 @@ impl Delivered for TestChange {
 
     /// Only the first user is ever removed.
     fn removes(&self, user: &UserId) -> bool {
-        self.kind == Kind::Removes && *user == name(0)
+        self.kind == Kind::Removes && *user == user_id(0)
     }
 }
 
@@ -107,96 +107,96 @@ impl Subscriber for TestSubscriber {
     }
 }
 
-fn name(id: u64) -> UserId {
+fn user_id(id: u64) -> UserId {
     UserId::new(format!("u{id}")).unwrap()
 }
 
 fn who(id: usize) -> TestSubscriber {
-    TestSubscriber(id as u64, name(id as u64))
+    TestSubscriber(id as u64, user_id(id as u64))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Client {
     /// The ver and epoch of the head in the owner's response for this client.
-    begins: Option<(u64, u64)>,
-    has: Vec<TestChange>,
+    start: Option<(u64, u64)>,
+    received: Vec<TestChange>,
     has_room: bool,
-    is_out: bool,
+    is_removed: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Clients {
-    each: Vec<Client>,
-    broken: Option<String>,
+    list: Vec<Client>,
+    violation: Option<String>,
 }
 
 impl Outboxes<TestSubscriber, TestChange> for Clients {
     fn push(&mut self, to: &TestSubscriber, event: &TestChange) -> Pushed {
-        let client = &mut self.each[to.0 as usize];
+        let client = &mut self.list[to.0 as usize];
         if !std::mem::take(&mut client.has_room) {
             return Pushed::Full;
         }
-        if let Err(what) = client.take(to.0, event) {
-            self.broken = Some(what);
+        if let Err(error) = client.receive(to.0, event) {
+            self.violation = Some(error);
         }
         Pushed::Queued
     }
 }
 
 impl Client {
-    fn take(&mut self, id: u64, event: &TestChange) -> Result<(), String> {
+    fn receive(&mut self, id: u64, event: &TestChange) -> Result<(), String> {
         // The change after which the client started was lost with a region, along with all later
         // ones.
         let is_lost = |(ver, epoch)| {
-            let has_no_earlier = self.has.first().is_none_or(|first| first.ver > ver);
+            let has_no_earlier = self.received.first().is_none_or(|first| first.ver > ver);
             has_no_earlier && event.ver <= ver && event.epoch > epoch
         };
-        if self.begins.is_some_and(is_lost) {
-            self.begins = Some((event.ver - 1, event.epoch));
-            self.has.clear();
+        if self.start.is_some_and(is_lost) {
+            self.start = Some((event.ver - 1, event.epoch));
+            self.received.clear();
         }
-        if let Some(at) = self.has.iter().position(|had| had.ver >= event.ver) {
-            if self.has[at].epoch >= event.epoch {
+        if let Some(at) = self.received.iter().position(|got| got.ver >= event.ver) {
+            if self.received[at].epoch >= event.epoch {
                 return Err(format!(
                     "client {id} received {event:?} but already had {:?}",
-                    self.has[at]
+                    self.received[at]
                 ));
             }
-            self.has.truncate(at);
-            self.is_out = self
-                .has
+            self.received.truncate(at);
+            self.is_removed = self
+                .received
                 .iter()
                 .rev()
-                .find(|had| had.kind != Kind::Message)
-                .is_some_and(|had| id == 0 && had.kind == Kind::Removes);
+                .find(|got| got.kind != Kind::Message)
+                .is_some_and(|got| id == 0 && got.kind == Kind::Removes);
         }
         let is_own = id == 0;
-        if let Some(last) = self.has.last()
+        if let Some(last) = self.received.last()
             && !(is_own && event.kind == Kind::Adds)
             && event.ver != last.ver + 1
         {
             return Err(format!("client {id} received {event:?} after {last:?}"));
         }
-        let begins = self.begins.filter(|_| self.has.is_empty());
-        if begins.is_some_and(|(ver, _)| event.ver > ver + 1)
+        let start = self.start.filter(|_| self.received.is_empty());
+        if start.is_some_and(|(ver, _)| event.ver > ver + 1)
             && !(is_own && event.kind == Kind::Adds)
         {
             return Err(format!(
-                "client {id} first received {event:?} but should start after {begins:?}"
+                "client {id} first received {event:?} but should start after {start:?}"
             ));
         }
-        if self.has.last().is_some_and(|last| last.epoch > event.epoch) {
+        if self.received.last().is_some_and(|last| last.epoch > event.epoch) {
             return Err(format!("client {id}: the epoch decreases at {event:?}"));
         }
         match event.kind {
-            Kind::Adds if is_own => self.is_out = false,
-            _ if self.is_out => {
+            Kind::Adds if is_own => self.is_removed = false,
+            _ if self.is_removed => {
                 return Err(format!("client {id} received {event:?} while not a member"));
             }
-            Kind::Removes if is_own => self.is_out = true,
+            Kind::Removes if is_own => self.is_removed = true,
             Kind::Adds | Kind::Removes | Kind::Message => {}
         }
-        self.has.push(*event);
+        self.received.push(*event);
         Ok(())
     }
 }
@@ -213,7 +213,7 @@ struct State {
     dropped: bool,
     hole: Option<u64>,
     /// The owner's in-flight response for a late client.
-    answer: Option<(ChangePosition, Epoch)>,
+    response: Option<(ChangePosition, Epoch)>,
     clients: Clients,
     backfills: Vec<Option<Progress>>,
     subscribed: Vec<bool>,
@@ -228,13 +228,13 @@ enum Action {
     FillHole,
     Break,
     Watch,
-    Come,
-    Answer,
+    Subscribe,
+    Respond,
     /// Loses a region, keeping only this many changes.
     Lose(usize),
     Read(usize),
     Backfill(usize),
-    Look,
+    Check,
 }
 
 struct Edge {
@@ -261,8 +261,8 @@ impl Model for Edge {
             streaming: false,
             dropped: false,
             hole: None,
-            answer: None,
-            clients: Clients { each: vec![client; count], broken: None },
+            response: None,
+            clients: Clients { list: vec![client; count], violation: None },
             backfills: vec![None; count],
             subscribed: (0..count).map(|id| id >= late).collect(),
         };
@@ -274,35 +274,35 @@ impl Model for Edge {
         let clients = 0..self.bounds.clients;
         let has_room = |more: usize| state.log.len() + more <= self.bounds.changes;
         let fault = |kind: usize| state.faults[kind] > 0;
-        let mut actions = vec![Action::Look];
-        let mut may = |is_so: bool, action: Action| actions.extend(is_so.then_some(action));
-        may(has_room(1), Action::Commit);
-        may(has_room(2) && fault(READDS), Action::Readd);
-        may(!state.feed.is_empty(), Action::Receive);
+        let mut actions = vec![Action::Check];
+        let mut enable = |enabled: bool, action: Action| actions.extend(enabled.then_some(action));
+        enable(has_room(1), Action::Commit);
+        enable(has_room(2) && fault(READDS), Action::Readd);
+        enable(!state.feed.is_empty(), Action::Receive);
         // Only the first change after a fork reveals the fork, and a stream never drops changes
         // during a replay.
         let may_drop = fault(DROPS) && state.epoch == 1;
-        may(!state.feed.is_empty() && may_drop, Action::Drop);
-        may(state.hole.is_some() && state.streaming, Action::FillHole);
-        may(state.streaming && fault(BREAKS), Action::Break);
-        may(!state.streaming, Action::Watch);
-        let is_away = state.clients.each[0].begins.is_none() && !state.subscribed[0];
-        may(state.streaming && is_away, Action::Come);
-        may(state.answer.is_some(), Action::Answer);
-        let is_message = |told: &&TestChange| told.kind == Kind::Message && told.ver > 1;
+        enable(!state.feed.is_empty() && may_drop, Action::Drop);
+        enable(state.hole.is_some() && state.streaming, Action::FillHole);
+        enable(state.streaming && fault(BREAKS), Action::Break);
+        enable(!state.streaming, Action::Watch);
+        let is_unsubscribed = state.clients.list[0].start.is_none() && !state.subscribed[0];
+        enable(state.streaming && is_unsubscribed, Action::Subscribe);
+        enable(state.response.is_some(), Action::Respond);
+        let is_message = |change: &&TestChange| change.kind == Kind::Message && change.ver > 1;
         let messages = state.log.iter().rev().take_while(is_message).count();
         for lost in 1..=messages {
-            may(fault(LOSSES), Action::Lose(state.log.len() - lost));
+            enable(fault(LOSSES), Action::Lose(state.log.len() - lost));
         }
         for id in clients {
-            may(!state.clients.each[id].has_room, Action::Read(id));
-            may(state.backfills[id].is_some(), Action::Backfill(id));
+            enable(!state.clients.list[id].has_room, Action::Read(id));
+            enable(state.backfills[id].is_some(), Action::Backfill(id));
         }
         for action in actions {
             let mut to = state.clone();
-            let done = self.step(&mut to, action);
-            let to = match (done, to.clients.broken.take()) {
-                (Err(what), _) | (Ok(()), Some(what)) => Err(what),
+            let result = self.step(&mut to, action);
+            let to = match (result, to.clients.violation.take()) {
+                (Err(error), _) | (Ok(()), Some(error)) => Err(error),
                 (Ok(()), None) => Ok(to),
             };
             if to.as_ref() != Ok(state) {
@@ -313,7 +313,7 @@ impl Model for Edge {
 
     /// The log is full and every client has received it.
     fn is_goal(&self, state: &State) -> bool {
-        state.log.len() == self.bounds.changes && state.is_quiet() && state.check().is_ok()
+        state.log.len() == self.bounds.changes && state.is_idle() && state.check().is_ok()
     }
 }
 
@@ -326,10 +326,10 @@ impl State {
     fn apply(&mut self, effects: Vec<Effect<TestSubscriber>>) {
         for effect in effects {
             match effect {
-                Effect::Backfill { to, have, .. } => {
+                Effect::Backfill { to, position: have, .. } => {
                     self.backfills[to.0 as usize] = Some(Progress::from(have));
                 }
-                Effect::Detached(who) => self.subscribed[who.0 as usize] = false,
+                Effect::Detached(subscriber) => self.subscribed[subscriber.0 as usize] = false,
                 Effect::Hole { after_ver } => self.hole = Some(after_ver),
                 Effect::Forked { .. } => {}
             }
@@ -338,45 +338,45 @@ impl State {
 
     /// Records the owner's response for all subscribed clients.
     fn begin(&mut self, head: ChangePosition, epoch: Epoch) {
-        for (client, _) in self.clients.each.iter_mut().zip(&self.subscribed).filter(|it| *it.1) {
-            client.begins.get_or_insert((head.ver, epoch.0));
+        for (client, _) in self.clients.list.iter_mut().zip(&self.subscribed).filter(|it| *it.1) {
+            client.start.get_or_insert((head.ver, epoch.0));
         }
     }
 
-    fn offer(&mut self, told: TestChange) {
-        let effects = self.watched.offer(told, &mut self.clients);
+    fn offer(&mut self, change: TestChange) {
+        let effects = self.watched.offer(change, &mut self.clients);
         self.apply(effects);
     }
 
     fn commit(&mut self, kind: Kind) {
-        let told = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
-        self.log.push(told);
+        let change = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
+        self.log.push(change);
         if self.streaming {
-            self.feed.push_back(told);
+            self.feed.push_back(change);
         }
     }
 
     /// Returns whether nothing is in flight.
-    fn is_quiet(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.streaming
             && !self.dropped
             && self.feed.is_empty()
             && self.hole.is_none()
-            && self.answer.is_none()
+            && self.response.is_none()
             && self.backfills.iter().all(Option::is_none)
     }
 
     /// Checks the invariants that apply when nothing is in flight.
     fn check(&self) -> Result<(), String> {
-        for (id, client) in self.clients.each.iter().enumerate() {
-            let Some(begins) = client.begins else { continue };
-            let Some(last) = self.log.last().filter(|last| (last.ver, last.epoch) != begins) else {
+        for (id, client) in self.clients.list.iter().enumerate() {
+            let Some(start) = client.start else { continue };
+            let Some(last) = self.log.last().filter(|last| (last.ver, last.epoch) != start) else {
                 continue;
             };
-            if client.is_out || client.has.last() != Some(last) {
+            if client.is_removed || client.received.last() != Some(last) {
                 return Err(format!("client {id} does not have {last:?}"));
             }
-            if let Some(lost) = client.has.iter().find(|had| !self.log.contains(had)) {
+            if let Some(lost) = client.received.iter().find(|got| !self.log.contains(got)) {
                 return Err(format!("client {id} still has the lost change {lost:?}"));
             }
         }
@@ -387,17 +387,17 @@ impl State {
 impl Edge {
     fn step(&self, state: &mut State, action: Action) -> Result<(), String> {
         match action {
-            Action::Look if state.is_quiet() => state.check()?,
-            Action::Look => {}
+            Action::Check if state.is_idle() => state.check()?,
+            Action::Check => {}
             Action::Commit => state.commit(Kind::Message),
             Action::Readd => {
                 state.faults[READDS] -= 1;
                 self.readd(state);
             }
             Action::Receive => {
-                let told = state.feed.pop_front().unwrap();
+                let change = state.feed.pop_front().unwrap();
                 state.dropped = false;
-                state.offer(told);
+                state.offer(change);
             }
             Action::Drop => {
                 state.faults[DROPS] -= 1;
@@ -410,15 +410,15 @@ impl Edge {
                 self.break_stream(state);
             }
             Action::Watch => self.watch(state),
-            Action::Come => {
+            Action::Subscribe => {
                 state.subscribed[0] = true;
                 // The user stream has reported the `ver` at which the user was added.
-                let added = state.log.iter().rfind(|told| told.kind == Kind::Adds);
-                state.watched.add_pending(who(0), added.map_or(0, |told| told.ver));
-                state.watched.ask(1, 10);
-                state.answer = Some((state.head(), Epoch(state.log.last().unwrap().epoch)));
+                let added = state.log.iter().rfind(|change| change.kind == Kind::Adds);
+                state.watched.add_pending(who(0), added.map_or(0, |change| change.ver));
+                state.watched.build_request(1, 10);
+                state.response = Some((state.head(), Epoch(state.log.last().unwrap().epoch)));
             }
-            Action::Answer => self.answer(state),
+            Action::Respond => self.respond(state),
             Action::Lose(kept) => {
                 state.faults[LOSSES] -= 1;
                 self.break_stream(state);
@@ -426,7 +426,7 @@ impl Edge {
                 state.epoch += 1;
                 state.commit(Kind::Message);
             }
-            Action::Read(id) => state.clients.each[id].has_room = true,
+            Action::Read(id) => state.clients.list[id].has_room = true,
             Action::Backfill(id) => self.backfill(state, id),
         }
         Ok(())
@@ -438,12 +438,12 @@ impl Edge {
         state.commit(Kind::Removes);
         state.commit(Kind::Adds);
         let before = state.head().ver - 1;
-        if !state.subscribed[0] && state.clients.each[0].begins.is_none() {
+        if !state.subscribed[0] && state.clients.list[0].start.is_none() {
             return;
         }
         if state.subscribed[0] {
             if self.mutant != Some(Mutant::ReaddDetaches) {
-                state.watched.note_readd(SubscriberId(0), before);
+                state.watched.record_readd(SubscriberId(0), before);
             }
         } else {
             state.subscribed[0] = true;
@@ -454,7 +454,7 @@ impl Edge {
 
     fn break_stream(&self, state: &mut State) {
         state.feed.clear();
-        (state.streaming, state.dropped, state.answer) = (false, false, None);
+        (state.streaming, state.dropped, state.response) = (false, false, None);
         if self.mutant != Some(Mutant::HoleFilledByAnother) {
             state.hole = None;
         }
@@ -462,40 +462,40 @@ impl Edge {
     }
 
     fn watch(&self, state: &mut State) {
-        let question = state.watched.ask(0, 10);
+        let request = state.watched.build_request(0, 10);
         let (head, epoch) = (state.head(), state.log.last().map(|last| Epoch(last.epoch)));
         if self.mutant == Some(Mutant::SkippedVer) {
             state.watched.skip_to(head, epoch);
         }
-        let effects = state.watched.answered(0, head, epoch, |_| true);
+        let effects = state.watched.on_response(0, head, epoch, |_| true);
         state.begin(head, epoch.unwrap_or_default());
         state.apply(effects);
-        if let Some(after) = question.after_ver {
+        if let Some(after) = request.after_ver {
             let after_epoch =
-                question.after_epoch.filter(|_| self.mutant != Some(Mutant::NoRewindOnFork));
-            let has = |told: &&TestChange| {
-                told.ver <= after && after_epoch.is_none_or(|epoch| told.epoch <= epoch.0)
+                request.after_epoch.filter(|_| self.mutant != Some(Mutant::NoRewindOnFork));
+            let is_received = |change: &&TestChange| {
+                change.ver <= after && after_epoch.is_none_or(|epoch| change.epoch <= epoch.0)
             };
-            let after = state.log.iter().rfind(has).map_or(0, |told| told.ver);
-            state.feed = state.log.iter().filter(|told| told.ver > after).copied().collect();
+            let after = state.log.iter().rfind(is_received).map_or(0, |change| change.ver);
+            state.feed = state.log.iter().filter(|change| change.ver > after).copied().collect();
         }
         state.streaming = true;
     }
 
-    fn answer(&self, state: &mut State) {
-        let Some((mut head, epoch)) = state.answer.take() else { return };
+    fn respond(&self, state: &mut State) {
+        let Some((mut head, epoch)) = state.response.take() else { return };
         state.begin(head, epoch);
         if self.mutant == Some(Mutant::StaleResponseAsCurrent) {
             head.ver = state.watched.last().unwrap().max(head.ver);
         }
-        let effects = state.watched.answered(1, head, Some(epoch), |_| true);
+        let effects = state.watched.on_response(1, head, Some(epoch), |_| true);
         state.apply(effects);
     }
 
     fn fill_hole(&self, state: &mut State) {
         let Some(after) = state.hole.take() else { return };
-        for told in state.log.clone().into_iter().filter(|told| told.ver > after) {
-            state.offer(told);
+        for change in state.log.clone().into_iter().filter(|change| change.ver > after) {
+            state.offer(change);
         }
         state.hole = state.watched.retry_hole();
     }
@@ -505,21 +505,22 @@ impl Edge {
         let Some(mut progress) = state.backfills[id].take() else { return };
         let subscriber = SubscriberId(id as u64);
         match state.watched.rejoin(subscriber, &mut progress, &mut state.clients) {
-            Rejoined::Live { .. } => return,
-            Rejoined::Gone => {
+            RejoinOutcome::Live { .. } => return,
+            RejoinOutcome::Gone => {
                 state.subscribed[id] = false;
                 return;
             }
-            Rejoined::Missing => {}
+            RejoinOutcome::Missing => {}
         }
-        let next = state.log.iter().find(|told| told.ver > progress.have().ver).copied();
-        if let Some(told) = next
-            && state.clients.push(&who(id), &told) == Pushed::Queued
+        let next = state.log.iter().find(|change| change.ver > progress.position().ver).copied();
+        if let Some(change) = next
+            && state.clients.push(&who(id), &change) == Pushed::Queued
         {
-            progress.brought(ChangePosition { ver: told.ver, seq: told.ver }, told.epoch());
-            if told.removes(&name(id as u64)) {
-                match state.watched.remove(subscriber, told.ver) {
-                    Some(readd) => progress.brought(readd, told.epoch()),
+            progress
+                .record_sent(ChangePosition { ver: change.ver, seq: change.ver }, change.epoch());
+            if change.removes(&user_id(id as u64)) {
+                match state.watched.remove(subscriber, change.ver) {
+                    Some(readd) => progress.record_sent(readd, change.epoch()),
                     None => {
                         state.subscribed[id] = false;
                         return;
@@ -540,68 +541,68 @@ fn late(changes: usize, faults: [u8; 4]) -> Bounds {
     Bounds { is_late: true, ..bounds(changes, 1, faults) }
 }
 
-fn holds(bounds: Bounds) {
+fn assert_safe(bounds: Bounds) {
     let outcome = search::search(&Edge { bounds, mutant: None }, 20_000_000);
     let Outcome { states, steps, depth, goals, violation } = outcome;
     println!("{bounds:?}: {states} states, {steps} steps, depth {depth}");
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+        panic!("{}\n{}", violation.message, format_trace(&violation.trace));
     }
     assert!(goals > 0, "no goal state was reached");
 }
 
-fn fails(mutant: Mutant, bounds: Bounds) {
+fn assert_caught(mutant: Mutant, bounds: Bounds) {
     let outcome = search::search(&Edge { bounds, mutant: Some(mutant) }, 20_000_000);
     let violation = outcome
         .violation
         .unwrap_or_else(|| panic!("{mutant:?} was not caught in {} states", outcome.states));
-    println!("{mutant:?}: {}\n{}", violation.what, format_trace(&violation.trace));
+    println!("{mutant:?}: {}\n{}", violation.message, format_trace(&violation.trace));
 }
 
 #[test]
 fn two_clients_receive_everything_despite_a_broken_stream_and_a_drop() {
-    holds(bounds(4, 2, [0, 0, 1, 1]));
+    assert_safe(bounds(4, 2, [0, 0, 1, 1]));
 }
 
 #[test]
 fn a_client_receives_everything_across_a_readd() {
-    holds(bounds(5, 1, [0, 1, 1, 1]));
+    assert_safe(bounds(5, 1, [0, 1, 1, 1]));
 }
 
 #[test]
 fn a_client_receives_everything_despite_a_region_loss() {
-    holds(bounds(4, 1, [1, 0, 1, 1]));
-    holds(bounds(5, 1, [1, 1, 0, 0]));
-    holds(bounds(4, 1, [2, 0, 0, 0]));
+    assert_safe(bounds(4, 1, [1, 0, 1, 1]));
+    assert_safe(bounds(5, 1, [1, 1, 0, 0]));
+    assert_safe(bounds(4, 1, [2, 0, 0, 0]));
 }
 
 #[test]
 fn a_late_client_receives_everything_when_changes_overtake_the_response() {
-    holds(late(5, [0, 1, 1, 1]));
-    holds(late(4, [1, 0, 1, 0]));
+    assert_safe(late(5, [0, 1, 1, 1]));
+    assert_safe(late(4, [1, 0, 1, 0]));
 }
 
 #[test]
 fn treating_an_overtaken_response_as_current_is_detected() {
-    fails(Mutant::StaleResponseAsCurrent, late(4, [0, 0, 0, 0]));
+    assert_caught(Mutant::StaleResponseAsCurrent, late(4, [0, 0, 0, 0]));
 }
 
 #[test]
 fn a_skipped_ver_is_detected() {
-    fails(Mutant::SkippedVer, bounds(4, 1, [0, 0, 1, 0]));
+    assert_caught(Mutant::SkippedVer, bounds(4, 1, [0, 0, 1, 0]));
 }
 
 #[test]
 fn a_readd_that_detaches_is_detected() {
-    fails(Mutant::ReaddDetaches, bounds(4, 1, [0, 1, 0, 0]));
+    assert_caught(Mutant::ReaddDetaches, bounds(4, 1, [0, 1, 0, 0]));
 }
 
 #[test]
 fn failing_to_rewind_after_a_fork_is_detected() {
-    fails(Mutant::NoRewindOnFork, bounds(4, 1, [1, 0, 0, 0]));
+    assert_caught(Mutant::NoRewindOnFork, bounds(4, 1, [1, 0, 0, 0]));
 }
 
 #[test]
 fn filling_a_hole_from_a_diverged_owner_is_detected() {
-    fails(Mutant::HoleFilledByAnother, bounds(4, 1, [1, 0, 0, 1]));
+    assert_caught(Mutant::HoleFilledByAnother, bounds(4, 1, [1, 0, 0, 1]));
 }

@@ -6,7 +6,7 @@
 //! or release with an unknown outcome, and an owner that releases its shard.
 
 use crate::world::{Bounds, Mutant, Timed};
-use crate::{bounds, fails, full, holds};
+use crate::{assert_caught, assert_safe, bounds, is_full_run};
 
 const TIMED: Timed = Timed { ticks: 3, beats: 2, mixed: false, releases: false };
 
@@ -14,7 +14,7 @@ fn timed(slots: u64, epochs: u64, claimants: usize) -> Bounds {
     Bounds { timed: Some(TIMED), ..bounds(slots, epochs, claimants) }
 }
 
-fn with(bounds: Bounds, change: impl FnOnce(&mut Timed)) -> Bounds {
+fn with_timed(bounds: Bounds, change: impl FnOnce(&mut Timed)) -> Bounds {
     let mut timed = TIMED;
     change(&mut timed);
     Bounds { timed: Some(timed), ..bounds }
@@ -22,122 +22,133 @@ fn with(bounds: Bounds, change: impl FnOnce(&mut Timed)) -> Bounds {
 
 /// Returns bounds with enough time for two consecutive takeovers.
 fn long(slots: u64) -> Bounds {
-    with(timed(slots, 3, 3), |timed| timed.ticks = 4)
+    with_timed(timed(slots, 3, 3), |timed| timed.ticks = 4)
 }
 
 #[test]
 fn lease_invariants_hold_with_one_slot_and_two_epochs() {
-    holds(timed(1, 2, 2));
+    assert_safe(timed(1, 2, 2));
 }
 
 #[test]
 fn lease_invariants_hold_with_two_slots_and_two_epochs() {
-    holds(timed(2, 2, 2));
+    assert_safe(timed(2, 2, 2));
 }
 
 #[test]
 fn lease_invariants_hold_with_one_slot_and_three_epochs() {
-    holds(long(1));
+    assert_safe(long(1));
 }
 
 #[test]
 fn claiming_a_released_shard_without_waiting_is_safe() {
-    holds(with(timed(1, 2, 2), |timed| timed.releases = true));
+    assert_safe(with_timed(timed(1, 2, 2), |timed| timed.releases = true));
 }
 
 #[test]
 fn the_fence_mode_may_change_with_every_claim() {
-    holds(with(timed(1, 2, 2), |timed| timed.mixed = true));
+    assert_safe(with_timed(timed(1, 2, 2), |timed| timed.mixed = true));
 }
 
 #[test]
 fn lease_invariants_hold_without_state_reduction() {
-    holds(Bounds { reduced: false, ..timed(1, 2, 2) });
+    assert_safe(Bounds { reduced: false, ..timed(1, 2, 2) });
 }
 
 #[test]
 fn lease_invariants_hold_with_larger_bounds() {
-    if full() {
-        holds(with(timed(3, 2, 2), |timed| timed.beats = 3));
-        holds(long(2));
-        holds(with(timed(1, 3, 3), |timed| (timed.ticks, timed.beats) = (6, 3)));
-        holds(with(long(1), |timed| (timed.ticks, timed.mixed) = (4, true)));
-        holds(with(timed(2, 2, 2), |timed| (timed.mixed, timed.releases) = (true, true)));
-        holds(with(timed(1, 3, 3), |timed| (timed.ticks, timed.releases) = (4, true)));
+    if is_full_run() {
+        assert_safe(with_timed(timed(3, 2, 2), |timed| timed.beats = 3));
+        assert_safe(long(2));
+        assert_safe(with_timed(timed(1, 3, 3), |timed| (timed.ticks, timed.beats) = (6, 3)));
+        assert_safe(with_timed(long(1), |timed| (timed.ticks, timed.mixed) = (4, true)));
+        assert_safe(with_timed(timed(2, 2, 2), |timed| {
+            (timed.mixed, timed.releases) = (true, true)
+        }));
+        assert_safe(with_timed(timed(1, 3, 3), |timed| (timed.ticks, timed.releases) = (4, true)));
     }
 }
 
 #[test]
 fn reading_the_clock_before_the_append_acknowledges_lost_rows() {
-    fails(Mutant::ClockBeforeAppend, timed(1, 2, 2));
+    assert_caught(Mutant::ClockBeforeAppend, timed(1, 2, 2));
 }
 
 #[test]
 fn a_lease_measured_from_the_reply_outlasts_the_claimants_wait() {
-    fails(Mutant::LeaseStartAtTheReply, with(timed(1, 2, 2), |timed| timed.ticks = 4));
+    assert_caught(
+        Mutant::LeaseStartAtTheReply,
+        with_timed(timed(1, 2, 2), |timed| timed.ticks = 4),
+    );
 }
 
 #[test]
 fn a_claimant_that_skips_the_margin_claims_too_early() {
-    fails(Mutant::ShortWait, timed(1, 2, 2));
+    assert_caught(Mutant::ShortWait, timed(1, 2, 2));
 }
 
 #[test]
 fn a_margin_smaller_than_the_clock_drift_is_unsafe() {
-    fails(Mutant::MarginTooSmall, with(timed(1, 2, 2), |timed| timed.ticks = 5));
+    assert_caught(Mutant::MarginTooSmall, with_timed(timed(1, 2, 2), |timed| timed.ticks = 5));
 }
 
 #[test]
 fn a_renewal_that_ignores_revocation_revives_a_zombie() {
-    fails(Mutant::BlindRenewal, timed(1, 2, 2));
+    assert_caught(Mutant::BlindRenewal, timed(1, 2, 2));
 }
 
 #[test]
 fn a_claim_that_ignores_a_renewal_takes_a_shard_from_a_live_owner() {
-    fails(Mutant::BlindClaim, timed(1, 2, 2));
+    assert_caught(Mutant::BlindClaim, timed(1, 2, 2));
 }
 
 #[test]
 fn a_wait_measured_from_sending_the_read_is_too_short() {
-    fails(Mutant::WatchFromTheSend, timed(1, 2, 2));
+    assert_caught(Mutant::WaitFromTheSend, timed(1, 2, 2));
 }
 
 #[test]
 fn a_retried_renewal_that_restarts_the_lease_outlasts_the_wait() {
-    fails(Mutant::RetryRestartsTheLease, with(timed(1, 2, 2), |timed| timed.ticks = 4));
+    assert_caught(
+        Mutant::RetryRestartsTheLease,
+        with_timed(timed(1, 2, 2), |timed| timed.ticks = 4),
+    );
 }
 
 #[test]
 fn a_reused_beat_hides_a_renewal() {
-    fails(Mutant::BeatReused, timed(1, 2, 2));
+    assert_caught(Mutant::BeatReused, timed(1, 2, 2));
 }
 
 #[test]
 fn acknowledging_after_a_release_loses_rows() {
-    fails(Mutant::AckAfterRelease, with(timed(1, 2, 2), |timed| timed.releases = true));
+    assert_caught(
+        Mutant::AckAfterRelease,
+        with_timed(timed(1, 2, 2), |timed| timed.releases = true),
+    );
 }
 
 #[test]
 fn a_tail_read_during_the_wait_misses_an_acknowledged_row() {
-    fails(Mutant::TailReadDuringTheWait, timed(1, 2, 2));
+    assert_caught(Mutant::TailReadDuringTheWait, timed(1, 2, 2));
 }
 
 #[test]
 fn a_claimant_that_follows_its_own_fence_mode_skips_the_lease_wait() {
-    fails(Mutant::OwnModeObeyed, with(timed(1, 2, 2), |timed| timed.mixed = true));
+    assert_caught(Mutant::OwnModeObeyed, with_timed(timed(1, 2, 2), |timed| timed.mixed = true));
 }
 
 #[test]
 fn with_leases_acknowledging_out_of_order_loses_rows_after_a_hole() {
-    fails(Mutant::AcksOutOfOrder, timed(2, 2, 2));
+    assert_caught(Mutant::AcksOutOfOrder, timed(2, 2, 2));
 }
 
 #[test]
 fn with_leases_a_tail_that_is_not_rewritten_is_lost_in_the_next_takeover() {
-    fails(Mutant::NoRewrite, long(1));
+    assert_caught(Mutant::NoRewrite, long(1));
 }
 
 #[test]
 fn with_leases_an_unconditional_seal_truncates_committed_rows() {
-    fails(Mutant::SealNotConditional, long(1));
+    assert_caught(Mutant::SealNotConditional, long(1));
 }

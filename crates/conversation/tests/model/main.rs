@@ -1,5 +1,5 @@
-//! An exhaustive model check of the shard protocol (docs/internals/design-rules.md) that runs the production state
-//! machines.
+//! An exhaustive model check of the shard protocol (docs/internals/design-rules.md) that runs the
+//! production state machines.
 //!
 //! The races listed in the design, and where each is tested:
 //!
@@ -17,8 +17,8 @@
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
 //! to its clients ([`delivery`]), and changes to a message ([`amendments`]).
 //!
-//! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every search
-//! prints the number of states that it visited.
+//! The default bounds take seconds to search. Set `HEARTH_MODEL=is_full_run` for larger ones. Every
+//! search prints the number of states that it visited.
 
 #![allow(clippy::unwrap_used)]
 
@@ -46,22 +46,22 @@ fn bounds(slots: u64, epochs: u64, claimants: usize) -> Bounds {
 }
 
 /// Asserts that an exhaustive search finds no violation.
-fn holds(bounds: Bounds) {
-    let begun = Instant::now();
+fn assert_safe(bounds: Bounds) {
+    let started = Instant::now();
     let outcome = search::search(&world(bounds, None), 100_000_000);
     let Outcome { states, steps, depth, goals, violation } = outcome;
     println!(
         "{bounds:?}: {states} states, {steps} steps, depth {depth}, {:.1} s",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+        panic!("{}\n{}", violation.message, format_trace(&violation.trace));
     }
     assert!(goals > 0, "no goal state was reached");
 }
 
 /// Asserts that the search catches the mutant, and prints the shortest trace to the violation.
-fn fails(mutant: Mutant, bounds: Bounds) {
+fn assert_caught(mutant: Mutant, bounds: Bounds) {
     let outcome = search::search(&world(bounds, Some(mutant)), 20_000_000);
     let violation = outcome
         .violation
@@ -69,7 +69,7 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     let (steps, states) = (violation.trace.len(), outcome.states);
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
-        violation.what,
+        violation.message,
         format_trace(&violation.trace)
     );
 }
@@ -78,46 +78,46 @@ fn format_trace<A: std::fmt::Debug>(trace: &[A]) -> String {
     trace.iter().map(|action| format!("  {action:?}\n")).collect()
 }
 
-/// Returns whether `HEARTH_MODEL=full` requests the larger, slower bounds.
-fn full() -> bool {
+/// Returns whether `HEARTH_MODEL=is_full_run` requests the larger, slower bounds.
+fn is_full_run() -> bool {
     std::env::var("HEARTH_MODEL").is_ok_and(|value| value == "full")
 }
 
 #[test]
 fn invariants_hold_with_two_slots_and_two_epochs() {
-    holds(bounds(2, 2, 2));
+    assert_safe(bounds(2, 2, 2));
 }
 
 #[test]
 fn invariants_hold_with_a_third_claimant() {
-    holds(bounds(2, 2, 3));
+    assert_safe(bounds(2, 2, 3));
 }
 
 #[test]
 fn invariants_hold_with_one_slot_and_three_epochs() {
-    holds(bounds(1, 3, 3));
+    assert_safe(bounds(1, 3, 3));
 }
 
 #[test]
 fn invariants_hold_while_the_checkpoint_advances() {
-    holds(Bounds { checkpoints: true, ..bounds(2, 2, 2) });
+    assert_safe(Bounds { checkpoints: true, ..bounds(2, 2, 2) });
 }
 
 #[test]
 fn invariants_hold_without_state_reduction() {
-    holds(Bounds { reduced: false, ..bounds(1, 2, 2) });
-    if full() {
-        holds(Bounds { reduced: false, ..bounds(2, 2, 2) });
+    assert_safe(Bounds { reduced: false, ..bounds(1, 2, 2) });
+    if is_full_run() {
+        assert_safe(Bounds { reduced: false, ..bounds(2, 2, 2) });
     }
 }
 
 #[test]
 fn invariants_hold_with_larger_bounds() {
-    if full() {
-        holds(bounds(3, 2, 2));
-        holds(Bounds { checkpoints: true, ..bounds(1, 3, 3) });
-        holds(bounds(1, 4, 4));
-        holds(bounds(2, 3, 3));
+    if is_full_run() {
+        assert_safe(bounds(3, 2, 2));
+        assert_safe(Bounds { checkpoints: true, ..bounds(1, 3, 3) });
+        assert_safe(bounds(1, 4, 4));
+        assert_safe(bounds(2, 3, 3));
     }
 }
 
@@ -125,7 +125,7 @@ fn invariants_hold_with_larger_bounds() {
 #[test]
 fn invariants_hold_on_random_walks_with_larger_bounds() {
     let seed = seed();
-    let walks = if full() { 2_000_000 } else { 10_000 };
+    let walks = if is_full_run() { 2_000_000 } else { 10_000 };
     for bounds in [
         bounds(3, 3, 4),
         bounds(4, 4, 4),
@@ -134,7 +134,7 @@ fn invariants_hold_on_random_walks_with_larger_bounds() {
         println!("HEARTH_SEED={seed}: {walks} walks, {bounds:?}");
         let (steps, goals, violation) = search::walk(&world(bounds, None), seed, walks);
         if let Some(violation) = violation {
-            panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+            panic!("{}\n{}", violation.message, format_trace(&violation.trace));
         }
         println!("  {steps} steps, {goals} walks reached a goal");
         assert!(goals > 0, "no goal state was reached");
@@ -147,35 +147,35 @@ fn seed() -> u64 {
 
 #[test]
 fn without_the_fence_read_a_zombie_acknowledges_void_rows() {
-    fails(Mutant::NoFenceRead, bounds(1, 2, 2));
+    assert_caught(Mutant::NoFenceRead, bounds(1, 2, 2));
 }
 
 #[test]
 fn a_tail_read_before_the_fence_is_written_misses_an_acknowledged_row() {
-    fails(Mutant::TailReadBeforeFence, bounds(1, 2, 2));
+    assert_caught(Mutant::TailReadBeforeFence, bounds(1, 2, 2));
 }
 
 #[test]
 fn a_tail_that_is_not_rewritten_is_lost_in_the_next_takeover() {
-    fails(Mutant::NoRewrite, bounds(1, 3, 3));
+    assert_caught(Mutant::NoRewrite, bounds(1, 3, 3));
 }
 
 #[test]
 fn a_fence_that_can_decrease_lets_a_zombie_acknowledge() {
-    fails(Mutant::FenceNotMax, bounds(1, 2, 2));
+    assert_caught(Mutant::FenceNotMax, bounds(1, 2, 2));
 }
 
 #[test]
 fn an_unconditional_seal_truncates_committed_rows() {
-    fails(Mutant::SealNotConditional, bounds(1, 3, 3));
+    assert_caught(Mutant::SealNotConditional, bounds(1, 3, 3));
 }
 
 #[test]
 fn acknowledging_out_of_slot_order_loses_rows_after_a_hole() {
-    fails(Mutant::AcksOutOfOrder, bounds(2, 2, 2));
+    assert_caught(Mutant::AcksOutOfOrder, bounds(2, 2, 2));
 }
 
 #[test]
 fn reading_the_epoch_starts_before_the_claim_misses_a_concurrent_seal() {
-    fails(Mutant::StartsReadBeforeClaim, bounds(1, 2, 2));
+    assert_caught(Mutant::StartsReadBeforeClaim, bounds(1, 2, 2));
 }

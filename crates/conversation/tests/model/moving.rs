@@ -1,5 +1,6 @@
-//! An exhaustive model check of moving a conversation between shards (docs/internals/design-rules.md, rules M1-M6). It
-//! runs the production `Conversation`, `Mover`, `project` and `EdgeCursor`.
+//! An exhaustive model check of moving a conversation between shards
+//! (docs/internals/design-rules.md, rules M1-M6). It runs the production `Conversation`, `Mover`,
+//! `project` and `EdgeCursor`.
 //!
 //! **Shards.** There are three. Each is a log whose owner may be replaced at any time, in which
 //! case an arbitrary prefix of the uncommitted frames survives. (The shard model verifies this
@@ -34,7 +35,7 @@ use std::time::Instant;
 
 use wire::Durability;
 
-use crate::full;
+use crate::is_full_run;
 use crate::search::{self, Model, Outcome, Step};
 use state::State;
 
@@ -58,7 +59,7 @@ pub(crate) struct Bounds {
 pub(crate) enum Mutant {
     SendBehindMoveOut,
     UncommittedDrive,
-    NoNumber,
+    NoMoveNumber,
     UnreplicatedMoveOut,
     RedirectTooEarly,
     UnconfirmedRedirect,
@@ -66,11 +67,11 @@ pub(crate) enum Mutant {
     MemoryOnly,
     DedupeTableTrusted,
     LostRowsTrusted,
-    StartsOfHereOnly,
+    LocalStartsOnly,
     EpochReset,
     OffsetFromTheEpoch,
     OlderTime,
-    StampedByPlace,
+    StampedByPosition,
     DeliveryByArrival,
     OnlyTheOriginalDriver,
     StopAtTheFirstMoveIn,
@@ -113,7 +114,7 @@ pub(crate) enum Action {
         shard: usize,
         seen_everywhere: bool,
     },
-    EveryRegionHas(usize),
+    Replicate(usize),
     /// A new owner takes over and keeps `keeps` of the uncommitted frames.
     Takeover {
         shard: usize,
@@ -175,16 +176,16 @@ fn format_trace(trace: &[Action]) -> String {
     trace.iter().map(|action| format!("  {action:?}\n")).collect()
 }
 
-fn holds(bounds: Bounds) {
-    let begun = Instant::now();
+fn assert_safe(bounds: Bounds) {
+    let started = Instant::now();
     let Outcome { states, steps, depth, goals, violation } =
         search::search(&World { bounds, mutant: None }, 200_000_000);
     println!(
         "{bounds:?}: {states} states, {steps} steps, depth {depth}, {:.1} s",
-        begun.elapsed().as_secs_f32()
+        started.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+        panic!("{}\n{}", violation.message, format_trace(&violation.trace));
     }
     assert!(goals > 0, "no goal state was reached");
 }
@@ -193,18 +194,18 @@ fn holds(bounds: Bounds) {
 /// progress must not depend on them.
 fn can_finish(bounds: Bounds) {
     let bounds = Bounds { late_offers: false, ..bounds };
-    let begun = Instant::now();
+    let started = Instant::now();
     let world = World { bounds, mutant: None };
     match search::can_always_finish(&world, |state| world.is_done(state), 20_000_000) {
         Ok(states) => println!(
             "{bounds:?}: can finish from all {states} states, {:.1} s",
-            begun.elapsed().as_secs_f32()
+            started.elapsed().as_secs_f32()
         ),
-        Err(violation) => panic!("{}\n{}", violation.what, format_trace(&violation.trace)),
+        Err(violation) => panic!("{}\n{}", violation.message, format_trace(&violation.trace)),
     }
 }
 
-fn fails(mutant: Mutant, bounds: Bounds) {
+fn assert_caught(mutant: Mutant, bounds: Bounds) {
     let outcome = search::search(&World { bounds, mutant: Some(mutant) }, 20_000_000);
     let violation = outcome
         .violation
@@ -212,7 +213,7 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     let (steps, states) = (violation.trace.len(), outcome.states);
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
-        violation.what,
+        violation.message,
         format_trace(&violation.trace)
     );
 }
@@ -225,48 +226,48 @@ fn cannot_finish(mutant: Mutant, bounds: Bounds) {
     let steps = violation.trace.len();
     println!(
         "{mutant:?}: caught in {steps} steps: {}\n{}",
-        violation.what,
+        violation.message,
         format_trace(&violation.trace)
     );
 }
 
 #[test]
 fn a_conversation_moves_twice_while_owners_crash() {
-    holds(Bounds { messages: 2, crashes: 2, ..MULTI });
-    if full() {
-        holds(Bounds { messages: 3, crashes: 2, ..MULTI });
-        holds(Bounds { messages: 2, crashes: 3, ..MULTI });
+    assert_safe(Bounds { messages: 2, crashes: 2, ..MULTI });
+    if is_full_run() {
+        assert_safe(Bounds { messages: 3, crashes: 2, ..MULTI });
+        assert_safe(Bounds { messages: 2, crashes: 3, ..MULTI });
     }
 }
 
 #[test]
 fn a_conversation_moves_three_times() {
-    holds(Bounds { moves: 3, ..MULTI });
-    if full() {
-        holds(Bounds { messages: 2, moves: 3, crashes: 2, ..MULTI });
-        holds(Bounds { moves: 4, ..MULTI });
+    assert_safe(Bounds { moves: 3, ..MULTI });
+    if is_full_run() {
+        assert_safe(Bounds { messages: 2, moves: 3, crashes: 2, ..MULTI });
+        assert_safe(Bounds { moves: 4, ..MULTI });
     }
 }
 
 #[test]
 fn a_single_region_conversation_moves_while_a_region_is_lost() {
-    holds(Bounds { messages: 2, ..REGION });
-    holds(Bounds { moves: 2, ..REGION });
-    holds(Bounds { crashes: 1, ..REGION });
-    holds(Bounds { forks: 2, ..REGION });
-    holds(Bounds { moves: 2, crashes: 1, ..REGION });
-    if full() {
-        holds(Bounds { messages: 2, moves: 2, ..REGION });
-        holds(Bounds { messages: 2, crashes: 1, forks: 2, ..REGION });
+    assert_safe(Bounds { messages: 2, ..REGION });
+    assert_safe(Bounds { moves: 2, ..REGION });
+    assert_safe(Bounds { crashes: 1, ..REGION });
+    assert_safe(Bounds { forks: 2, ..REGION });
+    assert_safe(Bounds { moves: 2, crashes: 1, ..REGION });
+    if is_full_run() {
+        assert_safe(Bounds { messages: 2, moves: 2, ..REGION });
+        assert_safe(Bounds { messages: 2, crashes: 1, forks: 2, ..REGION });
     }
 }
 
 #[test]
 fn an_edge_delivers_every_change_in_order() {
-    holds(Bounds { crashes: 0, edge: true, ..MULTI });
-    holds(Bounds { messages: 2, moves: 1, edge: true, ..MULTI });
-    if full() {
-        holds(Bounds { messages: 2, crashes: 2, edge: true, ..MULTI });
+    assert_safe(Bounds { crashes: 0, edge: true, ..MULTI });
+    assert_safe(Bounds { messages: 2, moves: 1, edge: true, ..MULTI });
+    if is_full_run() {
+        assert_safe(Bounds { messages: 2, crashes: 2, edge: true, ..MULTI });
     }
 }
 
@@ -274,7 +275,7 @@ fn an_edge_delivers_every_change_in_order() {
 fn a_move_can_always_be_finished() {
     can_finish(Bounds { moves: 1, edge: true, ..MULTI });
     can_finish(Bounds { moves: 1, ..REGION });
-    if full() {
+    if is_full_run() {
         can_finish(Bounds { messages: 2, ..MULTI });
         can_finish(Bounds { messages: 2, moves: 2, ..REGION });
     }
@@ -282,87 +283,87 @@ fn a_move_can_always_be_finished() {
 
 #[test]
 fn a_send_after_move_out_is_decided_in_two_shards() {
-    fails(Mutant::SendBehindMoveOut, MULTI);
+    assert_caught(Mutant::SendBehindMoveOut, MULTI);
 }
 
 #[test]
 fn offering_an_uncommitted_move_is_unsafe() {
-    fails(Mutant::UncommittedDrive, MULTI);
+    assert_caught(Mutant::UncommittedDrive, MULTI);
 }
 
 #[test]
 fn without_a_move_number_a_late_offer_brings_a_conversation_back() {
-    fails(Mutant::NoNumber, MULTI);
+    assert_caught(Mutant::NoMoveNumber, MULTI);
 }
 
 #[test]
 fn an_unreplicated_move_out_is_truncated_after_the_move() {
-    fails(Mutant::UnreplicatedMoveOut, REGION);
+    assert_caught(Mutant::UnreplicatedMoveOut, REGION);
 }
 
 #[test]
 fn an_early_redirect_announces_a_move_that_is_lost() {
-    fails(Mutant::RedirectTooEarly, REGION);
+    assert_caught(Mutant::RedirectTooEarly, REGION);
 }
 
 #[test]
 fn redirecting_on_another_shards_unconfirmed_move_announces_a_lost_move() {
-    fails(Mutant::UnconfirmedRedirect, Bounds { moves: 2, crashes: 1, ..REGION });
+    assert_caught(Mutant::UnconfirmedRedirect, Bounds { moves: 2, crashes: 1, ..REGION });
 }
 
 #[test]
 fn a_destination_that_does_not_wait_for_the_projection_duplicates_a_send() {
-    fails(Mutant::NoWaitForProjection, MULTI);
+    assert_caught(Mutant::NoWaitForProjection, MULTI);
 }
 
 #[test]
 fn a_destination_that_deduplicates_only_from_memory_duplicates_a_send() {
-    fails(Mutant::MemoryOnly, MULTI);
+    assert_caught(Mutant::MemoryOnly, MULTI);
 }
 
 #[test]
 fn trusting_the_dedupe_table_treats_a_lost_message_as_a_duplicate() {
-    fails(Mutant::DedupeTableTrusted, Bounds { messages: 2, ..REGION });
+    assert_caught(Mutant::DedupeTableTrusted, Bounds { messages: 2, ..REGION });
 }
 
 #[test]
 fn trusting_rows_of_frames_lost_with_a_region_is_unsafe() {
-    fails(Mutant::LostRowsTrusted, REGION);
+    assert_caught(Mutant::LostRowsTrusted, REGION);
 }
 
 #[test]
 fn the_starts_of_the_current_shard_cannot_validate_an_earlier_tenure() {
-    fails(Mutant::StartsOfHereOnly, REGION);
+    assert_caught(Mutant::LocalStartsOnly, REGION);
 }
 
 #[test]
 fn resetting_the_epoch_on_a_move_makes_it_decrease() {
-    fails(Mutant::EpochReset, MULTI);
+    assert_caught(Mutant::EpochReset, MULTI);
 }
 
 #[test]
 fn an_offset_from_the_destinations_epoch_reuses_the_epoch_of_lost_changes() {
-    fails(Mutant::OffsetFromTheEpoch, REGION);
+    assert_caught(Mutant::OffsetFromTheEpoch, REGION);
 }
 
 #[test]
 fn a_destination_with_a_slow_clock_goes_back_in_time() {
-    fails(Mutant::OlderTime, MULTI);
+    assert_caught(Mutant::OlderTime, MULTI);
 }
 
 #[test]
 fn rows_stamped_by_log_position_outrank_newer_rows_from_another_shard() {
-    fails(Mutant::StampedByPlace, MULTI);
+    assert_caught(Mutant::StampedByPosition, MULTI);
 }
 
 #[test]
 fn an_edge_that_delivers_in_arrival_order_leaves_a_gap() {
-    fails(Mutant::DeliveryByArrival, Bounds { crashes: 0, edge: true, ..MULTI });
+    assert_caught(Mutant::DeliveryByArrival, Bounds { crashes: 0, edge: true, ..MULTI });
 }
 
 #[test]
 fn an_edge_that_starts_at_the_head_of_the_destination_leaves_a_gap() {
-    fails(Mutant::EdgeStartsAtTheHead, Bounds { crashes: 0, edge: true, ..MULTI });
+    assert_caught(Mutant::EdgeStartsAtTheHead, Bounds { crashes: 0, edge: true, ..MULTI });
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub(crate) struct Bounds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
     LastClaimedCounts,
-    OnlyTheCurrentLeaseBroken,
+    OnlyCurrentLeaseRevoked,
     CoresListedBeforeTheEpoch,
     NoLeaseCheck,
     NoLocalFence,
@@ -89,7 +89,7 @@ pub(crate) struct World {
 
 const SLOTS_MAX: u64 = 4;
 const EPOCHS_MAX: u64 = 4;
-const PLACES: usize = (SLOTS_MAX * EPOCHS_MAX) as usize;
+const POSITIONS: usize = (SLOTS_MAX * EPOCHS_MAX) as usize;
 const MESSAGES_MAX: usize = 2;
 
 /// A bit set of log positions, in (epoch, slot) order.
@@ -100,7 +100,7 @@ pub(crate) struct State {
     lease: Lease,
     sites: [RegionStore; 2],
     /// The message in the row at each position, numbered from 1. 0 if no such row has been written.
-    content: [u8; PLACES],
+    content: [u8; POSITIONS],
     /// Dedupe rows in flight: the positions that they record for each message.
     dedupe: [PositionSet; MESSAGES_MAX],
     /// Committed marks in flight.
@@ -131,9 +131,9 @@ struct RegionStore {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Core {
     registered: bool,
-    broken: bool,
+    revoked: bool,
     /// Whether the lease has expired according to every correct clock.
-    over: bool,
+    expired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -143,7 +143,7 @@ enum Actor {
         /// The epoch starts as the claimant last read them.
         starts: Starts,
         /// Rows that the tail read must return.
-        must: PositionSet,
+        required: PositionSet,
         /// Mutant only: the cores that were registered before the lease row was read.
         listed: Option<u8>,
     },
@@ -159,7 +159,7 @@ struct Serving {
     forks: Vec<Fork>,
     salvage: Option<Salvage>,
     /// Rows that the read of the old region must return.
-    must: PositionSet,
+    required: PositionSet,
     /// Messages found in the old region that have not been offered yet, in reverse order.
     stranded: Vec<u8>,
 }
@@ -178,7 +178,7 @@ pub(crate) enum Action {
     ListCores(usize),
     ReadLease(usize),
     ReadCores(usize),
-    WaitAndBreak(usize),
+    WaitAndRevoke(usize),
     Claim(usize),
     Fence(usize),
     ReadMarks(usize),
@@ -203,12 +203,12 @@ fn bit(at: Position) -> usize {
     ((at.epoch.0 - 1) * SLOTS_MAX + at.slot.0) as usize
 }
 
-fn place(bit: usize) -> Position {
+fn position(bit: usize) -> Position {
     Position { epoch: Epoch(bit as u64 / SLOTS_MAX + 1), slot: Slot(bit as u64 % SLOTS_MAX) }
 }
 
-fn places(of: PositionSet) -> impl DoubleEndedIterator<Item = Position> {
-    (0..PLACES).filter(move |bit| of & (1 << bit) != 0).map(place)
+fn positions(set: PositionSet) -> impl DoubleEndedIterator<Item = Position> {
+    (0..POSITIONS).filter(move |bit| set & (1 << bit) != 0).map(position)
 }
 
 fn region(site: usize) -> RegionId {
@@ -241,7 +241,7 @@ impl Model for World {
         let actor = |index| Actor::Claimant {
             machine: Box::new(Takeover::new(self.claimant(index))),
             starts: Starts::default(),
-            must: 0,
+            required: 0,
             listed: None,
         };
         let mut acked = [true; MESSAGES_MAX];
@@ -249,7 +249,7 @@ impl Model for World {
         State {
             lease: Lease::default(),
             sites: Default::default(),
-            content: [0; PLACES],
+            content: [0; POSITIONS],
             dedupe: [0; MESSAGES_MAX],
             marks: 0,
             actors: (0..self.bounds.claimants.len()).map(actor).collect(),
@@ -266,8 +266,8 @@ impl Model for World {
 
     fn steps(&self, state: &State, found: &mut Steps) {
         let mut idle = [false; 2];
-        for (actor, what) in state.actors.iter().enumerate() {
-            match what {
+        for (actor, actor_state) in state.actors.iter().enumerate() {
+            match actor_state {
                 Actor::Claimant { machine, .. } => {
                     // Claimants in one region that have not started are interchangeable, so only
                     // one needs to be explored.
@@ -316,15 +316,15 @@ impl World {
 
     /// Returns the possible results of a dedupe lookup in a region. Each is the highest-ranked
     /// position among the rows that have arrived there.
-    fn remembered(&self, state: &State, site: usize, message: u8) -> Vec<Option<Position>> {
+    fn dedupe_lookups(&self, state: &State, site: usize, message: u8) -> Vec<Option<Position>> {
         let index = usize::from(message) - 1;
         let durable = state.sites[site].dedupe[index];
-        let mut answers = vec![durable.checked_sub(1).map(|bit| place(usize::from(bit)))];
-        let floor = answers[0].map(|at| self.rank(at));
-        let over = places(state.dedupe[index])
+        let mut results = vec![durable.checked_sub(1).map(|bit| position(usize::from(bit)))];
+        let floor = results[0].map(|at| self.rank(at));
+        let higher = positions(state.dedupe[index])
             .filter(|&at| floor.is_none_or(|floor| self.rank(at) > floor));
-        answers.extend(over.map(Some));
-        answers
+        results.extend(higher.map(Some));
+        results
     }
 
     /// Ranks positions by (epoch, slot). With wall-clock stamps, the old region's clock is ahead,
@@ -343,7 +343,7 @@ impl World {
         // An owner that is certain to see the fence acknowledges nothing more, and anything that it
         // appends now it could have appended earlier.
         let gone: Vec<usize> = (state.actors.iter().enumerate())
-            .filter(|(actor, what)| matches!(what, Actor::Owner(serving) if fenced(*actor, serving.owner.epoch())))
+            .filter(|(actor, actor_state)| matches!(actor_state, Actor::Owner(serving) if fenced(*actor, serving.owner.epoch())))
             .map(|(actor, _)| actor)
             .collect();
         for actor in gone {
@@ -365,20 +365,25 @@ impl State {
     /// Returns the possible results of a read starting at `from`, restricted to consecutive rows
     /// that are valid according to `starts`. There is one result for each position at which the
     /// read may end.
-    fn readings(&self, from: Slot, starts: &Starts, must: PositionSet) -> Vec<Vec<LogRow>> {
-        let mut readings = Vec::new();
+    fn possible_reads(
+        &self,
+        from: Slot,
+        starts: &Starts,
+        required: PositionSet,
+    ) -> Vec<Vec<LogRow>> {
+        let mut reads = Vec::new();
         let mut rows = Vec::new();
         for slot in (from.0..SLOTS_MAX).map(Slot) {
             let owner = starts.owner_of(slot);
             let Some(row) = owner.and_then(|epoch| self.row(Position { epoch, slot })) else {
                 break;
             };
-            if must & (1 << bit(row.at)) == 0 {
-                readings.push(rows.clone());
+            if required & (1 << bit(row.at)) == 0 {
+                reads.push(rows.clone());
             }
             rows.push(row);
         }
-        readings.push(rows);
-        readings
+        reads.push(rows);
+        reads
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Step<S, A> {
 
 #[derive(Debug)]
 pub(crate) struct Violation<A> {
-    pub(crate) what: String,
+    pub(crate) message: String,
     /// The actions from the initial state to the violation.
     pub(crate) trace: Vec<A>,
 }
@@ -62,10 +62,10 @@ pub(crate) fn search<M: Model>(model: &M, states_max: usize) -> Outcome<M::Actio
             for step in found.drain(..) {
                 steps += 1;
                 match step.to {
-                    Err(what) => {
+                    Err(message) => {
                         let mut trace = trace(&parents, index);
                         trace.push(step.action);
-                        let violation = Some(Violation { what, trace });
+                        let violation = Some(Violation { message, trace });
                         return Outcome { states: seen.len(), steps, depth, goals, violation };
                     }
                     Ok(to) => {
@@ -94,7 +94,7 @@ pub(crate) fn can_always_finish<M: Model>(
 ) -> Result<usize, Violation<M::Action>> {
     let mut seen: HashMap<u128, u32, BuildHasherDefault<IdentityHasher>> = HashMap::default();
     let mut parents: Vec<(u32, Option<M::Action>)> = vec![(0, None)];
-    let mut from: Vec<Vec<u32>> = vec![Vec::new()];
+    let mut predecessors: Vec<Vec<u32>> = vec![Vec::new()];
     let (mut scratch, mut found, mut done) = (Vec::with_capacity(1024), Vec::new(), Vec::new());
     let start = model.start();
     seen.insert(fingerprint(&start, &mut scratch), 0);
@@ -105,31 +105,31 @@ pub(crate) fn can_always_finish<M: Model>(
         }
         model.steps(&state, &mut found);
         for step in found.drain(..) {
-            let to = step.to.map_err(|what| {
+            let to = step.to.map_err(|message| {
                 let trace = trace(&parents, index).into_iter().chain([step.action]).collect();
-                Violation { what, trace }
+                Violation { message, trace }
             })?;
             let next = parents.len() as u32;
-            let there = *seen.entry(fingerprint(&to, &mut scratch)).or_insert(next);
-            if there == next {
+            let target = *seen.entry(fingerprint(&to, &mut scratch)).or_insert(next);
+            if target == next {
                 parents.push((index, Some(step.action)));
-                from.push(Vec::new());
+                predecessors.push(Vec::new());
                 queue.push_back((to, next));
             }
-            from[there as usize].push(index);
+            predecessors[target as usize].push(index);
         }
         assert!(parents.len() <= states_max, "more than {states_max} states");
     }
     let mut can_finish = vec![false; parents.len()];
     while let Some(index) = done.pop() {
         if !std::mem::replace(&mut can_finish[index as usize], true) {
-            done.extend(&from[index as usize]);
+            done.extend(&predecessors[index as usize]);
         }
     }
     match can_finish.iter().position(|can_finish| !can_finish) {
         None => Ok(parents.len()),
         Some(stuck) => Err(Violation {
-            what: "no finished state is reachable from here".into(),
+            message: "no finished state is reachable from here".into(),
             trace: trace(&parents, stuck as u32),
         }),
     }
@@ -155,14 +155,14 @@ pub(crate) fn walk<M: Model>(
             if found.is_empty() {
                 break;
             }
-            let dice = xxh3_64_with_seed(&steps.to_le_bytes(), seed ^ n.rotate_left(32));
-            let step = found.swap_remove(dice as usize % found.len());
+            let random = xxh3_64_with_seed(&steps.to_le_bytes(), seed ^ n.rotate_left(32));
+            let step = found.swap_remove(random as usize % found.len());
             found.clear();
             steps += 1;
             trace.push(step.action);
             match step.to {
                 Ok(to) => state = to,
-                Err(what) => return (steps, goals, Some(Violation { what, trace })),
+                Err(message) => return (steps, goals, Some(Violation { message, trace })),
             }
             reached |= model.is_goal(&state);
         }

@@ -74,7 +74,7 @@ pub(crate) enum Mutant {
     MarginTooSmall,
     BlindRenewal,
     BlindClaim,
-    WatchFromTheSend,
+    WaitFromTheSend,
     RetryRestartsTheLease,
     BeatReused,
     AckAfterRelease,
@@ -90,7 +90,7 @@ pub(crate) struct World {
 
 const QUORUM: usize = 2;
 const EPOCHS_MAX: u64 = 4;
-/// Number of bits per actor in [`Replica::asked`], for its tail read and its fence reads.
+/// Number of bits per actor in [`Replica::queried`], for its tail read and its fence reads.
 const READS: usize = 9;
 
 /// A bit set of log rows, in (slot, epoch) order.
@@ -106,14 +106,14 @@ pub(crate) struct State {
     /// Row writes issued so far.
     rows: Rows,
     /// Conditional writes with an unknown outcome that are still in flight, with their actors.
-    late: Vec<(u8, PendingWrite)>,
+    pending: Vec<(u8, PendingWrite)>,
     actors: Vec<Actor>,
     /// The epoch of the committed row in each slot.
     committed: Vec<Option<Epoch>>,
     checkpoint: Option<Position>,
     /// Number of ticks since the start.
     now: u8,
-    lives: Vec<IncarnationState>,
+    incarnations: Vec<IncarnationState>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -121,15 +121,15 @@ struct Replica {
     fence: u8,
     rows: Rows,
     /// Bit set of the unfinished quorum reads that have already queried this replica.
-    asked: u64,
+    queried: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum PendingWrite {
     Claim { observed: Epoch },
     Seal { epoch: Epoch, start: Slot },
-    RenewalOp { from: Beat },
-    Break { incarnation: u8, beat: Beat },
+    Renew { from: Beat },
+    Revoke { incarnation: u8, beat: Beat },
     Release { epoch: Epoch, end: Slot },
 }
 
@@ -158,7 +158,7 @@ enum Actor {
 struct Read {
     id: usize,
     ticket: Option<FenceRead>,
-    seen: u8,
+    max_fence: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -181,15 +181,15 @@ pub(crate) enum Action {
     ReadFenceAtOne(usize),
     WriteCheckpoint(usize),
     Tick,
-    RenewalOp(usize),
+    Renew(usize),
     RenewUnknown(usize),
     RenewLands(usize),
     ReadRenewed(usize),
     ReadCores(usize),
     Waited(usize),
-    BreakCores(usize),
-    BreakUnknown(usize),
-    BreakLands(usize),
+    RevokeCores(usize),
+    RevokeUnknown(usize),
+    RevokeLands(usize),
     Acknowledge(usize),
     Release(usize),
     ReleaseUnknown(usize),
@@ -217,12 +217,12 @@ fn log_rows(rows: Rows, from: Slot) -> Vec<LogRow> {
         .collect()
 }
 
-fn subsets(of: Rows) -> impl Iterator<Item = Rows> {
+fn subsets(mask: Rows) -> impl Iterator<Item = Rows> {
     // Enumerates the submasks in descending order.
-    let mut next = Some(of);
+    let mut next = Some(mask);
     std::iter::from_fn(move || {
         let this = next?;
-        next = (this != 0).then(|| (this - 1) & of);
+        next = (this != 0).then(|| (this - 1) & mask);
         Some(this)
     })
 }
@@ -247,23 +247,23 @@ impl Model for World {
             replicas: [Replica::default(); 3],
             fences: 0,
             rows: 0,
-            late: Vec::new(),
+            pending: Vec::new(),
             actors: (0..self.bounds.claimants).map(claimant).collect(),
             committed: vec![None; self.bounds.slots as usize],
             checkpoint: None,
             now: 0,
-            lives: self.lives_at_the_start(),
+            incarnations: self.initial_incarnations(),
         }
     }
 
     fn steps(&self, state: &State, found: &mut Steps) {
-        for (index, late) in state.late.iter().enumerate() {
-            self.land(state, index, *late, found);
+        for (index, pending) in state.pending.iter().enumerate() {
+            self.apply_pending(state, index, *pending, found);
         }
         self.time_steps(state, found);
         let mut idle = [false; 2];
-        for (actor, what) in state.actors.iter().enumerate() {
-            match what {
+        for (actor, actor_state) in state.actors.iter().enumerate() {
+            match actor_state {
                 Actor::Claimant { machine, .. } => {
                     // Claimants that have not started are interchangeable, so only one needs to be
                     // explored.
@@ -330,7 +330,7 @@ impl World {
     }
 
     /// Returns whether any owner reads the fence.
-    fn fence_counts(&self) -> bool {
+    fn uses_fence(&self) -> bool {
         self.bounds.timed.is_none_or(|timed| timed.mixed)
     }
 
@@ -344,17 +344,17 @@ impl World {
     }
 
     /// Applies a conditional write whose outcome was reported as unknown.
-    fn land(
+    fn apply_pending(
         &self,
         state: &State,
         index: usize,
-        (actor, late): (u8, PendingWrite),
+        (actor, pending): (u8, PendingWrite),
         found: &mut Steps,
     ) {
         let actor = usize::from(actor);
         let mut to = state.clone();
-        to.late.remove(index);
-        let action = match late {
+        to.pending.remove(index);
+        let action = match pending {
             PendingWrite::Claim { observed } => {
                 to.lease = to
                     .lease
@@ -366,20 +366,20 @@ impl World {
                 self.seal(&mut to, actor, epoch, start);
                 Action::SealLands(actor)
             }
-            PendingWrite::RenewalOp { from } => {
+            PendingWrite::Renew { from } => {
                 self.renewal_lands(&mut to, actor, from);
                 Action::RenewLands(actor)
             }
-            PendingWrite::Break { incarnation, beat } => {
-                self.broken(&mut to, usize::from(incarnation), beat);
-                Action::BreakLands(actor)
+            PendingWrite::Revoke { incarnation, beat } => {
+                self.revoke(&mut to, usize::from(incarnation), beat);
+                Action::RevokeLands(actor)
             }
             PendingWrite::Release { epoch, end } => {
                 to.lease = to.lease.released_at(epoch, nonce(actor), end).unwrap_or(to.lease);
                 Action::ReleaseLands(actor)
             }
         };
-        found.push(Step { action, to: to.starts_hold() });
+        found.push(Step { action, to: to.check_starts() });
     }
 
     fn seal(&self, to: &mut State, actor: usize, epoch: Epoch, start: Slot) -> Cas {

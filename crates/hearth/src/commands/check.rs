@@ -47,7 +47,10 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
                     out::note(format_args!("{name}: {error}"));
                 }
             }
-            anyhow::bail!("{name} is not a valid world: {}", out::counted(errors.0.len(), "error"));
+            anyhow::bail!(
+                "{name} is not a valid world: {}",
+                out::pluralize(errors.0.len(), "error")
+            );
         }
     }
     Ok(())
@@ -92,7 +95,7 @@ fn summary(world: &World) -> String {
     let mut print_line =
         |line: String| writeln!(text, "{line}").expect("writing to a String cannot fail");
     print_line(format!("{}: a valid world", world.name));
-    print_line(format!("  {}", out::counted(world.regions.len(), "region")));
+    print_line(format!("  {}", out::pluralize(world.regions.len(), "region")));
     for region in &world.regions {
         let successors = names(world, &region.successors).join(", ");
         let after = if successors.is_empty() {
@@ -103,24 +106,24 @@ fn summary(world: &World) -> String {
         print_line(format!(
             "    {}: {}, {}{after}",
             region.name,
-            out::counted(region.cores, "core"),
-            out::counted(region.edges, "edge")
+            out::pluralize(region.cores, "core"),
+            out::pluralize(region.edges, "edge")
         ));
     }
-    print_line(format!("  {}", out::counted(world.zones.len(), "zone")));
+    print_line(format!("  {}", out::pluralize(world.zones.len(), "zone")));
     for zone in &world.zones {
         let transit = match zone.transit {
             Transit::Allow => "edges outside the zone may forward its traffic",
             Transit::Deny => "clients outside the zone are redirected to its edges",
         };
-        let shards = out::counted(zone.shards, "shard");
+        let shards = out::pluralize(zone.shards, "shard");
         print_line(format!(
             "    {}: {}; {shards} per home region; {transit}",
             zone.name,
             names(world, &zone.regions).join(", ")
         ));
     }
-    print_line(format!("  {}", out::counted(world.tenants.len(), "tenant")));
+    print_line(format!("  {}", out::pluralize(world.tenants.len(), "tenant")));
     for tenant in &world.tenants {
         let zone = world.zone(tenant.zone).map_or("?", |zone| zone.name.as_str());
         print_line(format!(

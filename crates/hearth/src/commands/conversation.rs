@@ -41,17 +41,17 @@ pub(crate) struct Move {
 /// # Errors
 /// Fails if the mesh is unreachable or rejects the move.
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
-    let Command::Move(asked) = command;
-    let path = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
-    let moved: MoveStatus = match asked.core.execute(&path).await? {
+    let Command::Move(args) = command;
+    let path = format!("/conversations/{}/move/{}", args.conversation, args.to);
+    let moved: MoveStatus = match args.core.execute(&path).await? {
         Some(moved) => moved,
         None => {
-            Control::open(&asked.data.path()?)?
-                .move_conversation(&asked.conversation, &asked.to)
+            Control::open(&args.data.path()?)?
+                .move_conversation(&args.conversation, &args.to)
                 .await?
         }
     };
-    if asked.json {
+    if args.json {
         out::json(&moved)?;
     } else {
         out::line(format_args!(

@@ -141,12 +141,12 @@ pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
         RegionCommand::Kill(named) => change(&named, "kill", "killed").await,
         RegionCommand::Restore(named) => change(&named, "restore", "restored").await,
         RegionCommand::Drain(named) => change(&named, "drain", "drained").await,
-        RegionCommand::Failover(asked) => {
-            let command = format!("failover?accept_loss={}", asked.accept_loss);
-            fail(&asked.name, &command, &asked.core, &asked.common).await
+        RegionCommand::Failover(args) => {
+            let command = format!("failover?accept_loss={}", args.accept_loss);
+            run_failover(&args.name, &command, &args.core, &args.common).await
         }
-        RegionCommand::Failback(asked) => {
-            fail(&asked.name, "failback", &asked.core, &asked.common).await
+        RegionCommand::Failback(args) => {
+            run_failover(&args.name, "failback", &args.core, &args.common).await
         }
     }
 }
@@ -156,7 +156,7 @@ pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the local mesh is not running or rejects the command.
 pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
-    let (node, verb, done) = match command {
+    let (node, verb, past_tense) = match command {
         NodeCommand::Kill(node) => (node, "kill", "killed"),
         NodeCommand::Restore(node) => (node, "restore", "restored"),
     };
@@ -164,7 +164,7 @@ pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
     if node.common.json {
         out::json(&region)?
     } else {
-        out::line(format_args!("{}: {done}", node.node))?
+        out::line(format_args!("{}: {past_tense}", node.node))?
     }
     Ok(())
 }
@@ -193,30 +193,29 @@ pub(crate) async fn link(command: LinkCommand) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn change(named: &RegionName, verb: &str, done: &str) -> anyhow::Result<()> {
-    let began = Instant::now();
-    let region =
-        Control::open(&named.common.data.path()?)?.change_region(&named.name, verb).await?;
-    if named.common.json {
+async fn change(args: &RegionName, verb: &str, past_tense: &str) -> anyhow::Result<()> {
+    let started = Instant::now();
+    let region = Control::open(&args.common.data.path()?)?.change_region(&args.name, verb).await?;
+    if args.common.json {
         out::json(&region)?;
     } else {
         out::line(format_args!(
-            "{}: {done} in {:.1} s; state: {}",
+            "{}: {past_tense} in {:.1} s; state: {}",
             region.name,
-            seconds(began),
+            seconds(started),
             region.state
         ))?;
     }
     Ok(())
 }
 
-async fn fail(
+async fn run_failover(
     name: &str,
     command: &str,
     core: &AdminEndpoint,
     common: &Common,
 ) -> anyhow::Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     let status = match core.execute(&format!("/regions/{name}/{command}")).await? {
         Some(status) => status,
         None => Control::open(&common.data.path()?)?.fail_region(name, command).await?,
@@ -224,7 +223,7 @@ async fn fail(
     if common.json {
         out::json(&status)?;
     } else {
-        failover_table(&status, seconds(began)).iter().try_for_each(out::line)?;
+        failover_table(&status, seconds(started)).iter().try_for_each(out::line)?;
     }
     if status.decided {
         return Ok(());
@@ -247,12 +246,12 @@ fn failover_table(status: &FailoverStatus, seconds: f64) -> Vec<String> {
                 if frames == 0 {
                     recent
                 } else {
-                    format!("at least {}, plus {recent}", out::counted(frames, "log frame"))
+                    format!("at least {}, plus {recent}", out::pluralize(frames, "log frame"))
                 }
             }
             (0, None) => "any acknowledged messages; nothing was ever replicated".to_owned(),
             (frames, None) => {
-                let frames = out::counted(frames, "log frame");
+                let frames = out::pluralize(frames, "log frame");
                 format!("at least {frames}; nothing was ever replicated")
             }
         };
@@ -272,8 +271,8 @@ fn failover_table(status: &FailoverStatus, seconds: f64) -> Vec<String> {
     lines
 }
 
-fn seconds(began: Instant) -> f64 {
-    began.elapsed().as_secs_f64()
+fn seconds(started: Instant) -> f64 {
+    started.elapsed().as_secs_f64()
 }
 
 async fn status(name: Option<&str>, common: &Common) -> anyhow::Result<()> {
@@ -297,18 +296,18 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
     let mut lines =
         vec![format!("{:<14}{:<10}{:<18}{:<14}shards owned", "region", "state", "zones", "node")];
     for region in regions {
-        let facts =
+        let columns =
             format!("{:<14}{:<10}{:<18}", region.name, region.state, region.zones.join(" "));
         if region.nodes.is_empty() {
-            lines.push(facts.trim_end().to_owned());
+            lines.push(columns.trim_end().to_owned());
         }
         for (n, node) in region.nodes.iter().enumerate() {
-            let left = if n == 0 { facts.as_str() } else { "" };
+            let left = if n == 0 { columns.as_str() } else { "" };
             let owned: Vec<_> =
                 region.shards.iter().filter(|shard| shard.node == node.node).collect();
             let forks: usize = owned.iter().map(|shard| shard.forks).sum();
             let mut right = match (node.sessions, owned.len()) {
-                (Some(sessions), _) => out::counted(sessions, "session"),
+                (Some(sessions), _) => out::pluralize(sessions, "session"),
                 (None, 0) => "none".to_owned(),
                 (None, n) => format!(
                     "{n}, highest epoch {}",
@@ -318,11 +317,11 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
             if forks > 0 {
                 right += &format!("; forks to salvage: {forks}");
             }
-            right += &format!("; {} up", out::counted(node.peers_up, "peer"));
+            right += &format!("; {} up", out::pluralize(node.peers_up, "peer"));
             lines.push(format!("{left:<42}{:<14}{right}", node.node));
         }
-        if let Some(why) = region.store.as_ref().and_then(|copy| copy.trouble.as_ref()) {
-            lines.push(format!("{:<14}store: {why}", ""));
+        if let Some(problem) = region.store.as_ref().and_then(|replica| replica.trouble.as_ref()) {
+            lines.push(format!("{:<14}store: {problem}", ""));
         }
         if !region.cut_from.is_empty() {
             lines.push(format!("{:<14}links cut: {}", "", region.cut_from.join(", ")));

@@ -42,19 +42,19 @@ pub(crate) struct End {
 /// # Errors
 /// Fails if the mesh is unreachable or rejects the command.
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
-    let Command::End(asked) = command;
-    let mut query = format!("tenant={}", encode(&asked.tenant));
-    if let Some(user) = &asked.user {
+    let Command::End(args) = command;
+    let mut query = format!("tenant={}", encode(&args.tenant));
+    if let Some(user) = &args.user {
         query.push_str(&format!("&user={}", encode(user)));
     }
-    let ended: EndedSessions = match asked.edge.execute(&format!("/sessions/end?{query}")).await? {
+    let ended: EndedSessions = match args.edge.execute(&format!("/sessions/end?{query}")).await? {
         Some(ended) => ended,
-        None => Control::open(&asked.data.path()?)?.end_sessions(&query).await?,
+        None => Control::open(&args.data.path()?)?.end_sessions(&query).await?,
     };
-    if asked.json {
+    if args.json {
         out::json(&ended)?;
     } else {
-        out::line(format_args!("closed {}", out::counted(ended.sessions, "session")))?;
+        out::line(format_args!("closed {}", out::pluralize(ended.sessions, "session")))?;
     }
     Ok(())
 }

@@ -40,7 +40,8 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
 }
 
 /// Returns the command that builds `program`. It selects `hearth` too, with the same profile and
-/// features, because cargo would otherwise resolve different features and recompile the dependencies.
+/// features, because cargo would otherwise resolve different features and recompile the
+/// dependencies.
 fn build_command(program: &Path) -> String {
     let profile = match program.parent().and_then(Path::file_name).and_then(|dir| dir.to_str()) {
         Some("debug") => "",

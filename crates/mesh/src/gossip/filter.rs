@@ -46,20 +46,22 @@ impl Update<'_> {
     /// everything; it has no effect elsewhere.
     pub(super) fn is_accepted(&self, local_view: &impl LocalView) -> bool {
         fail::fail_point!("liar-is-believed", |_| true);
-        let about = self.rumor.id();
-        if about.node == self.sender.node {
-            return about == self.sender;
+        let subject = self.rumor.id();
+        if subject.node == self.sender.node {
+            return subject == self.sender;
         }
-        if about.node == self.me.node {
-            return about == self.me;
+        if subject.node == self.me.node {
+            return subject == self.me;
         }
-        if !local_view.admits(&about.node) || about.incarnation > local_view.latest_incarnation() {
+        if !local_view.admits(&subject.node)
+            || subject.incarnation > local_view.latest_incarnation()
+        {
             return false;
         }
-        if !local_view.has_healthy_link(&about.node) {
+        if !local_view.has_healthy_link(&subject.node) {
             return true;
         }
-        let Some(known) = self.known.filter(|known| known.id() == about) else { return false };
+        let Some(known) = self.known.filter(|known| known.id() == subject) else { return false };
         match self.rumor.state() {
             State::Suspect => self.rumor.incarnation() <= known.incarnation(),
             // Accepted only if the member itself has announced that it is draining.
@@ -94,10 +96,10 @@ mod tests {
         Member { incarnation, ..Member::unknown(name.parse().unwrap(), addr) }
     }
 
-    fn accepted(about: Member, state: State, has_healthy_link: bool) -> bool {
+    fn accepted(subject: Member, state: State, has_healthy_link: bool) -> bool {
         let (sender, me) = (member("r1/edge/1", 5), member("r1/core/1", 5));
         let known = foca::Member::new(member("r2/core/1", 5), 3, State::Alive);
-        let rumor = foca::Member::new(about, 3, state);
+        let rumor = foca::Member::new(subject, 3, state);
         let update = Update { sender: &sender, me: &me, rumor: &rumor, known: Some(&known) };
         update.is_accepted(&StubView(has_healthy_link))
     }
@@ -105,14 +107,14 @@ mod tests {
     #[test]
     fn false_updates_about_a_peer_with_a_healthy_link_are_rejected() {
         let victim = || member("r2/core/1", 5);
-        for (about, state) in [
+        for (subject, state) in [
             (victim(), State::Down),
             (victim().changed(), State::Down),
             (Member { draining: true, ..victim().changed() }, State::Alive),
             (member("r2/core/1", 6), State::Alive),
             (member("r2/core/1", 999), State::Down),
         ] {
-            assert!(!accepted(about.clone(), state, true), "{about:?} {state:?}");
+            assert!(!accepted(subject.clone(), state, true), "{subject:?} {state:?}");
         }
         assert!(accepted(victim(), State::Suspect, true), "the suspect can refute it");
         assert!(!accepted(member("r2/core/1", 6), State::Suspect, true));

@@ -53,7 +53,7 @@ impl Listener {
     }
 
     /// Returns the datagrams queued since the last call.
-    pub fn answers(&mut self) -> Vec<(NodeId, Bytes)> {
+    pub fn outgoing(&mut self) -> Vec<(NodeId, Bytes)> {
         self.0.outgoing().collect()
     }
 
@@ -90,9 +90,9 @@ pub fn sample_datagrams() -> Vec<Bytes> {
                 listener.receive_datagram(&datagram);
                 samples.push(datagram);
             }
-            for (_, answer) in listener.answers() {
+            for (_, reply) in listener.outgoing() {
                 // The peer's pool may accept or drop the datagram, as in a real mesh.
-                let _ = neighbour.receive(&node(1), &answer[1..], &NoLinksView);
+                let _ = neighbour.receive(&node(1), &reply[1..], &NoLinksView);
             }
         }
     }

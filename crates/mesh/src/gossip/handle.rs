@@ -20,7 +20,7 @@ pub(crate) enum Event {
         incarnation: u64,
     },
     Leave(oneshot::Sender<()>),
-    Lie,
+    SendFalseGossip,
 }
 
 /// Sends events to the gossip task.
@@ -52,8 +52,8 @@ impl GossipHandle {
     }
 
     /// Triggers one round of false gossip, unless the queue is full.
-    pub(crate) fn lie(&self) {
-        let _ = self.events.try_send(Event::Lie);
+    pub(crate) fn send_false_gossip(&self) {
+        let _ = self.events.try_send(Event::SendFalseGossip);
     }
 
     /// Announces that this node is leaving. Completes once the datagrams have been handed to the

@@ -14,7 +14,7 @@ const REJOINS_MAX: u32 = 3;
 
 /// Maximum lead over the clock to which a node may raise its incarnation, in milliseconds. Peers
 /// accept twice as much, to allow for clock skew.
-const LEAP_MAX_MS: u64 = incarnation::AHEAD_MS / 2;
+const LEAD_MAX_MS: u64 = incarnation::AHEAD_MAX_MS / 2;
 
 /// A member's identity. If two have the same node id, the higher incarnation wins, and then the
 /// higher `change`.
@@ -49,11 +49,11 @@ impl foca::Identity for Member {
         // Being declared dead repeatedly suggests that a previous run had a higher incarnation,
         // because the wall clock has since been set back. Exponentially growing increments overtake
         // any such incarnation quickly.
-        if let Some(leap) = renewed.change.checked_sub(REJOINS_MAX) {
-            let leaped = renewed.incarnation.saturating_add(1 << leap.min(26));
+        if let Some(exponent) = renewed.change.checked_sub(REJOINS_MAX) {
+            let raised = renewed.incarnation.saturating_add(1 << exponent.min(26));
             // Peers reject incarnations that are too far ahead of their clocks.
-            let latest = clock::unix_ms().saturating_add(LEAP_MAX_MS);
-            renewed.incarnation = leaped.min(latest.max(renewed.incarnation));
+            let latest = clock::unix_ms().saturating_add(LEAD_MAX_MS);
+            renewed.incarnation = raised.min(latest.max(renewed.incarnation));
         }
         Some(renewed)
     }
@@ -99,7 +99,7 @@ mod tests {
             now = now.renew().unwrap();
         }
         assert!(
-            now.incarnation < clock::unix_ms() + incarnation::AHEAD_MS,
+            now.incarnation < clock::unix_ms() + incarnation::AHEAD_MAX_MS,
             "peers still accept the incarnation"
         );
     }

@@ -53,7 +53,7 @@ impl Scope {
         }
     }
 
-    fn holds(self, node: &NodeId) -> bool {
+    fn contains(self, node: &NodeId) -> bool {
         match self {
             Self::Region(region) => node.region == region,
             Self::Wide => true,
@@ -68,7 +68,7 @@ pub(super) struct Pool {
     effects: Effects,
     suspected: Vec<Suspicion>,
     /// The time at which this node last refuted its death.
-    renewed: Option<Instant>,
+    renewed_at: Option<Instant>,
 }
 
 /// The reason a datagram was dropped.
@@ -88,7 +88,7 @@ struct Suspicion {
 }
 
 impl Suspicion {
-    fn is_of(&self, member: &foca::Member<Member>) -> bool {
+    fn matches(&self, member: &foca::Member<Member>) -> bool {
         self.incarnation == member.incarnation() && self.member == *member.id()
     }
 }
@@ -97,7 +97,7 @@ impl Pool {
     pub(super) fn new(scope: Scope, me: Member, timings: &PoolTimings, seed: u64) -> Self {
         let foca = Foca::new(me, config(timings), Pcg64Mcg::seed_from_u64(seed), PostcardCodec);
         let effects = Effects { tag: scope.tag(), changed: true, ..Effects::default() };
-        Self { scope, foca, effects, suspected: Vec::new(), renewed: None }
+        Self { scope, foca, effects, suspected: Vec::new(), renewed_at: None }
     }
 
     pub(super) fn tag(&self) -> u8 {
@@ -123,7 +123,7 @@ impl Pool {
     ) -> Result<bool, DropReason> {
         let (header, rest) = postcard::take_from_bytes::<foca::Header<Member>>(datagram)
             .map_err(|error| DropReason::Malformed(error.to_string()))?;
-        if header.src.node != *from || !self.scope.holds(from) {
+        if header.src.node != *from || !self.scope.contains(from) {
             return Err(DropReason::Claim(header.src.node));
         }
         if header.src.incarnation > local_view.latest_incarnation() {
@@ -132,22 +132,22 @@ impl Pool {
         let head = datagram.len() - rest.len();
         let (filtered, declares_me_dead) =
             self.filtered(&header, &datagram[..head], rest, local_view)?;
-        if declares_me_dead && self.renewed.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
+        if declares_me_dead && self.renewed_at.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
             return Ok(true);
         }
         if declares_me_dead {
-            self.renewed = Some(Instant::now());
+            self.renewed_at = Some(Instant::now());
         }
         if header.dst != *self.me() {
             // The datagram is addressed to an old identity of this node, so foca drops it. If both
             // nodes changed at the same time, each would keep addressing the other's old identity
             // forever. Record the sender's current identity anyway.
             let sender = foca::Member::alive(header.src);
-            let done = self.foca.apply_many(std::iter::once(sender), true, &mut self.effects);
-            note(done, "failed to record the sender of stale gossip");
+            let result = self.foca.apply_many(std::iter::once(sender), true, &mut self.effects);
+            log_error(result, "failed to record the sender of stale gossip");
         }
-        let done = self.foca.handle_data(&filtered, &mut self.effects);
-        note(done, "failed to process gossip");
+        let result = self.foca.handle_data(&filtered, &mut self.effects);
+        log_error(result, "failed to process gossip");
         Ok(declares_me_dead)
     }
 
@@ -168,7 +168,7 @@ impl Pool {
         }
         let count = rest.get_u16();
         out.extend_from_slice(&[0, 0]);
-        let mut kept = 0_u16;
+        let mut accepted = 0_u16;
         for _ in 0..count {
             let (rumor, after) = postcard::take_from_bytes::<foca::Member<Member>>(rest)
                 .map_err(|error| DropReason::Malformed(error.to_string()))?;
@@ -180,13 +180,13 @@ impl Pool {
             if update.is_accepted(local_view) {
                 declares_me_dead |= update.declares_me_dead();
                 out.extend_from_slice(bytes);
-                kept += 1;
+                accepted += 1;
             }
         }
-        out[head.len()..head.len() + 2].copy_from_slice(&kept.to_be_bytes());
-        if kept < count {
+        out[head.len()..head.len() + 2].copy_from_slice(&accepted.to_be_bytes());
+        if accepted < count {
             metrics::counter!("hearth_gossip_not_believed_total")
-                .increment(u64::from(count - kept));
+                .increment(u64::from(count - accepted));
         }
         Ok((out, declares_me_dead))
     }
@@ -194,40 +194,43 @@ impl Pool {
     /// Sends a join request to `node`, unless it is already a member or is outside the pool's
     /// scope.
     pub(super) fn announce(&mut self, node: &NodeId, addr: SocketAddr) {
-        if self.scope.holds(node) && !self.members().any(|member| member.node == *node) {
-            let done = self.foca.announce(Member::unknown(node.clone(), addr), &mut self.effects);
-            note(done, "announcement failed");
+        if self.scope.contains(node) && !self.members().any(|member| member.node == *node) {
+            let result = self.foca.announce(Member::unknown(node.clone(), addr), &mut self.effects);
+            log_error(result, "announcement failed");
         }
     }
 
     /// Processes the incarnations that no node currently receives packets from. Each is suspected,
     /// and is declared down after `grace` unless it refutes the suspicion or becomes reachable
     /// first.
-    pub(super) fn judge(&mut self, unheard: &[(NodeId, u64)], now: Instant, grace: Duration) {
-        let is_unheard = |member: &Member| {
-            unheard.iter().any(|(node, of)| member.node == *node && member.incarnation == *of)
+    pub(super) fn suspect_silent(
+        &mut self,
+        silent: &[(NodeId, u64)],
+        now: Instant,
+        grace: Duration,
+    ) {
+        let is_silent = |member: &Member| {
+            silent.iter().any(|(node, of)| member.node == *node && member.incarnation == *of)
         };
-        self.suspected.retain(|suspicion| is_unheard(&suspicion.member));
-        unheard
-            .iter()
-            .for_each(|(node, incarnation)| self.suspect(node, *incarnation, now + grace));
+        self.suspected.retain(|suspicion| is_silent(&suspicion.member));
+        silent.iter().for_each(|(node, incarnation)| self.suspect(node, *incarnation, now + grace));
         self.expire_suspicions(now);
     }
 
     /// Marks a member as suspect, as a failed probe would.
     fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
-        let lives = |member: &&foca::Member<Member>| {
+        let is_target = |member: &&foca::Member<Member>| {
             member.id().node == *node && member.id().incarnation == incarnation
         };
-        let Some(member) = self.foca.iter_members().find(lives) else { return };
-        if self.suspected.iter().any(|suspicion| suspicion.is_of(member)) {
+        let Some(member) = self.foca.iter_members().find(is_target) else { return };
+        if self.suspected.iter().any(|suspicion| suspicion.matches(member)) {
             return;
         }
         let (id, incarnation) = (member.id().clone(), member.incarnation());
         let update = foca::Member::new(id.clone(), incarnation, State::Suspect);
         self.suspected.push(Suspicion { until, member: id, incarnation });
-        let done = self.foca.apply_many(std::iter::once(update), true, &mut self.effects);
-        note(done, "failed to gossip a suspicion");
+        let result = self.foca.apply_many(std::iter::once(update), true, &mut self.effects);
+        log_error(result, "failed to gossip a suspicion");
     }
 
     /// Declares down the suspects whose grace period has expired without a refutation.
@@ -237,13 +240,13 @@ impl Pool {
         self.suspected = waiting;
         for suspicion in due {
             let suspicion: Suspicion = suspicion;
-            let silent = |member: &foca::Member<Member>| {
-                suspicion.is_of(member) && member.state() == State::Suspect
+            let is_unrefuted = |member: &foca::Member<Member>| {
+                suspicion.matches(member) && member.state() == State::Suspect
             };
-            if self.foca.iter_members().any(silent) {
+            if self.foca.iter_members().any(is_unrefuted) {
                 let down = foca::Member::new(suspicion.member, suspicion.incarnation, State::Down);
-                let done = self.foca.apply_many(std::iter::once(down), true, &mut self.effects);
-                note(done, "failed to declare a suspect down");
+                let result = self.foca.apply_many(std::iter::once(down), true, &mut self.effects);
+                log_error(result, "failed to declare a suspect down");
             }
         }
     }
@@ -256,8 +259,8 @@ impl Pool {
             .map(|member| foca::Member::new(member.id().clone(), member.incarnation(), State::Down))
             .collect();
         if !down.is_empty() {
-            let done = self.foca.apply_many(down.into_iter(), true, &mut self.effects);
-            note(done, "failed to declare a departed node down");
+            let result = self.foca.apply_many(down.into_iter(), true, &mut self.effects);
+            log_error(result, "failed to declare a departed node down");
         }
     }
 
@@ -265,43 +268,43 @@ impl Pool {
         if self.me().draining != draining {
             let changed = Member { draining, ..self.me().changed() };
             self.effects.changed = true;
-            let done = self.foca.change_identity(changed, &mut self.effects);
-            note(done, "failed to announce the draining state");
+            let result = self.foca.change_identity(changed, &mut self.effects);
+            log_error(result, "failed to announce the draining state");
             // Notify every member directly, because identity changes forwarded by other nodes are
             // rejected.
             let members: Vec<Member> = self.members().cloned().collect();
             for member in members {
-                let done = self.foca.announce(member, &mut self.effects);
-                note(done, "failed to announce the draining state");
+                let result = self.foca.announce(member, &mut self.effects);
+                log_error(result, "failed to announce the draining state");
             }
         }
     }
 
     /// Sends each member false updates that declare all other members dead, using every incarnation
     /// that might be accepted.
-    pub(super) fn lie(&mut self) {
+    pub(super) fn send_false_gossip(&mut self) {
         let members: Vec<Member> = self.members().cloned().collect();
         for to in &members {
-            for about in members.iter().filter(|about| about.node != to.node) {
-                let later = Member { incarnation: about.incarnation + 1, ..about.clone() };
-                let highest = Member { incarnation: u64::MAX, ..about.clone() };
+            for subject in members.iter().filter(|subject| subject.node != to.node) {
+                let later = Member { incarnation: subject.incarnation + 1, ..subject.clone() };
+                let highest = Member { incarnation: u64::MAX, ..subject.clone() };
                 let rumor = [
-                    foca::Member::new(about.clone(), foca::Incarnation::MAX, State::Down),
+                    foca::Member::new(subject.clone(), foca::Incarnation::MAX, State::Down),
                     foca::Member::new(later, 0, State::Down),
                     foca::Member::new(highest, 0, State::Down),
                     foca::Member::new(
-                        Member { draining: true, ..about.changed() },
+                        Member { draining: true, ..subject.changed() },
                         0,
                         State::Alive,
                     ),
                 ];
-                self.say(to, &rumor);
+                self.queue_updates(to, &rumor);
             }
         }
     }
 
     /// Queues one datagram with the given updates.
-    fn say(&mut self, to: &Member, rumor: &[foca::Member<Member>]) {
+    fn queue_updates(&mut self, to: &Member, rumor: &[foca::Member<Member>]) {
         let header = foca::Header {
             src: self.me().clone(),
             src_incarnation: 0,
@@ -315,22 +318,22 @@ impl Pool {
     }
 
     pub(super) fn leave(&mut self) {
-        let done = self.foca.leave_cluster(&mut self.effects);
-        note(done, "failed to announce leaving");
+        let result = self.foca.leave_cluster(&mut self.effects);
+        log_error(result, "failed to announce leaving");
     }
 
-    /// Returns when the next timer or [suspicion deadline](Self::judge) is due.
+    /// Returns when the next timer or [suspicion deadline](Self::suspect_silent) is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
         suspicions.chain(self.effects.timers.keys().next().map(|(at, _)| *at)).min()
     }
 
     /// Fires all timers that are due.
-    pub(super) fn fire(&mut self, now: Instant) {
+    pub(super) fn fire_timers(&mut self, now: Instant) {
         while self.next_timer().is_some_and(|at| at <= now) {
             let Some((_, timer)) = self.effects.timers.pop_first() else { return };
-            let done = self.foca.handle_timer(timer, &mut self.effects);
-            note(done, "gossip timer");
+            let result = self.foca.handle_timer(timer, &mut self.effects);
+            log_error(result, "gossip timer");
         }
     }
 
@@ -345,8 +348,8 @@ impl Pool {
     }
 }
 
-fn note(done: Result<(), foca::Error>, what: &'static str) {
-    if let Err(error) = done {
+fn log_error(result: Result<(), foca::Error>, what: &'static str) {
+    if let Err(error) = result {
         tracing::debug!(%error, what, "gossip");
     }
 }
@@ -379,10 +382,10 @@ fn config(timings: &PoolTimings) -> Config {
 struct Effects {
     tag: u8,
     outgoing: Vec<(NodeId, Bytes)>,
-    /// Keyed by deadline and then by `timed`, so that timers with the same deadline fire in the
+    /// Keyed by deadline and then by `timer_seq`, so that timers with the same deadline fire in the
     /// order in which they were set.
     timers: BTreeMap<(Instant, u64), Timer<Member>>,
-    timed: u64,
+    timer_seq: u64,
     changed: bool,
 }
 
@@ -402,8 +405,8 @@ impl Runtime<Member> for &mut Effects {
     }
 
     fn submit_after(&mut self, timer: Timer<Member>, after: Duration) {
-        self.timed += 1;
-        self.timers.insert((Instant::now() + after, self.timed), timer);
+        self.timer_seq += 1;
+        self.timers.insert((Instant::now() + after, self.timer_seq), timer);
     }
 }
 

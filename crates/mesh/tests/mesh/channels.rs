@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{DEADLINE, Rig, echo, echoes, node, open};
+use crate::support::{DEADLINE, Rig, assert_echo, echo, node, open};
 use bytes::Bytes;
 use hearth_mesh::{FEED_BYTES_MAX, OpenError, RecvError, STREAM_WINDOW_BYTES, SendError};
 use tokio::time::timeout;
@@ -19,9 +19,9 @@ async fn two_authenticated_nodes_exchange_frames_of_every_size_in_order() {
     let channel = nodes[0].open(nodes[1].node(), Purpose::Shard(shard)).await.unwrap();
     assert!(!channel.is_relayed());
     let (mut sender, mut receiver) = channel.split();
-    let (from, purpose, arrived) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
+    let (from, purpose, accepted) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
     assert_eq!((&from, purpose), (nodes[0].node(), Purpose::Shard(shard)));
-    assert_eq!(arrived.peer(), nodes[0].node());
+    assert_eq!(accepted.peer(), nodes[0].node());
 
     let frames: Vec<Bytes> = [0, 1, 4096, 4097, 70_000, 3, MESH_FRAME_BYTES, 256]
         .iter()
@@ -35,20 +35,20 @@ async fn two_authenticated_nodes_exchange_frames_of_every_size_in_order() {
         }
         sender.finish().await.unwrap();
     });
-    let (mut back, mut there) = arrived.split();
+    let (mut peer_tx, mut peer_rx) = accepted.split();
     let mut got = Vec::new();
-    while let Some(frame) = timeout(DEADLINE, there.recv()).await.unwrap().unwrap() {
+    while let Some(frame) = timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap() {
         got.push(frame);
     }
     sending.await.unwrap();
     assert!(got == frames, "{:?}", got.iter().map(Bytes::len).collect::<Vec<_>>());
     // The reverse direction stays open after the first has finished.
-    back.send(Bytes::from_static(b"done")).await.unwrap();
+    peer_tx.send(Bytes::from_static(b"done")).await.unwrap();
     assert_eq!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap().as_deref(),
         Some(&b"done"[..])
     );
-    drop(back);
+    drop(peer_tx);
     assert_eq!(timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap(), None);
 }
 
@@ -58,8 +58,8 @@ async fn an_oversized_frame_is_rejected_before_sending_and_the_channel_stays_ope
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     echo(&nodes[1]);
     let (mut sender, mut receiver) = open(&nodes[0], nodes[1].node()).await.split();
-    let over = Bytes::from(vec![0; MESH_FRAME_BYTES + 1]);
-    assert_eq!(sender.send(over).await, Err(SendError::TooLarge(MESH_FRAME_BYTES + 1)));
+    let oversized = Bytes::from(vec![0; MESH_FRAME_BYTES + 1]);
+    assert_eq!(sender.send(oversized).await, Err(SendError::TooLarge(MESH_FRAME_BYTES + 1)));
     sender.send(Bytes::from_static(b"still here")).await.unwrap();
     assert_eq!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap().as_deref(),
@@ -76,20 +76,20 @@ async fn a_stalled_receiver_blocks_its_sender_but_not_other_channels() {
     echo(&nodes[1]);
 
     let frame = Bytes::from(vec![1; 1000]);
-    let mut taken = 0;
+    let mut sent_bytes = 0;
     while timeout(Duration::from_millis(500), sender.send(frame.clone())).await.is_ok() {
-        taken += frame.len();
-        assert!(taken < 100_000_000, "the sender never waits");
+        sent_bytes += frame.len();
+        assert!(sent_bytes < 100_000_000, "the sender never waits");
     }
     let bound = STREAM_WINDOW_BYTES as usize + FEED_BYTES_MAX + 2 * frame.len();
-    assert!(taken <= bound, "{taken} bytes were accepted, but the limit is {bound}");
+    assert!(sent_bytes <= bound, "{sent_bytes} bytes were accepted, but the limit is {bound}");
     // Another channel on the same link is not blocked.
-    echoes(open(&nodes[0], nodes[1].node()).await, "past the stuck one").await;
+    assert_echo(open(&nodes[0], nodes[1].node()).await, "past the stuck one").await;
     // Sending resumes as soon as the receiver reads.
-    let (_back, mut there) = stuck.split();
+    let (_peer_tx, mut peer_rx) = stuck.split();
     let reading = tokio::spawn(async move {
         let mut got = 0;
-        while let Some(frame) = there.recv().await.unwrap() {
+        while let Some(frame) = peer_rx.recv().await.unwrap() {
             assert!(frame.len() == 1000 && frame.iter().all(|byte| *byte == 1));
             got += frame.len();
         }
@@ -97,7 +97,11 @@ async fn a_stalled_receiver_blocks_its_sender_but_not_other_channels() {
     });
     timeout(DEADLINE, sender.finish()).await.unwrap().unwrap();
     let got = timeout(DEADLINE, reading).await.unwrap().unwrap();
-    assert_eq!(got, taken + frame.len(), "the frame whose send was cancelled arrives exactly once");
+    assert_eq!(
+        got,
+        sent_bytes + frame.len(),
+        "the frame whose send was cancelled arrives exactly once"
+    );
 }
 
 #[tokio::test]
@@ -117,7 +121,7 @@ async fn channels_beyond_the_accept_queue_are_rejected_as_busy() {
                     break;
                 }
             }
-            Ok(Err(RecvError::Broken(why))) if why.contains("busy") => busy += 1,
+            Ok(Err(RecvError::Broken(reason))) if reason.contains("busy") => busy += 1,
             Ok(other) => panic!("{other:?}"),
         }
     }
@@ -125,12 +129,12 @@ async fn channels_beyond_the_accept_queue_are_rejected_as_busy() {
     let mut last = opened.pop().unwrap().1;
     let refused = timeout(DEADLINE, last.recv()).await.unwrap();
     assert!(
-        matches!(&refused, Err(RecvError::Broken(why)) if why.contains("busy")),
+        matches!(&refused, Err(RecvError::Broken(reason)) if reason.contains("busy")),
         "{refused:?} {busy}"
     );
     // Once the node accepts channels, new ones succeed again.
     echo(&nodes[1]);
-    echoes(open(&nodes[0], nodes[1].node()).await, "room again").await;
+    assert_echo(open(&nodes[0], nodes[1].node()).await, "room again").await;
 }
 
 #[tokio::test]
@@ -140,37 +144,37 @@ async fn a_reset_channel_returns_an_error_and_a_dropped_one_ends_cleanly() {
     let (mut sender, _receiver) = open(&nodes[0], nodes[1].node()).await.split();
     sender.send(Bytes::from_static(b"last words")).await.unwrap();
     drop(sender);
-    let (_, _, arrived) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
-    let (_back, mut there) = arrived.split();
+    let (_, _, accepted) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
+    let (_peer_tx, mut peer_rx) = accepted.split();
     assert_eq!(
-        timeout(DEADLINE, there.recv()).await.unwrap().unwrap().as_deref(),
+        timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap().as_deref(),
         Some(&b"last words"[..])
     );
-    assert_eq!(timeout(DEADLINE, there.recv()).await.unwrap().unwrap(), None);
+    assert_eq!(timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap(), None);
 
     let (sender, _receiver) = open(&nodes[0], nodes[1].node()).await.split();
-    let (_, _, arrived) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
+    let (_, _, accepted) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
     sender.reset();
-    let (mut back, mut there) = arrived.split();
-    assert!(matches!(timeout(DEADLINE, there.recv()).await.unwrap(), Err(RecvError::Broken(_))));
+    let (mut peer_tx, mut peer_rx) = accepted.split();
+    assert!(matches!(timeout(DEADLINE, peer_rx.recv()).await.unwrap(), Err(RecvError::Broken(_))));
     // The sender gets an error once the receiver is dropped.
     drop(_receiver);
-    let told = async {
-        while back.send(Bytes::from_static(b"anyone?")).await.is_ok() {
+    let send_fails = async {
+        while peer_tx.send(Bytes::from_static(b"anyone?")).await.is_ok() {
             tokio::task::yield_now().await
         }
     };
-    timeout(DEADLINE, told).await.unwrap();
+    timeout(DEADLINE, send_fails).await.unwrap();
 }
 
 #[tokio::test]
 async fn opening_a_channel_to_an_unknown_node_fails() {
     let rig = Rig::new();
     let mesh = rig.start("r1/edge/1", &[]);
-    let stranger = node("r9/core/9");
+    let unknown = node("r9/core/9");
     assert_eq!(
-        mesh.open(&stranger, Purpose::Control).await.unwrap_err(),
-        OpenError::Unknown(stranger)
+        mesh.open(&unknown, Purpose::Control).await.unwrap_err(),
+        OpenError::Unknown(unknown)
     );
 }
 
@@ -179,11 +183,11 @@ async fn a_shutdown_delivers_flushed_frames_and_ends_accept_and_open() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     let (mut sender, receiver) = open(&nodes[0], nodes[1].node()).await.split();
-    let (_, _, arrived) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
+    let (_, _, accepted) = timeout(DEADLINE, nodes[1].accept()).await.unwrap().unwrap();
     let body = Bytes::from(vec![9; 300_000]);
     sender.send(body.clone()).await.unwrap();
     drop((sender, receiver));
-    let reading = tokio::spawn(async move { arrived.split().1.recv().await.unwrap() });
+    let reading = tokio::spawn(async move { accepted.split().1.recv().await.unwrap() });
     nodes[0].shutdown(DEADLINE).await;
     assert_eq!(timeout(DEADLINE, reading).await.unwrap().unwrap(), Some(body));
     assert!(nodes[0].accept().await.is_none());
@@ -192,5 +196,5 @@ async fn a_shutdown_delivers_flushed_frames_and_ends_accept_and_open() {
         OpenError::Stopped
     );
     // The node left gracefully, so it is removed without being suspected.
-    crate::support::sees(&nodes[1], &["r1/core/1"]).await;
+    crate::support::wait_members(&nodes[1], &["r1/core/1"]).await;
 }

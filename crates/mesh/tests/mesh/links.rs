@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::support::{
-    DEADLINE, KillableNode, Rig, any_port, echo, echoes, linked, node, open, until,
+    DEADLINE, KillableNode, Rig, any_port, assert_echo, echo, node, open, until, wait_linked,
 };
 use hearth_mesh::{Identity, IdentityError, MeshCa};
 use tokio::time::timeout;
@@ -20,32 +20,32 @@ async fn a_node_restarted_on_another_port_is_reached_again() {
 
 async fn restarted(same_port: bool) {
     let rig = Rig::new();
-    let stays = rig.start("r1/edge/1", &[]);
-    let mut options = rig.options("r2/core/1", &[&stays]);
-    let mut goes = KillableNode::start(options.clone()).await;
-    goes.echo();
-    linked(&stays, &options.node).await;
-    let channel = echoes(open(&stays, &options.node).await, "before").await;
+    let survivor = rig.start("r1/edge/1", &[]);
+    let mut options = rig.options("r2/core/1", &[&survivor]);
+    let mut victim = KillableNode::start(options.clone()).await;
+    victim.echo();
+    wait_linked(&survivor, &options.node).await;
+    let channel = assert_echo(open(&survivor, &options.node).await, "before").await;
 
-    let addr = goes.mesh().local_addr();
-    goes.kill();
+    let addr = victim.mesh().local_addr();
+    victim.kill();
     options.bind = if same_port { addr } else { any_port() };
     options.incarnation += 1;
-    let again = KillableNode::start(options.clone()).await;
-    again.echo();
-    assert_eq!(again.mesh().local_addr() == addr, same_port);
+    let restarted_node = KillableNode::start(options.clone()).await;
+    restarted_node.echo();
+    assert_eq!(restarted_node.mesh().local_addr() == addr, same_port);
 
     let (_sender, mut receiver) = channel.split();
     assert!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().is_err(),
         "the previous incarnation's channel must break"
     );
-    echoes(open(&stays, &options.node).await, "after").await;
-    echo(&stays);
-    linked(again.mesh(), stays.node()).await;
-    echoes(open(again.mesh(), stays.node()).await, "and back").await;
+    assert_echo(open(&survivor, &options.node).await, "after").await;
+    echo(&survivor);
+    wait_linked(restarted_node.mesh(), survivor.node()).await;
+    assert_echo(open(restarted_node.mesh(), survivor.node()).await, "and back").await;
     let incarnation = options.incarnation;
-    crate::support::membership(&stays, "the new incarnation", |now| {
+    crate::support::wait_membership(&survivor, "the new incarnation", |now| {
         now.nodes.get(&node("r2/core/1")).is_some_and(|state| state.incarnation == incarnation)
     })
     .await;
@@ -71,7 +71,7 @@ async fn simultaneous_dials_leave_one_link_per_pair_and_lose_no_channel() {
         }
     }
     for node in &nodes {
-        crate::support::sees(node, &names).await;
+        crate::support::wait_members(node, &names).await;
     }
     let ports: BTreeMap<_, _> =
         nodes.iter().map(|mesh| (mesh.node().clone(), mesh.local_addr())).collect();
@@ -81,7 +81,7 @@ async fn simultaneous_dials_leave_one_link_per_pair_and_lose_no_channel() {
     .await;
     assert_eq!(ports.len(), names.len());
     for channel in channels {
-        echoes(channel, "unbroken").await;
+        assert_echo(channel, "unbroken").await;
     }
 }
 
@@ -92,11 +92,11 @@ async fn a_link_cut_for_longer_than_its_idle_timeout_recovers_when_the_cut_heals
     echo(&nodes[1]);
     rig.conditions.cut(1, 2);
     until("the link is lost", || nodes[0].links().iter().all(|link| link.rtt.is_none())).await;
-    crate::support::sees(&nodes[0], &["r1/edge/1"]).await;
+    crate::support::wait_members(&nodes[0], &["r1/edge/1"]).await;
     rig.conditions.heal(1, 2);
-    echoes(open(&nodes[0], nodes[1].node()).await, "healed").await;
+    assert_echo(open(&nodes[0], nodes[1].node()).await, "healed").await;
     for node in &nodes {
-        crate::support::sees(node, &["r1/edge/1", "r2/core/1"]).await;
+        crate::support::wait_members(node, &["r1/edge/1", "r2/core/1"]).await;
     }
 }
 
@@ -106,7 +106,7 @@ async fn simulated_delays_are_reflected_in_the_round_trip_time() {
     rig.conditions.set_delay(1, 2, std::time::Duration::from_millis(40));
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
     echo(&nodes[1]);
-    echoes(open(&nodes[0], nodes[1].node()).await, "far away").await;
+    assert_echo(open(&nodes[0], nodes[1].node()).await, "far away").await;
     let rtt = nodes[0].links()[0].rtt.unwrap();
     assert!(rtt.as_millis() >= 80, "{rtt:?}");
 }
@@ -117,8 +117,8 @@ async fn a_mesh_rotates_its_authority_without_a_restart_or_a_lost_channel() {
     let [a, b] = [old.start("r1/core/1", &[]), old.start("r1/core/2", &[])];
     echo(&b);
     a.add_peer(b.node(), b.local_addr());
-    linked(&a, b.node()).await;
-    let channel = echoes(open(&a, b.node()).await, "before").await;
+    wait_linked(&a, b.node()).await;
+    let channel = assert_echo(open(&a, b.node()).await, "before").await;
 
     let both = format!("{}{}", old.ca.cert_pem(), new.cert_pem());
     for authority in [&old.ca, &new] {
@@ -128,13 +128,13 @@ async fn a_mesh_rotates_its_authority_without_a_restart_or_a_lost_channel() {
         }
     }
     let another = new.issue(&node("r1/core/9")).unwrap();
-    assert!(matches!(a.renew(another), Err(IdentityError::Other { .. })));
+    assert!(matches!(a.renew(another), Err(IdentityError::WrongNode { .. })));
 
     let mut options = old.options("r2/core/1", &[&a]);
     options.identity = new.issue(&options.node).unwrap();
-    let stranger_to_the_old = hearth_mesh::Mesh::start(options).unwrap();
-    linked(&a, stranger_to_the_old.node()).await;
-    linked(&stranger_to_the_old, b.node()).await;
-    echoes(open(&stranger_to_the_old, b.node()).await, "a new handshake").await;
-    echoes(channel, "the old link").await;
+    let newcomer = hearth_mesh::Mesh::start(options).unwrap();
+    wait_linked(&a, newcomer.node()).await;
+    wait_linked(&newcomer, b.node()).await;
+    assert_echo(open(&newcomer, b.node()).await, "a new handshake").await;
+    assert_echo(channel, "the old link").await;
 }

@@ -11,7 +11,7 @@ use wire::limits::MESH_FRAME_BYTES;
 use wire::stream::Purpose;
 use wire::{Durability, RegionId, ShardId, ZoneId};
 
-use crate::support::{DEADLINE, Rig, echo, echoes, open};
+use crate::support::{DEADLINE, Rig, assert_echo, echo, open};
 
 fn start() -> Mesh {
     Rig::new().start("r1/core/1", &[])
@@ -19,9 +19,9 @@ fn start() -> Mesh {
 
 /// Opens a loopback channel and returns both ends.
 async fn ends(mesh: &Mesh) -> (Channel, Channel) {
-    let here = open(mesh, mesh.node()).await;
-    let (_, _, there) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
-    (here, there)
+    let opener = open(mesh, mesh.node()).await;
+    let (_, _, acceptor) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
+    (opener, acceptor)
 }
 
 #[tokio::test]
@@ -29,19 +29,23 @@ async fn a_node_exchanges_frames_of_every_size_with_itself_both_ways() {
     let mesh = start();
     let shard =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 3 };
-    let here = mesh.open(mesh.node(), Purpose::Shard(shard)).await.unwrap();
-    assert!(here.peer() == mesh.node() && !here.is_relayed());
-    let (from, purpose, there) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
-    assert_eq!((&from, purpose, there.peer()), (mesh.node(), Purpose::Shard(shard), mesh.node()));
+    let opener = mesh.open(mesh.node(), Purpose::Shard(shard)).await.unwrap();
+    assert!(opener.peer() == mesh.node() && !opener.is_relayed());
+    let (from, purpose, acceptor) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
+    assert_eq!(
+        (&from, purpose, acceptor.peer()),
+        (mesh.node(), Purpose::Shard(shard), mesh.node())
+    );
 
     let frames: Vec<Bytes> = [0, 1, 4096, 4097, 70_000, 3, MESH_FRAME_BYTES, 256]
         .iter()
         .enumerate()
         .map(|(n, len)| Bytes::from(vec![n as u8; *len]))
         .collect();
-    let ((mut sender, mut receiver), (mut back, mut arrived)) = (here.split(), there.split());
-    let over = Bytes::from(vec![0; MESH_FRAME_BYTES + 1]);
-    assert_eq!(sender.feed(over).await, Err(SendError::TooLarge(MESH_FRAME_BYTES + 1)));
+    let ((mut sender, mut receiver), (mut peer_tx, mut peer_rx)) =
+        (opener.split(), acceptor.split());
+    let oversized = Bytes::from(vec![0; MESH_FRAME_BYTES + 1]);
+    assert_eq!(sender.feed(oversized).await, Err(SendError::TooLarge(MESH_FRAME_BYTES + 1)));
     let sent = frames.clone();
     let sending = tokio::spawn(async move {
         for frame in sent {
@@ -50,16 +54,16 @@ async fn a_node_exchanges_frames_of_every_size_with_itself_both_ways() {
         sender.finish().await.unwrap();
     });
     let mut got = Vec::new();
-    while let Some(frame) = timeout(DEADLINE, arrived.recv()).await.unwrap().unwrap() {
+    while let Some(frame) = timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap() {
         got.push(frame);
     }
     sending.await.unwrap();
     assert!(got == frames, "{:?}", got.iter().map(Bytes::len).collect::<Vec<_>>());
     // The reverse direction stays open after the first has finished.
-    back.send(Bytes::from_static(b"done")).await.unwrap();
-    let answer = timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap();
-    assert_eq!(answer.as_deref(), Some(&b"done"[..]));
-    drop(back);
+    peer_tx.send(Bytes::from_static(b"done")).await.unwrap();
+    let reply = timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap();
+    assert_eq!(reply.as_deref(), Some(&b"done"[..]));
+    drop(peer_tx);
     assert_eq!(timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap(), None);
 }
 
@@ -67,20 +71,23 @@ async fn a_node_exchanges_frames_of_every_size_with_itself_both_ways() {
 async fn a_stalled_loopback_receiver_blocks_its_sender() {
     let mesh = start();
     for size in [1000, 1] {
-        let (here, there) = ends(&mesh).await;
-        let (mut sender, _receiver) = here.split();
+        let (opener, acceptor) = ends(&mesh).await;
+        let (mut sender, _receiver) = opener.split();
         let frame = Bytes::from(vec![1; size]);
-        let mut taken = 0;
+        let mut sent_bytes = 0;
         while timeout(Duration::from_millis(200), sender.send(frame.clone())).await.is_ok() {
-            taken += frame.len();
+            sent_bytes += frame.len();
             let bound = STREAM_WINDOW_BYTES as usize + FEED_BYTES_MAX;
-            assert!(taken <= bound, "{taken} bytes were accepted, but the limit is {bound}");
+            assert!(
+                sent_bytes <= bound,
+                "{sent_bytes} bytes were accepted, but the limit is {bound}"
+            );
         }
         // Sending resumes as soon as the receiver reads.
-        let (_back, mut arrived) = there.split();
+        let (_peer_tx, mut peer_rx) = acceptor.split();
         let reading = tokio::spawn(async move {
             let mut got = 0;
-            while let Some(frame) = arrived.recv().await.unwrap() {
+            while let Some(frame) = peer_rx.recv().await.unwrap() {
                 assert!(frame.len() == size && frame.iter().all(|byte| *byte == 1));
                 got += frame.len();
             }
@@ -88,34 +95,38 @@ async fn a_stalled_loopback_receiver_blocks_its_sender() {
         });
         timeout(DEADLINE, sender.finish()).await.unwrap().unwrap();
         let got = timeout(DEADLINE, reading).await.unwrap().unwrap();
-        assert_eq!(got, taken + size, "the frame whose send was cancelled arrives exactly once");
+        assert_eq!(
+            got,
+            sent_bytes + size,
+            "the frame whose send was cancelled arrives exactly once"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_reset_loopback_returns_an_error_and_a_dropped_one_ends_cleanly() {
     let mesh = start();
-    let (here, there) = ends(&mesh).await;
-    let (mut sender, _receiver) = here.split();
+    let (opener, acceptor) = ends(&mesh).await;
+    let (mut sender, _receiver) = opener.split();
     sender.send(Bytes::from_static(b"last words")).await.unwrap();
     drop(sender);
-    let (_back, mut arrived) = there.split();
-    let last = timeout(DEADLINE, arrived.recv()).await.unwrap().unwrap();
+    let (_peer_tx, mut peer_rx) = acceptor.split();
+    let last = timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap();
     assert_eq!(last.as_deref(), Some(&b"last words"[..]));
-    assert_eq!(timeout(DEADLINE, arrived.recv()).await.unwrap().unwrap(), None);
+    assert_eq!(timeout(DEADLINE, peer_rx.recv()).await.unwrap().unwrap(), None);
 
-    let (here, there) = ends(&mesh).await;
-    let ((sender, receiver), (mut back, mut arrived)) = (here.split(), there.split());
+    let (opener, acceptor) = ends(&mesh).await;
+    let ((sender, receiver), (mut peer_tx, mut peer_rx)) = (opener.split(), acceptor.split());
     sender.reset();
-    let torn = timeout(DEADLINE, arrived.recv()).await.unwrap();
-    assert!(matches!(torn, Err(RecvError::Broken(_))), "{torn:?}");
+    let result = timeout(DEADLINE, peer_rx.recv()).await.unwrap();
+    assert!(matches!(result, Err(RecvError::Broken(_))), "{result:?}");
     // Dropping the receiver fails the sender, even while the sender is blocked.
-    let full = async { while back.send(Bytes::from(vec![7; 60_000])).await.is_ok() {} };
-    let gone = async {
+    let full = async { while peer_tx.send(Bytes::from(vec![7; 60_000])).await.is_ok() {} };
+    let close = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
         drop(receiver);
     };
-    timeout(DEADLINE, async { tokio::join!(full, gone) }).await.unwrap();
+    timeout(DEADLINE, async { tokio::join!(full, close) }).await.unwrap();
 }
 
 #[tokio::test]
@@ -126,37 +137,40 @@ async fn loopbacks_beyond_the_accept_queue_are_rejected_as_busy() {
         opened.push(open(&mesh, mesh.node()).await);
     }
     let refused = timeout(DEADLINE, opened.pop().unwrap().recv()).await.unwrap();
-    assert!(matches!(&refused, Err(RecvError::Broken(why)) if why.contains("busy")), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(RecvError::Broken(reason)) if reason.contains("busy")),
+        "{refused:?}"
+    );
     echo(&mesh);
-    echoes(opened.swap_remove(0), "still waiting").await;
-    echoes(open(&mesh, mesh.node()).await, "room again").await;
+    assert_echo(opened.swap_remove(0), "still waiting").await;
+    assert_echo(open(&mesh, mesh.node()).await, "room again").await;
 }
 
 #[tokio::test]
 async fn a_shutdown_waits_for_loopbacks_and_breaks_those_still_open() {
     let mesh = start();
-    let (here, there) = ends(&mesh).await;
+    let (opener, acceptor) = ends(&mesh).await;
     let stopping = tokio::spawn({
         let mesh = mesh.clone();
         async move { mesh.shutdown(DEADLINE).await }
     });
-    echoes_through(here, there).await;
+    echoes_through(opener, acceptor).await;
     timeout(DEADLINE, stopping).await.unwrap().unwrap();
     let refused = mesh.open(mesh.node(), Purpose::Control).await.unwrap_err();
     assert_eq!(refused, OpenError::Stopped);
 
     let mesh = start();
-    let (mut here, mut there) = ends(&mesh).await;
+    let (mut opener, mut acceptor) = ends(&mesh).await;
     mesh.shutdown(Duration::from_millis(100)).await;
-    assert!(matches!(here.recv().await, Err(RecvError::Broken(_))));
-    let sent = there.send(Bytes::from_static(b"anyone?")).await;
+    assert!(matches!(opener.recv().await, Err(RecvError::Broken(_))));
+    let sent = acceptor.send(Bytes::from_static(b"anyone?")).await;
     assert!(matches!(sent, Err(SendError::Broken(_))), "{sent:?}");
 }
 
 /// Sends one frame in each direction, then drops both ends.
-async fn echoes_through(mut here: Channel, mut there: Channel) {
-    here.send(Bytes::from_static(b"ping")).await.unwrap();
-    assert_eq!(there.recv().await.unwrap().as_deref(), Some(&b"ping"[..]));
-    there.send(Bytes::from_static(b"pong")).await.unwrap();
-    assert_eq!(here.recv().await.unwrap().as_deref(), Some(&b"pong"[..]));
+async fn echoes_through(mut opener: Channel, mut acceptor: Channel) {
+    opener.send(Bytes::from_static(b"ping")).await.unwrap();
+    assert_eq!(acceptor.recv().await.unwrap().as_deref(), Some(&b"ping"[..]));
+    acceptor.send(Bytes::from_static(b"pong")).await.unwrap();
+    assert_eq!(opener.recv().await.unwrap().as_deref(), Some(&b"pong"[..]));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::support::{KillableNode, Rig, membership, node, sees};
+use crate::support::{KillableNode, Rig, node, wait_members, wait_membership};
 
 #[tokio::test(start_paused = true)]
 async fn nodes_in_three_regions_discover_each_other_from_one_seed() {
@@ -26,21 +26,24 @@ async fn a_killed_node_is_declared_down_everywhere_and_rejoins_after_a_restart()
     let mut options = rig.options(all[3], &[&nodes[0]]);
     let mut doomed = KillableNode::start(options.clone()).await;
     for mesh in &nodes {
-        sees(mesh, &all).await;
+        wait_members(mesh, &all).await;
     }
     let killed = Instant::now();
     doomed.kill();
     for mesh in &nodes {
-        sees(mesh, &all[..3]).await;
+        wait_members(mesh, &all[..3]).await;
         println!("{} detected the failure after {:?}", mesh.node(), killed.elapsed());
     }
     options.incarnation += 1;
-    let again = KillableNode::start(options.clone()).await;
-    for mesh in nodes.iter().chain([again.mesh()]) {
-        sees(mesh, &all).await;
+    let restarted = KillableNode::start(options.clone()).await;
+    for mesh in nodes.iter().chain([restarted.mesh()]) {
+        wait_members(mesh, &all).await;
     }
     let known = nodes[2].membership().borrow().nodes[&node(all[3])].clone();
-    assert_eq!((known.incarnation, known.addr), (options.incarnation, again.mesh().local_addr()));
+    assert_eq!(
+        (known.incarnation, known.addr),
+        (options.incarnation, restarted.mesh().local_addr())
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,12 +53,12 @@ async fn a_killed_node_is_declared_down_within_its_region() {
     let nodes = rig.start_all(&all[..2]).await;
     let mut doomed = KillableNode::start(rig.options(all[2], &[&nodes[0]])).await;
     for mesh in &nodes {
-        sees(mesh, &all).await;
+        wait_members(mesh, &all).await;
     }
     let killed = Instant::now();
     doomed.kill();
     for mesh in &nodes {
-        sees(mesh, &all[..2]).await;
+        wait_members(mesh, &all[..2]).await;
         println!("{} detected the failure after {:?}", mesh.node(), killed.elapsed());
     }
 }
@@ -66,7 +69,7 @@ async fn draining_propagates_and_can_be_cancelled_while_the_node_stays_a_member(
     let all = ["r1/core/1", "r1/core/2", "r2/core/1"];
     let nodes = rig.start_all(&all).await;
     let drained = nodes[1].node().clone();
-    let never_away: Vec<_> = [&nodes[0], &nodes[2]]
+    let watchers: Vec<_> = [&nodes[0], &nodes[2]]
         .into_iter()
         .map(|mesh| {
             let (mut watch, drained) = (mesh.membership(), drained.clone());
@@ -83,14 +86,14 @@ async fn draining_propagates_and_can_be_cancelled_while_the_node_stays_a_member(
     for draining in [true, false, true] {
         nodes[1].set_draining(draining);
         for mesh in &nodes {
-            membership(mesh, "the flag", |now| {
+            wait_membership(mesh, "the flag", |now| {
                 now.nodes.get(&drained).is_some_and(|state| state.draining == draining)
             })
             .await;
         }
         assert_eq!(nodes[0].membership().borrow().is_serving(&drained), !draining);
     }
-    never_away.iter().for_each(|watcher| assert!(!watcher.is_finished()));
+    watchers.iter().for_each(|watcher| assert!(!watcher.is_finished()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -100,13 +103,13 @@ async fn a_node_that_shuts_down_is_removed_without_suspicion_and_can_rejoin() {
     let nodes = rig.start_all(&all).await;
     nodes[2].shutdown(crate::support::DEADLINE).await;
     for mesh in &nodes[..2] {
-        sees(mesh, &all[..2]).await;
+        wait_members(mesh, &all[..2]).await;
     }
     let mut options = rig.options(all[2], &[&nodes[0]]);
     options.incarnation += 1_000_000;
-    let again = hearth_mesh::Mesh::start(options).unwrap();
-    for mesh in nodes[..2].iter().chain([&again]) {
-        sees(mesh, &all).await;
+    let restarted = hearth_mesh::Mesh::start(options).unwrap();
+    for mesh in nodes[..2].iter().chain([&restarted]) {
+        wait_members(mesh, &all).await;
     }
 }
 
@@ -130,12 +133,12 @@ async fn all_nodes_of_a_failed_region_are_declared_down() {
         doomed.push(KillableNode::start(rig.options(name, &[&nodes[0]])).await);
     }
     for mesh in nodes.iter().chain(doomed.iter().map(KillableNode::mesh)) {
-        sees(mesh, &all).await;
+        wait_members(mesh, &all).await;
     }
     let killed = Instant::now();
     doomed.iter_mut().for_each(KillableNode::kill);
     for mesh in &nodes {
-        sees(mesh, &all[..6]).await;
+        wait_members(mesh, &all[..6]).await;
         println!("{} detected the region's failure after {:?}", mesh.node(), killed.elapsed());
     }
 }

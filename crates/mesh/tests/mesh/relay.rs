@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::{DEADLINE, Rig, echo, echoes, linked, node, open, sees, until};
+use crate::support::{
+    DEADLINE, Rig, assert_echo, echo, node, open, until, wait_linked, wait_members,
+};
 use bytes::Bytes;
 use tokio::time::timeout;
 
@@ -28,14 +30,14 @@ async fn channels_are_relayed_during_a_cut_and_direct_after_it_heals() {
     let nodes = rig.start_all(&ALL).await;
     echo(&nodes[2]);
     let target = nodes[2].node().clone();
-    let direct = echoes(open(&nodes[0], &target).await, "direct").await;
+    let direct = assert_echo(open(&nodes[0], &target).await, "direct").await;
     assert!(!direct.is_relayed());
 
     rig.conditions.cut(1, 3);
     relayed_via(&rig, &nodes).await;
     let channel = open(&nodes[0], &target).await;
     assert_eq!((channel.peer(), channel.relay()), (&target, Some(nodes[1].node())));
-    let relayed = echoes(channel, "through the third").await;
+    let relayed = assert_echo(channel, "through the third").await;
     // A relayed channel also carries many large frames and ends cleanly.
     let (mut sender, mut receiver) = relayed.split();
     let body = Bytes::from(vec![5; 200_000]);
@@ -45,8 +47,8 @@ async fn channels_are_relayed_during_a_cut_and_direct_after_it_heals() {
     }
 
     rig.conditions.heal(1, 3);
-    linked(&nodes[0], &target).await;
-    let channel = echoes(open(&nodes[0], &target).await, "healed").await;
+    wait_linked(&nodes[0], &target).await;
+    let channel = assert_echo(open(&nodes[0], &target).await, "healed").await;
     assert!(!channel.is_relayed());
     sender.send(body.clone()).await.unwrap();
     assert_eq!(
@@ -86,7 +88,7 @@ async fn a_node_behind_a_cut_link_is_not_declared_dead_while_a_third_region_reac
     tokio::time::sleep(Duration::from_secs(12)).await;
     watchers.iter().for_each(|watcher| assert!(!watcher.is_finished()));
     for mesh in &nodes {
-        sees(mesh, &ALL).await;
+        wait_members(mesh, &ALL).await;
     }
 }
 
@@ -100,7 +102,7 @@ async fn a_relay_is_used_if_it_is_much_faster_than_a_healthy_direct_link() {
     echo(&nodes[2]);
     until("the detour is known", || nodes[0].links().iter().any(|link| link.relayed_via.is_some()))
         .await;
-    let channel = echoes(open(&nodes[0], nodes[2].node()).await, "around").await;
+    let channel = assert_echo(open(&nodes[0], nodes[2].node()).await, "around").await;
     assert_eq!(channel.relay(), Some(nodes[1].node()));
     // The direct link is used again once it is faster.
     rig.conditions.set_delay(1, 3, Duration::from_millis(1));
@@ -125,7 +127,7 @@ async fn the_faster_of_two_relays_is_used_and_the_other_is_the_fallback() {
         nodes[0].links().iter().any(|link| link.relayed_via.as_ref() == Some(&other))
     })
     .await;
-    let channel = echoes(open(&nodes[0], nodes[2].node()).await, "the long way").await;
+    let channel = assert_echo(open(&nodes[0], nodes[2].node()).await, "the long way").await;
     assert_eq!(channel.relay(), Some(&other));
 }
 
@@ -139,7 +141,7 @@ async fn a_route_has_at_most_one_relay() {
         rig.conditions.cut(a, b);
     }
     relayed_via(&rig, &nodes).await;
-    echoes(open(&nodes[0], nodes[2].node()).await, "one hop").await;
+    assert_echo(open(&nodes[0], nodes[2].node()).await, "one hop").await;
     until("no route to node 4", || {
         nodes[0].links().iter().any(|link| {
             link.peer == *nodes[3].node() && link.rtt.is_none() && link.relayed_via.is_none()

@@ -1,6 +1,7 @@
 //! Test nodes that share one certificate authority and one table of network conditions.
 //!
-//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback sockets.
+//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback
+//! sockets.
 
 #![allow(dead_code, unreachable_pub)]
 
@@ -60,9 +61,9 @@ impl Rig {
             nodes.push(self.start(name, &first));
         }
         for node in &nodes {
-            sees(node, names).await;
+            wait_members(node, names).await;
             for other in nodes.iter().filter(|other| other.node() != node.node()) {
-                linked(node, other.node()).await;
+                wait_linked(node, other.node()).await;
             }
         }
         nodes
@@ -77,34 +78,38 @@ pub fn any_port() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-/// Waits until `is` returns `true`.
-pub async fn until(what: &str, mut is: impl FnMut() -> bool) {
+/// Waits until `condition` returns `true`.
+pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let waiting = async {
-        while !is() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     assert!(tokio::time::timeout(DEADLINE, waiting).await.is_ok(), "timed out waiting for: {what}");
 }
 
-/// Waits until the node's membership satisfies `is`.
-pub async fn membership(of: &Mesh, what: &str, mut is: impl FnMut(&Membership) -> bool) {
-    let mut watch = of.membership();
-    let waiting = watch.wait_for(|membership| is(membership));
+/// Waits until the node's membership satisfies `condition`.
+pub async fn wait_membership(
+    mesh: &Mesh,
+    what: &str,
+    mut condition: impl FnMut(&Membership) -> bool,
+) {
+    let mut watch = mesh.membership();
+    let waiting = watch.wait_for(|membership| condition(membership));
     let done = tokio::time::timeout(DEADLINE, waiting).await.map(|seen| seen.is_ok());
     assert!(
         done.unwrap_or(false),
         "timed out waiting until {} sees {what}; {:?}",
-        of.node(),
-        of.membership().borrow()
+        mesh.node(),
+        mesh.membership().borrow()
     );
 }
 
 /// Waits until the node's membership consists of exactly these nodes.
-pub async fn sees(of: &Mesh, names: &[&str]) {
+pub async fn wait_members(mesh: &Mesh, names: &[&str]) {
     let mut names: Vec<String> = names.iter().map(ToString::to_string).collect();
     names.sort();
-    membership(of, &names.join(" "), |now| {
+    wait_membership(mesh, &names.join(" "), |now| {
         let mut live: Vec<String> = now.nodes.keys().map(ToString::to_string).collect();
         live.sort();
         live == names
@@ -112,7 +117,7 @@ pub async fn sees(of: &Mesh, names: &[&str]) {
     .await;
 }
 
-pub async fn linked(from: &Mesh, to: &NodeId) {
+pub async fn wait_linked(from: &Mesh, to: &NodeId) {
     until(&format!("link {} to {to}", from.node()), || {
         from.links().iter().any(|link| link.peer == *to && link.up)
     })
@@ -137,12 +142,12 @@ pub fn echo(mesh: &Mesh) {
 }
 
 /// Sends one frame and expects it back.
-pub async fn echoes(mut channel: Channel, text: &'static str) -> Channel {
-    let asked = async {
+pub async fn assert_echo(mut channel: Channel, text: &'static str) -> Channel {
+    let round_trip = async {
         channel.send(Bytes::from_static(text.as_bytes())).await.unwrap();
         assert_eq!(channel.recv().await.unwrap().as_deref(), Some(text.as_bytes()));
     };
-    tokio::time::timeout(DEADLINE, asked).await.expect("the echo arrives before the deadline");
+    tokio::time::timeout(DEADLINE, round_trip).await.expect("the echo arrives before the deadline");
     channel
 }
 
@@ -173,7 +178,7 @@ impl KillableNode {
             .build()
             .unwrap();
         let mesh = {
-            let _inside = runtime.enter();
+            let _guard = runtime.enter();
             let mut started = None;
             until("a free port", || {
                 started = Mesh::start(options.clone()).ok();
@@ -190,7 +195,7 @@ impl KillableNode {
     }
 
     pub fn echo(&self) {
-        let _inside = self.runtime.as_ref().unwrap().enter();
+        let _guard = self.runtime.as_ref().unwrap().enter();
         echo(self.mesh());
     }
 

@@ -15,7 +15,7 @@ pub(super) const NO_DEVICE: &str = "";
 /// Builds the keys of one zone in one region.
 pub(super) struct Keys {
     /// The region and zone part of every key.
-    place: String,
+    scope: String,
 }
 
 /// Percent-encodes a name, so that it contains no characters that are special in a key.
@@ -33,39 +33,39 @@ fn escaped(name: &str) -> String {
 
 impl Keys {
     pub(super) fn new(region: RegionId, zone: ZoneId) -> Self {
-        Self { place: format!("r{}/z{}", region.0, zone.0) }
+        Self { scope: format!("r{}/z{}", region.0, zone.0) }
     }
 
-    fn of_user(&self, user: &UserKey, what: &str) -> String {
+    fn user_key(&self, user: &UserKey, suffix: &str) -> String {
         let (tenant, user) = (escaped(user.tenant.as_str()), escaped(user.user.as_str()));
-        format!("hearth:{{{}/{tenant}/{user}}}:{what}", self.place)
+        format!("hearth:{{{}/{tenant}/{user}}}:{suffix}", self.scope)
     }
 
     pub(super) fn sessions(&self, user: &UserKey) -> String {
-        self.of_user(user, "sessions")
+        self.user_key(user, "sessions")
     }
 
     pub(super) fn seen(&self, user: &UserKey) -> String {
-        self.of_user(user, "seen")
+        self.user_key(user, "seen")
     }
 
     pub(super) fn bucket(&self, Charge { tenant, user, kind, .. }: &Charge) -> String {
         let tenant = escaped(tenant.as_str());
         let user = user.as_ref().map(|user| escaped(user.as_str())).unwrap_or_default();
-        format!("hearth:{{{}/{tenant}/{user}}}:bucket:{kind}", self.place)
+        format!("hearth:{{{}/{tenant}/{user}}}:bucket:{kind}", self.scope)
     }
 
     pub(super) fn pages(&self, key: &PageKey) -> String {
         let tenant = escaped(key.tenant.as_str());
-        format!("hearth:{{{}/{tenant}/{}}}:pages", self.place, key.conversation)
+        format!("hearth:{{{}/{tenant}/{}}}:pages", self.scope, key.conversation)
     }
 
     pub(super) fn runs(&self) -> String {
-        format!("hearth:{{{}}}:runs", self.place)
+        format!("hearth:{{{}}}:runs", self.scope)
     }
 
     pub(super) fn end_requests(&self, run: &EdgeRun) -> String {
-        format!("hearth:{{{}}}:orders:{run}", self.place)
+        format!("hearth:{{{}}}:orders:{run}", self.scope)
     }
 }
 
@@ -74,14 +74,14 @@ pub(super) fn device(device: Option<&DeviceId>) -> &str {
 }
 
 /// Encodes a session with one field per line. Names never contain control characters.
-pub(super) fn write(session: &SessionEntry) -> String {
-    let SessionEntry { user: _, device: named, device_type, run, number, since_ms } = session;
-    format!("{run}\n{device_type}\n{number}\n{since_ms}\n{}", device(named.as_ref()))
+pub(super) fn encode(session: &SessionEntry) -> String {
+    let SessionEntry { user: _, device: device_id, device_type, run, number, since_ms } = session;
+    format!("{run}\n{device_type}\n{number}\n{since_ms}\n{}", device(device_id.as_ref()))
 }
 
 /// Decodes a session. Returns `None` if another version wrote it in a different format.
-pub(super) fn read(user: &UserKey, written: &str) -> Option<SessionEntry> {
-    let mut fields = written.split('\n');
+pub(super) fn decode(user: &UserKey, encoded: &str) -> Option<SessionEntry> {
+    let mut fields = encoded.split('\n');
     let mut next = || fields.next();
     let (run, device_type) = (EdgeRun::parse(next()?)?, next()?.to_owned());
     let (number, since_ms) = (next()?.parse().ok()?, next()?.parse().ok()?);
@@ -115,8 +115,8 @@ mod tests {
             let run = EdgeRun { edge: "r1/edge/2".parse().unwrap(), number: 0xbeef };
             let (user, device_type) = (user("t", "u"), "my phone".to_owned());
             let session = SessionEntry { user, device, device_type, run, number: 7, since_ms: 9 };
-            assert_eq!(read(&session.user, &write(&session)), Some(session.clone()));
-            assert_eq!(read(&session.user, "another\nversion"), None);
+            assert_eq!(decode(&session.user, &encode(&session)), Some(session.clone()));
+            assert_eq!(decode(&session.user, "another\nversion"), None);
         }
     }
 }

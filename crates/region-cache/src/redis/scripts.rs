@@ -6,25 +6,25 @@ use std::sync::LazyLock;
 use ::redis::Script;
 
 pub(super) struct Scripts {
-    pub(super) beat: Script,
+    pub(super) heartbeat: Script,
     pub(super) end_session: Script,
     pub(super) register: Script,
     pub(super) unregister: Script,
     pub(super) sessions: Script,
     pub(super) charge: Script,
-    pub(super) keep_page: Script,
+    pub(super) put_page: Script,
 }
 
 pub(super) static SCRIPTS: LazyLock<Scripts> = LazyLock::new(|| {
     let with = |parts: &[&str]| Script::new(&parts.concat());
     Scripts {
-        beat: with(&[NOW_MS, BEAT]),
+        heartbeat: with(&[NOW_MS, HEARTBEAT]),
         end_session: with(&[END_SESSION]),
         register: with(&[NOW_MS, NOTE_SEEN, REGISTER]),
         unregister: with(&[NOW_MS, NOTE_SEEN, UNREGISTER]),
         sessions: with(&[NOW_MS, SESSIONS]),
         charge: with(&[CHARGE]),
-        keep_page: with(&[KEEP_PAGE]),
+        put_page: with(&[PUT_PAGE]),
     }
 });
 
@@ -42,7 +42,7 @@ end
 ";
 
 /// Keys: the live runs, this run's end requests. Arguments: the run, its TTL.
-const BEAT: &str = "
+const HEARTBEAT: &str = "
 redis.call('ZADD', KEYS[1], now + ARGV[2], ARGV[1])
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
@@ -101,7 +101,7 @@ return math.max(paid - room, 0)
 ";
 
 /// Key: the pages of a conversation. Arguments: page name, page, maximum number of pages, TTL.
-const KEEP_PAGE: &str = "
+const PUT_PAGE: &str = "
 if redis.call('HLEN', KEYS[1]) >= tonumber(ARGV[3]) and redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then
   redis.call('DEL', KEYS[1])
 end

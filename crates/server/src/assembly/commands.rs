@@ -122,12 +122,12 @@ fn failover_status(
         }
         Err(error) => return Err(error.into()),
     };
-    let shards = shards.into_iter().map(|outlook| FailoverShard {
-        shard: outlook.shard.to_string(),
-        owner: outlook.owner.map(|owner| owner.to_string()),
-        missing_frames_min: outlook.frames_missing_min,
-        window_ms: outlook.window_ms,
-        since_ms: outlook.since_ms,
+    let shards = shards.into_iter().map(|estimate| FailoverShard {
+        shard: estimate.shard.to_string(),
+        owner: estimate.owner.map(|owner| owner.to_string()),
+        missing_frames_min: estimate.frames_missing_min,
+        window_ms: estimate.window_ms,
+        since_ms: estimate.since_ms,
     });
     let zones = world.zones.iter().filter(|zone| zones.contains(&zone.id));
     Ok(FailoverStatus {

@@ -26,17 +26,17 @@ pub(super) struct LocalLog {
 impl LocalLog {
     /// Fails if the mesh rejects this export.
     pub(super) async fn check(&self) -> anyhow::Result<()> {
-        self.ask(None).await.map(drop)
+        self.request(None).await.map(drop)
     }
 
-    async fn ask(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
+    async fn request(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
         // Read the discovery file each time, because a restarted mesh has a new token.
         let mesh = LocalMesh::find(&self.dir)?;
-        let asked = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
+        let params = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
         let request = Request::post(format!("{}/v1/export", mesh.control))
             .header(header::AUTHORIZATION, format!("Bearer {}", mesh.control_token))
             .header(header::CONTENT_TYPE, "application/json")
-            .body(serde_json::to_vec(&asked)?.into())?;
+            .body(serde_json::to_vec(&params)?.into())?;
         let response = Plain::new(Arc::new(net::OsNet)).send(request).await;
         let (head, body) = response.map_err(anyhow::Error::msg)?.into_parts();
         if head.status.is_success() {
@@ -52,12 +52,12 @@ impl LocalLog {
 #[async_trait]
 impl Source for LocalLog {
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
-        let body = self.ask(Some(from.clone())).await;
+        let body = self.request(Some(from.clone())).await;
         let body = body.map_err(|error| SourceError(format!("{error:#}")))?;
         let chunks = stream::unfold((body, Vec::new()), |(mut body, mut buffer)| async move {
             buffer.extend_from_slice(&body.frame().await?.ok()?.into_data().ok()?);
-            let whole = buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-            let rest = buffer.split_off(whole);
+            let complete = buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            let rest = buffer.split_off(complete);
             let batches = serde_json::Deserializer::from_slice(&buffer).into_iter();
             let batches = batches.collect::<Result<Vec<Batch>, _>>().ok()?;
             Some((stream::iter(batches), (body, rest)))

@@ -43,21 +43,21 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
         "region", "edge", "admin", "zones"
     ))?;
     for region in &mesh.regions {
-        let about = &region.about;
+        let info = &region.info;
         let counts = world.region(region.id).map_or((0, 0), |region| (region.cores, region.edges));
         out::line(format_args!(
             "  {:<12} {:<28} {:<28} {:<16} {}, {}",
-            about.name,
-            about.edge,
-            about.admin,
-            about.zones.join(" "),
+            info.name,
+            info.edge,
+            info.admin,
+            info.zones.join(" "),
             counts.0,
             counts.1
         ))?;
     }
     out::line("")?;
     for tenant in &local.tenants {
-        let promise = match tenant.durability {
+        let guarantee = match tenant.durability {
             wire::Durability::MultiRegion => {
                 "an acknowledged message survives the loss of any region"
             }
@@ -65,7 +65,7 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
         };
         let zone = &tenant.zone;
         out::line(format_args!(
-            "  tenant {:<10} zone {zone:<8} {:<13} {promise}",
+            "  tenant {:<10} zone {zone:<8} {:<13} {guarantee}",
             tenant.name,
             tenant.durability.to_string()
         ))?;

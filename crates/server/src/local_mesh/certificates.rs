@@ -33,7 +33,7 @@ pub(super) struct Certificates {
 ///
 /// # Errors
 /// Fails if the directory contains an invalid CA or is not writable.
-pub(super) fn gather(dir: &Path) -> anyhow::Result<Certificates> {
+pub(super) fn load_or_create(dir: &Path) -> anyhow::Result<Certificates> {
     let [ca, key] = [CERT_FILE, KEY_FILE].map(|file| dir.join(file));
     // The key is written last, so the CA is complete only if the key exists.
     if !key.exists() {
@@ -45,7 +45,7 @@ pub(super) fn gather(dir: &Path) -> anyhow::Result<Certificates> {
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
     };
     let (cert_pem, key_pem) = (read(&ca)?, read(&key)?);
-    authority::refuse_exposed(&key)?;
+    authority::ensure_private(&key)?;
     let invalid_ca = || format!("invalid CA in {} and {}", ca.display(), key.display());
     let issuer = KeyPair::from_pem(&key_pem)
         .and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key))
@@ -95,15 +95,15 @@ mod tests {
     #[test]
     fn the_ca_persists_and_is_recreated_after_an_interrupted_first_start() {
         let dir = tempfile::tempdir().unwrap();
-        let first = gather(dir.path()).unwrap().ca;
+        let first = load_or_create(dir.path()).unwrap().ca;
         let pem = || fs::read_to_string(&first).unwrap();
         let original = pem();
-        gather(dir.path()).unwrap();
+        load_or_create(dir.path()).unwrap();
         assert_eq!(pem(), original);
         fs::remove_file(dir.path().join(KEY_FILE)).unwrap();
-        gather(dir.path()).unwrap();
+        load_or_create(dir.path()).unwrap();
         assert_ne!(pem(), original);
         fs::write(dir.path().join(KEY_FILE), "no key").unwrap();
-        assert!(gather(dir.path()).is_err());
+        assert!(load_or_create(dir.path()).is_err());
     }
 }

@@ -31,7 +31,7 @@ impl LocalWorld {
         })
     }
 
-    fn region_at(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
+    fn region_by_id(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
         self.region(&self.resources.world.region_name(id))
     }
 
@@ -49,13 +49,13 @@ impl LocalWorld {
     async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
         let world = &self.resources.world;
         match command {
-            AdminCommand::Kill(Target::Region(id)) => self.region_at(*id)?.kill().await?,
+            AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill().await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
-            AdminCommand::Restore(Target::Region(id)) => self.region_at(*id)?.restore().await?,
+            AdminCommand::Restore(Target::Region(id)) => self.region_by_id(*id)?.restore().await?,
             AdminCommand::Restore(Target::Node(id)) => self.region_of(id)?.restore_node(id).await?,
-            AdminCommand::Drain(Target::Region(id)) => self.region_at(*id)?.drain().await?,
+            AdminCommand::Drain(Target::Region(id)) => self.region_by_id(*id)?.drain().await?,
             AdminCommand::Undrain(Target::Region(id)) => {
-                let region = self.region_at(*id)?;
+                let region = self.region_by_id(*id)?;
                 let state = region.status().state;
                 ensure!(state == RegionState::Drained, "the region is {state}, not drained");
                 region.restore().await?;
@@ -97,7 +97,7 @@ impl Deployment for LocalWorld {
         self.resources.conditions.link(a.0, b.0).cut
     }
 
-    fn can(&self) -> &'static [&'static str] {
+    fn supported_commands(&self) -> &'static [&'static str] {
         &["drain", "undrain", "failover", "failback", "move", "kill", "restore", "cut", "heal"]
     }
 

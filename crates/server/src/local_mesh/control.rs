@@ -36,7 +36,9 @@ pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
         .route("/v1/export", post(export))
         .with_state(mesh)
         .nest("/v1", commands.router())
-        .layer(middleware::from_fn(move |request, next| admit(Arc::clone(&token), request, next)))
+        .layer(middleware::from_fn(move |request, next| {
+            authorize(Arc::clone(&token), request, next)
+        }))
 }
 
 /// Runs each command in its own task, so that a client that disconnects cannot interrupt it.
@@ -51,9 +53,10 @@ impl CommandHandler for Detached {
     }
 }
 
-async fn admit(token: Arc<str>, request: Request, next: Next) -> Response {
-    let shown = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    if shown == Some(&*token) {
+async fn authorize(token: Arc<str>, request: Request, next: Next) -> Response {
+    let presented =
+        request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    if presented == Some(&*token) {
         next.run(request).await
     } else {
         Problem(

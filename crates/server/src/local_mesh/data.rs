@@ -44,7 +44,7 @@ impl Data {
     /// # Errors
     /// Fails if another mesh is using the directory, or it is not writable.
     pub(super) fn open(dir: &Path) -> anyhow::Result<Self> {
-        private_folder(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        create_private_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join("hearth.lock");
         let lock = File::options().create(true).truncate(false).write(true).open(&path);
         let lock = lock.with_context(|| format!("cannot write {}", path.display()))?;
@@ -79,33 +79,33 @@ impl Data {
     /// # Errors
     /// Fails if the file is not a valid world, or is incompatible with the saved one.
     pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<World> {
-        let kept_path = self.dir.join("world.toml");
-        let kept = match fs::read_to_string(&kept_path) {
+        let saved_path = self.dir.join("world.toml");
+        let saved = match fs::read_to_string(&saved_path) {
             Ok(text) => Some(text),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}", kept_path.display()));
+                return Err(error).with_context(|| format!("cannot read {}", saved_path.display()));
             }
         };
-        let text = match (given, &kept) {
+        let text = match (given, &saved) {
             (Some(path), _) => world_text(path)?,
-            (None, Some(kept)) => kept.clone(),
+            (None, Some(saved)) => saved.clone(),
             (None, None) => topology::world::SHIPPED[0].1.to_owned(),
         };
         let name = given
-            .map_or_else(|| kept_path.display().to_string(), |path| path.display().to_string());
+            .map_or_else(|| saved_path.display().to_string(), |path| path.display().to_string());
         let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{name}: {errors}"))?;
-        if let Some(kept) = kept.as_deref().and_then(|text| World::parse(text).ok()) {
-            check_same_ids(&kept, &world).map_err(|why| {
+        if let Some(saved) = saved.as_deref().and_then(|text| World::parse(text).ok()) {
+            check_same_ids(&saved, &world).map_err(|reason| {
                 anyhow::anyhow!(
-                    "{name} is incompatible with the existing data in {}: {why}",
+                    "{name} is incompatible with the existing data in {}: {reason}",
                     self.dir.display()
                 )
             })?;
         }
-        if kept.as_deref() != Some(text.as_str()) {
-            auth::private::replace(&kept_path, text.as_bytes())
-                .with_context(|| format!("cannot write {}", kept_path.display()))?;
+        if saved.as_deref() != Some(text.as_str()) {
+            auth::private::replace(&saved_path, text.as_bytes())
+                .with_context(|| format!("cannot write {}", saved_path.display()))?;
         }
         Ok(world)
     }
@@ -143,24 +143,25 @@ impl Data {
 
 /// Creates a directory that only its owner can access. An existing empty directory is restricted
 /// too, on the assumption that it was created for the mesh.
-fn private_folder(dir: &Path) -> std::io::Result<()> {
+fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let is_empty = fs::read_dir(dir)?.next().is_none();
     if is_empty { fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) } else { Ok(()) }
 }
 
-/// Checks that `new` preserves the IDs in `kept`. Stored data refers to regions and zones by ID, so
-/// reassigning an ID would relocate user data.
-fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
-    for old in &kept.regions {
+/// Checks that `new` preserves the IDs in `saved`. Stored data refers to regions and zones by ID,
+/// so reassigning an ID would relocate user data.
+fn check_same_ids(saved: &World, new: &World) -> Result<(), String> {
+    for old in &saved.regions {
         match new.region(old.id) {
-            Some(now) if now.name == old.name => {}
+            Some(current) if current.name == old.name => {}
             _ => return Err(format!("region {} must keep its ID {}", old.name, old.id.0)),
         }
     }
-    for old in &kept.zones {
+    for old in &saved.zones {
         match new.zone(old.id) {
-            Some(now) if now.name == old.name && now.regions.starts_with(&old.regions) => {}
+            Some(current)
+                if current.name == old.name && current.regions.starts_with(&old.regions) => {}
             _ => {
                 return Err(format!(
                     "zone {} must keep its ID {} and its existing regions",
@@ -169,9 +170,9 @@ fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
             }
         }
     }
-    for old in &kept.tenants {
+    for old in &saved.tenants {
         match new.tenant(&old.id) {
-            Some(now) if now.zone == old.zone => {}
+            Some(current) if current.zone == old.zone => {}
             _ => return Err(format!("tenant {} must stay in its original zone", old.id)),
         }
     }

@@ -13,7 +13,7 @@ use tasks::Tasks;
 use super::LocalWorld;
 
 const REGION_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const BATCHES_AT_ONCE: usize = 64;
+const BATCHES_PER_CHUNK: usize = 64;
 
 /// The body of `POST /v1/export`. The response streams one [`export::Batch`] per line until the
 /// client disconnects.
@@ -28,12 +28,13 @@ pub(crate) struct ExportRequest {
 
 /// Streams one batch per line from the zone's first running region. The body ends if that region
 /// stops, and the exporter then sends a new request.
-pub(super) async fn lines(mesh: &LocalWorld, asked: ExportRequest) -> anyhow::Result<Body> {
+pub(super) async fn lines(mesh: &LocalWorld, request: ExportRequest) -> anyhow::Result<Body> {
     let resources = &mesh.resources;
-    let zone = resources.services.exportable(&resources.world, &asked.zone, &asked.hosts)?;
-    let Some(from) = asked.from else { return Ok(Body::empty()) };
-    let mut inside = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
-    let region = inside.find(|region| region.running_core().is_some());
+    let zone =
+        resources.services.exportable_zone(&resources.world, &request.zone, &request.hosts)?;
+    let Some(from) = request.from else { return Ok(Body::empty()) };
+    let mut in_zone = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
+    let region = in_zone.find(|region| region.running_core().is_some());
     let region = Arc::clone(region.context("no region of the zone is up")?);
     let (world, store) = (Arc::clone(&resources.world), resources.store.store(region.id));
     let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
@@ -42,7 +43,7 @@ pub(super) async fn lines(mesh: &LocalWorld, asked: ExportRequest) -> anyhow::Re
             tokio::time::sleep(REGION_POLL_INTERVAL).await;
         }
     };
-    let chunks = log.open(&from).await?.take_until(lost).ready_chunks(BATCHES_AT_ONCE);
+    let chunks = log.open(&from).await?.take_until(lost).ready_chunks(BATCHES_PER_CHUNK);
     Ok(Body::from_stream(chunks.map(|batches| {
         let lines = batches.iter().map(|batch| Ok(serde_json::to_string(batch)? + "\n"));
         lines.collect::<serde_json::Result<String>>()

@@ -62,7 +62,7 @@ impl RunningNode {
 
     /// Drops the node's tasks and sockets abruptly, like a process crash. Blocks, like `start`.
     pub(super) fn kill(mut self) {
-        self.forget();
+        self.stop_redirects();
         self.node.mesh.crash();
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(KILL_WAIT);
@@ -71,7 +71,7 @@ impl RunningNode {
 
     /// Shuts the node down gracefully. Blocks, like `start`.
     pub(super) fn stop(mut self) {
-        self.forget();
+        self.stop_redirects();
         if let Some(runtime) = self.runtime.take() {
             runtime.block_on(async {
                 if self.node.id.role == NodeRole::Edge {
@@ -86,7 +86,7 @@ impl RunningNode {
     }
 
     /// Stops redirecting clients to this node.
-    pub(super) fn forget(&self) {
+    pub(super) fn stop_redirects(&self) {
         self.resources.open_edges.lock().remove(&self.node.id);
     }
 }
@@ -94,24 +94,24 @@ impl RunningNode {
 /// Records the node's state for the console until its runtime shuts down.
 async fn record(node: Node, recorder: Arc<Recorder>, resources: Arc<Resources>) {
     let health = || {
-        let copy = replica::status(&resources.store, node.id.region);
-        let of_store =
-            copy.and_then(|copy| copy.trouble).filter(|_| node.id.role == NodeRole::Core);
-        let (state, mut troubles) = (state(&node), node.troubles());
-        troubles.extend(of_store.map(|why| format!("store: {why}")));
-        (state, Readiness { ready: troubles.is_empty() && !state.is_leaving(), reasons: troubles })
+        let replica = replica::status(&resources.store, node.id.region);
+        let store_problem =
+            replica.and_then(|replica| replica.trouble).filter(|_| node.id.role == NodeRole::Core);
+        let (state, mut problems) = (state(&node), node.problems());
+        problems.extend(store_problem.map(|reason| format!("store: {reason}")));
+        (state, Readiness { ready: problems.is_empty() && !state.is_leaving(), reasons: problems })
     };
     observation::record(&node, &recorder, health).await;
 }
 
 /// Returns the lifecycle state of a local node.
 pub(super) fn state(node: &Node) -> State {
-    let (is_draining, is_through) = match &node.component {
+    let (is_draining, is_drained) = match &node.component {
         Component::Core(core) => (core.status().draining, core.is_drained()),
         Component::Edge(edge) => (edge.status().draining, node.sessions() == Some(0)),
         Component::Worker(worker) => (worker.is_draining(), worker.running().is_empty()),
     };
-    match (is_draining, is_through) {
+    match (is_draining, is_drained) {
         (false, _) => State::Serving,
         (true, false) => State::Draining,
         (true, true) => State::Drained,
@@ -122,8 +122,8 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     let net = resources.net(id.region);
     let mut mesh =
         MeshOptions::new(id.clone(), resources.identity(id), resources.ports.mesh(id), net);
-    mesh.admission.named = Some(resources.world.nodes().into_iter().collect());
-    mesh.world = resources.world.claim();
+    mesh.admission.allowlist = Some(resources.world.nodes().into_iter().collect());
+    mesh.world = resources.world.digests();
     let others = resources.world.nodes().into_iter().filter(|other| other != id);
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
     let component = match id.role {

@@ -27,11 +27,11 @@ const DRAIN_WAIT: Duration = Duration::from_secs(30);
 /// A region, which may be running or killed.
 pub(super) struct Region {
     pub(super) id: RegionId,
-    pub(super) about: LocalRegion,
+    pub(super) info: LocalRegion,
     resources: Arc<Resources>,
     /// Serializes state changes. Reading the status does not take this lock.
     changing: tokio::sync::Mutex<()>,
-    now: Mutex<Inner>,
+    inner: Mutex<Inner>,
 }
 
 struct Inner {
@@ -40,14 +40,14 @@ struct Inner {
 }
 
 impl Region {
-    pub(super) fn new(resources: &Arc<Resources>, id: RegionId, about: LocalRegion) -> Self {
-        let now = Mutex::new(Inner { state: RegionState::Killed, nodes: Vec::new() });
+    pub(super) fn new(resources: &Arc<Resources>, id: RegionId, info: LocalRegion) -> Self {
+        let inner = Mutex::new(Inner { state: RegionState::Killed, nodes: Vec::new() });
         Self {
             id,
-            about,
+            info,
             resources: Arc::clone(resources),
             changing: tokio::sync::Mutex::default(),
-            now,
+            inner,
         }
     }
 
@@ -60,9 +60,9 @@ impl Region {
             self.resources.world.region(self.id).context("the region is not in the world file")?;
         for node in region.nodes() {
             let node = RunningNode::start(&self.resources, node)?;
-            self.now().nodes.push(node);
+            self.inner().nodes.push(node);
         }
-        self.now().state = RegionState::Up;
+        self.inner().state = RegionState::Up;
         Ok(())
     }
 
@@ -74,12 +74,12 @@ impl Region {
     pub(super) async fn kill(self: &Arc<Self>) -> anyhow::Result<()> {
         // Do not lock `changing`: a crash does not wait for a drain to finish.
         let nodes = {
-            let mut now = self.now();
-            if now.state == RegionState::Killed {
-                bail!("region {} is already killed; restore it first", self.about.name);
+            let mut inner = self.inner();
+            if inner.state == RegionState::Killed {
+                bail!("region {} is already killed; restore it first", self.info.name);
             }
-            now.state = RegionState::Killed;
-            std::mem::take(&mut now.nodes)
+            inner.state = RegionState::Killed;
+            std::mem::take(&mut inner.nodes)
         };
         self.resources.store.kill(self.id);
         blocking(move || {
@@ -94,11 +94,11 @@ impl Region {
     /// # Errors
     /// Fails if the region is up or draining, or if its replica or a node cannot start.
     pub(super) async fn restore(self: &Arc<Self>) -> anyhow::Result<()> {
-        let _one = self.changing.lock().await;
-        let state = self.now().state;
+        let _guard = self.changing.lock().await;
+        let state = self.inner().state;
         match state {
             RegionState::Up | RegionState::Draining => {
-                bail!("region {} is {state}; nothing to restore", self.about.name)
+                bail!("region {} is {state}; nothing to restore", self.info.name)
             }
             RegionState::Killed => {
                 self.resources
@@ -119,34 +119,34 @@ impl Region {
     /// # Errors
     /// Fails if the region is not up, or the drain times out.
     pub(super) async fn drain(self: &Arc<Self>) -> anyhow::Result<()> {
-        let _one = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         {
-            let mut now = self.now();
-            if now.state != RegionState::Up {
+            let mut inner = self.inner();
+            if inner.state != RegionState::Up {
                 bail!(
                     "region {} is {}; only a region that is up can be drained",
-                    self.about.name,
-                    now.state
+                    self.info.name,
+                    inner.state
                 );
             }
-            now.state = RegionState::Draining;
-            now.nodes.iter().for_each(RunningNode::forget);
+            inner.state = RegionState::Draining;
+            inner.nodes.iter().for_each(RunningNode::stop_redirects);
         }
         let drained = tokio::time::timeout(DRAIN_WAIT, self.drain_nodes()).await;
-        let mut now = self.now();
-        if now.state == RegionState::Killed {
-            bail!("region {} was killed while draining", self.about.name);
+        let mut inner = self.inner();
+        if inner.state == RegionState::Killed {
+            bail!("region {} was killed while draining", self.info.name);
         }
         match drained {
             Ok(()) => {
-                now.state = RegionState::Drained;
+                inner.state = RegionState::Drained;
                 Ok(())
             }
             Err(_) => {
-                now.state = RegionState::Up;
+                inner.state = RegionState::Up;
                 bail!(
                     "region {} did not finish draining within {} s",
-                    self.about.name,
+                    self.info.name,
                     DRAIN_WAIT.as_secs()
                 )
             }
@@ -154,7 +154,7 @@ impl Region {
     }
 
     async fn drain_nodes(&self) {
-        let nodes: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
+        let nodes: Vec<_> = self.inner().nodes.iter().map(|running| running.node.clone()).collect();
         // Mark all nodes first, so that none hands its work to another node of this region.
         for node in &nodes {
             node.mesh.set_draining(true);
@@ -168,7 +168,7 @@ impl Region {
     /// Fails if the blocking task panics.
     pub(super) async fn stop(&self) -> anyhow::Result<()> {
         self.stop_edges().await?;
-        let cores = std::mem::take(&mut self.now().nodes);
+        let cores = std::mem::take(&mut self.inner().nodes);
         blocking(move || {
             for_each_in_parallel(cores, RunningNode::stop);
             Ok(())
@@ -183,7 +183,7 @@ impl Region {
     pub(super) async fn stop_edges(&self) -> anyhow::Result<()> {
         let edges: Vec<_> = {
             let is_edge = |node: &mut RunningNode| node.node.id.role == NodeRole::Edge;
-            self.now().nodes.extract_if(.., is_edge).collect()
+            self.inner().nodes.extract_if(.., is_edge).collect()
         };
         blocking(move || {
             for_each_in_parallel(edges, RunningNode::stop);
@@ -193,8 +193,8 @@ impl Region {
     }
 
     /// Stops redirecting clients to this region's edges.
-    pub(super) fn forget(&self) {
-        self.now().nodes.iter().for_each(RunningNode::forget);
+    pub(super) fn stop_redirects(&self) {
+        self.inner().nodes.iter().for_each(RunningNode::stop_redirects);
     }
 
     /// Simulates a crash of one node. The replica keeps running.
@@ -203,9 +203,9 @@ impl Region {
     /// Fails if the node is not running.
     pub(super) async fn kill_node(&self, id: &NodeId) -> anyhow::Result<()> {
         let node = {
-            let mut now = self.now();
-            let at = now.nodes.iter().position(|running| running.node.id == *id);
-            now.nodes.remove(at.with_context(|| format!("node {id} is not running"))?)
+            let mut inner = self.inner();
+            let index = inner.nodes.iter().position(|running| running.node.id == *id);
+            inner.nodes.remove(index.with_context(|| format!("node {id} is not running"))?)
         };
         blocking(move || {
             node.kill();
@@ -219,43 +219,43 @@ impl Region {
     /// # Errors
     /// Fails if the node is already running, the region is not up, or the node cannot start.
     pub(super) async fn restore_node(&self, id: &NodeId) -> anyhow::Result<()> {
-        let _one = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         {
-            let now = self.now();
-            if now.state != RegionState::Up {
-                bail!("region {} is {}; restore the region", self.about.name, now.state);
+            let inner = self.inner();
+            if inner.state != RegionState::Up {
+                bail!("region {} is {}; restore the region", self.info.name, inner.state);
             }
-            if now.nodes.iter().any(|running| running.node.id == *id) {
+            if inner.nodes.iter().any(|running| running.node.id == *id) {
                 bail!("node {id} is already running");
             }
         }
         let (resources, id) = (Arc::clone(&self.resources), id.clone());
         let node = blocking(move || RunningNode::start(&resources, id)).await?;
-        self.now().nodes.push(node);
+        self.inner().nodes.push(node);
         Ok(())
     }
 
     /// Returns a running core, if the region is up.
     pub(super) fn running_core(&self) -> Option<Node> {
-        let now = self.now();
-        let mut nodes = now.nodes.iter().map(|running| &running.node);
+        let inner = self.inner();
+        let mut nodes = inner.nodes.iter().map(|running| &running.node);
         nodes
             .find(|node| node.id.role == NodeRole::Core)
-            .filter(|_| now.state == RegionState::Up)
+            .filter(|_| inner.state == RegionState::Up)
             .cloned()
     }
 
     /// Returns the running edges.
     pub(super) fn edges(&self) -> Vec<Node> {
-        let now = self.now();
-        let nodes = now.nodes.iter().map(|running| &running.node);
+        let inner = self.inner();
+        let nodes = inner.nodes.iter().map(|running| &running.node);
         nodes.filter(|node| node.id.role == NodeRole::Edge).cloned().collect()
     }
 
     /// Returns a node's console report, or `None` if the node is not running in this region.
     pub(super) fn report(&self, id: &NodeId, cursor: Cursor) -> Option<Report> {
-        let now = self.now();
-        let running = now.nodes.iter().find(|running| running.node.id == *id)?;
+        let inner = self.inner();
+        let running = inner.nodes.iter().find(|running| running.node.id == *id)?;
         Some(running.recorder.report(cursor, observation::presence(&running.node)))
     }
 
@@ -263,19 +263,21 @@ impl Region {
     /// running core, plus the region's own fields.
     pub(super) fn admin_status(&self) -> Value {
         let (world, region) = (&self.resources.world, self.status());
-        let running: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
+        let running: Vec<_> =
+            self.inner().nodes.iter().map(|running| running.node.clone()).collect();
         let find = |id: &NodeId| running.iter().find(|node| node.id == *id);
         let own = world.nodes().into_iter().filter(|id| id.region == self.id);
         let shown = own.min_by_key(|id| (find(id).is_none(), id.role != NodeRole::Core));
         let Some(id) = shown else { return json!(region) };
         let node = find(&id);
-        let health = (node.map_or(State::Starting, state), Readiness::unless(self.troubles()));
-        let mut status = Status::of(world, &id, node, health);
+        let health =
+            (node.map_or(State::Starting, state), Readiness::from_reasons(self.problems()));
+        let mut status = Status::new(world, &id, node, health);
         status.store_troubles =
-            region.store.as_ref().map(|copy| Vec::from_iter(copy.trouble.clone()));
+            region.store.as_ref().map(|replica| Vec::from_iter(replica.trouble.clone()));
         if let Some(node) = node {
-            let living = node.mesh.membership().borrow().clone();
-            let missing = world.nodes().into_iter().filter(|peer| !living.is_alive(peer));
+            let members = node.mesh.membership().borrow().clone();
+            let missing = world.nodes().into_iter().filter(|peer| !members.is_alive(peer));
             status.peers_missing = missing.map(|peer| world.name_of(&peer)).collect();
         }
         let (mut status, region) = (json!(status), json!(region));
@@ -289,21 +291,21 @@ impl Region {
     }
 
     pub(super) fn status(&self) -> RegionStatus {
-        let now = self.now();
+        let inner = self.inner();
         let conditions = &self.resources.conditions;
         let others = self.resources.world.regions.iter();
         let cut = others.filter(|other| conditions.link(self.id.0, other.id.0).cut);
         let mut status = RegionStatus {
-            name: self.about.name.clone(),
-            state: now.state,
-            zones: self.about.zones.clone(),
+            name: self.info.name.clone(),
+            state: inner.state,
+            zones: self.info.zones.clone(),
             nodes: Vec::new(),
             shards: Vec::new(),
             store: replica::status(&self.resources.store, self.id),
             cut_from: cut.map(|other| other.name.to_string()).collect(),
         };
-        for RunningNode { node, .. } in &now.nodes {
-            status.shards.extend(node.serves());
+        for RunningNode { node, .. } in &inner.nodes {
+            status.shards.extend(node.served_shards());
             let (sessions, peers_up) = (node.sessions(), node.peers_up());
             status.nodes.push(NodeStatus { node: node.id.to_string(), sessions, peers_up });
         }
@@ -312,30 +314,32 @@ impl Region {
 
     /// Returns the reasons why the region is not ready. It is ready if it is up, its replica
     /// accepts writes, and no node reports a problem.
-    pub(super) fn troubles(&self) -> Vec<String> {
-        let now = self.now();
+    pub(super) fn problems(&self) -> Vec<String> {
+        let inner = self.inner();
         let mut reasons = Vec::new();
-        if now.state != RegionState::Up {
-            reasons.push(format!("the region is {}", now.state));
+        if inner.state != RegionState::Up {
+            reasons.push(format!("the region is {}", inner.state));
         }
-        let copy = replica::status(&self.resources.store, self.id);
-        reasons.extend(copy.and_then(|copy| copy.trouble).map(|why| format!("store: {why}")));
-        for RunningNode { node, .. } in &now.nodes {
-            reasons.extend(node.troubles().iter().map(|trouble| format!("{}: {trouble}", node.id)));
+        let replica = replica::status(&self.resources.store, self.id);
+        reasons.extend(
+            replica.and_then(|replica| replica.trouble).map(|reason| format!("store: {reason}")),
+        );
+        for RunningNode { node, .. } in &inner.nodes {
+            reasons.extend(node.problems().iter().map(|problem| format!("{}: {problem}", node.id)));
         }
         reasons
     }
 
-    fn now(&self) -> MutexGuard<'_, Inner> {
-        self.now.lock()
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock()
     }
 }
 
-/// Calls `end` on each node in its own thread, and waits for all of them.
-fn for_each_in_parallel(nodes: Vec<RunningNode>, end: fn(RunningNode)) {
+/// Calls `action` on each node in its own thread, and waits for all of them.
+fn for_each_in_parallel(nodes: Vec<RunningNode>, action: fn(RunningNode)) {
     std::thread::scope(|scope| {
         for node in nodes {
-            scope.spawn(move || end(node));
+            scope.spawn(move || action(node));
         }
     });
 }

@@ -19,7 +19,7 @@ const STATES: [&str; 5] = ["open", "full", "failed", "killed", "closed"];
 pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus> {
     let health = store.health(region)?;
     let state = match health.state {
-        RegionState::Open if health.trouble.is_some() => "full",
+        RegionState::Open if health.rejection.is_some() => "full",
         RegionState::Open => "open",
         RegionState::Failed(_) => "failed",
         RegionState::Killed => "killed",
@@ -29,12 +29,16 @@ pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus
         state: state.to_owned(),
         free_bytes: health.free_bytes,
         reserve_bytes: health.reserve_bytes,
-        trouble: health.trouble,
+        trouble: health.rejection,
     })
 }
 
 /// Updates the replica metrics periodically until `stop` is cancelled.
-pub(super) async fn measure(store: Arc<Embedded>, world: Arc<World>, stop: CancellationToken) {
+pub(super) async fn export_metrics(
+    store: Arc<Embedded>,
+    world: Arc<World>,
+    stop: CancellationToken,
+) {
     let mut tick = interval(METRICS_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -43,16 +47,17 @@ pub(super) async fn measure(store: Arc<Embedded>, world: Arc<World>, stop: Cance
             _ = tick.tick() => {}
         }
         for region in &world.regions {
-            let Some(copy) = status(&store, region.id) else { continue };
+            let Some(replica) = status(&store, region.id) else { continue };
             let name = || region.name.clone();
-            if let Some(free) = copy.free_bytes {
+            if let Some(free) = replica.free_bytes {
                 metrics::gauge!("hearth_store_free_bytes", "region" => name()).set(free as f64);
             }
             metrics::gauge!("hearth_store_reserve_bytes", "region" => name())
-                .set(copy.reserve_bytes as f64);
+                .set(replica.reserve_bytes as f64);
             for state in STATES {
-                let is = f64::from(u8::from(copy.state == state));
-                metrics::gauge!("hearth_store_copy", "region" => name(), "state" => state).set(is);
+                let value = f64::from(u8::from(replica.state == state));
+                metrics::gauge!("hearth_store_copy", "region" => name(), "state" => state)
+                    .set(value);
             }
         }
     }

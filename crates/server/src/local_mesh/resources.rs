@@ -70,7 +70,7 @@ impl Resources {
     ///
     /// # Errors
     /// Fails if the data directory has invalid contents or is not writable.
-    pub(super) fn gather(
+    pub(super) fn open(
         data: &Data,
         world: World,
         ports: Ports,
@@ -86,7 +86,8 @@ impl Resources {
             keys.stream,
         )?;
         let ca = authority::load_or_create(&keys_dir)?;
-        let certificates = settings.tls.then(|| certificates::gather(&keys_dir)).transpose()?;
+        let certificates =
+            settings.tls.then(|| certificates::load_or_create(&keys_dir)).transpose()?;
         let mut identities = BTreeMap::new();
         for node in world.nodes() {
             let identity = ca
@@ -97,12 +98,12 @@ impl Resources {
         let world = Arc::new(world);
         let conditions = Conditions::new(0);
         if settings.wan {
-            every_pair(&world, |a, b, delay, loss| {
+            for_each_pair(&world, |a, b, delay, loss| {
                 conditions.set_delay(a.0, b.0, delay);
                 conditions.set_loss(a.0, b.0, loss);
             });
         }
-        let (store, found) = open_store(data, &world, settings)?;
+        let (store, report) = open_store(data, &world, settings)?;
         let open_edges = Mutex::default();
         let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         let regional = regional.collect();
@@ -125,7 +126,7 @@ impl Resources {
             services: settings.services.clone(),
             data_dir: std::path::absolute(data.dir())?,
         };
-        Ok((resources, found))
+        Ok((resources, report))
     }
 
     /// Returns the services of a core. Their files are stored in the directory of its region.
@@ -133,7 +134,7 @@ impl Resources {
         let first =
             self.identities.keys().find(|it| (it.region, it.role) == (core.region, core.role));
         let dir = self.data_dir.join(self.world.region_name(core.region)).join("services");
-        self.services.of_local_core(dir, first == Some(core))
+        self.services.for_local_core(dir, first == Some(core))
     }
 
     /// Returns the network for a region's nodes, with simulated latency, loss and cut links.
@@ -147,11 +148,11 @@ impl Resources {
     /// # Errors
     /// Fails if a server address is invalid.
     pub(super) fn regional(&self, region: RegionId) -> anyhow::Result<RegionCache> {
-        let here = self.regional.get(&region).cloned().unwrap_or_default();
+        let local = self.regional.get(&region).cloned().unwrap_or_default();
         let zones: Vec<_> = self.world.zones_of(region).map(|zone| zone.id).collect();
         let servers = self.redis.iter().filter(|(zone, _)| zones.contains(zone));
         let servers = servers.map(|(zone, server)| (*zone, server.clone())).collect();
-        here.with_redis(region, servers).context("--redis")
+        local.with_redis(region, servers).context("--redis")
     }
 
     pub(super) fn identity(&self, node: &NodeId) -> Identity {
@@ -173,26 +174,26 @@ impl Resources {
 
 fn servers(
     world: &World,
-    named: &[(String, String)],
+    pairs: &[(String, String)],
 ) -> anyhow::Result<BTreeMap<ZoneId, RedisOptions>> {
     let mut servers = BTreeMap::new();
-    for (name, address) in named {
+    for (name, address) in pairs {
         let zone = world.zone_by_name(name);
         let zone = zone.with_context(|| format!("--redis: the world has no zone {name:?}"))?.id;
-        if named.iter().any(|(other, same)| other != name && same == address) {
+        if pairs.iter().any(|(other, other_address)| other != name && other_address == address) {
             bail!("--redis: {address} is used for two zones; each zone needs its own server");
         }
-        let (name, servers_of_it) = (name.clone(), vec![address.clone()]);
-        let options = RedisOptions { name, servers: servers_of_it, ..RedisOptions::default() };
+        let (name, addresses) = (name.clone(), vec![address.clone()]);
+        let options = RedisOptions { name, servers: addresses, ..RedisOptions::default() };
         servers.insert(zone, options);
     }
     Ok(servers)
 }
 
-fn every_pair(world: &World, mut each: impl FnMut(RegionId, RegionId, Duration, f64)) {
+fn for_each_pair(world: &World, mut f: impl FnMut(RegionId, RegionId, Duration, f64)) {
     for (n, a) in world.regions.iter().enumerate() {
         for b in &world.regions[n + 1..] {
-            each(a.id, b.id, world.delay(a.id, b.id), world.loss(a.id, b.id));
+            f(a.id, b.id, world.delay(a.id, b.id), world.loss(a.id, b.id));
         }
     }
 }
@@ -202,7 +203,7 @@ fn open_store(
     world: &Arc<World>,
     settings: &ResourceOptions<'_>,
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
-    let between = Arc::clone(world);
+    let topology = Arc::clone(world);
     let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     let mut options = EmbeddedOptions::new(data.dir(), regions, zones);
@@ -214,7 +215,7 @@ fn open_store(
         options.accept_loss.push(region.id);
     }
     if settings.wan {
-        options.delay = Some(Arc::new(move |a, b| between.delay(a, b)));
+        options.delay = Some(Arc::new(move |a, b| topology.delay(a, b)));
     }
     Ok(Embedded::open(options)?)
 }

@@ -41,11 +41,11 @@ section! {
         /// Private key for `cert` (PEM). The file must be readable only by its owner.
         key: PathBuf = default(r#""node.key.pem""#),
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
-        /// written by `hearth admin ca revoke`. A reload closes the links that use them. This path is
-        /// relative to the working directory.
+        /// written by `hearth admin ca revoke`. A reload closes the links that use them. This path
+        /// is relative to the working directory.
         revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
-        /// Protocol features, such as "moves", that this node neither advertises nor uses. While all
-        /// nodes withhold the features of a new version, you can roll back to the previous one.
+        /// Protocol features, such as "moves", that this node neither advertises nor uses. While
+        /// all nodes withhold the features of a new version, you can roll back to the previous one.
         withhold_features: Vec<Feature> = default("[]"),
     }
 }
@@ -57,8 +57,8 @@ section! {
     pub(crate) struct AdminSection {
         /// TCP listen address. Make it reachable only by operators.
         bind: SocketAddr = default(r#""127.0.0.1:9400""#),
-        /// File with the bearer token that authorizes admin commands. If unset, they are disabled and
-        /// only signals control the node. The file must be readable only by its owner.
+        /// File with the bearer token that authorizes admin commands. If unset, they are disabled
+        /// and only signals control the node. The file must be readable only by its owner.
         token_file: Option<PathBuf> = optional(r#""admin.token""#),
         /// Host names allowed for /console/ and /status, in addition to IP addresses, localhost and
         /// this node's host in nodes.toml. Health probes and /metrics accept any host name.
@@ -73,8 +73,8 @@ section! {
         /// "json" (one object per line) or "text".
         format: LogFormat = default(r#""json""#),
         /// Log filter: error, warn, info, debug or trace, optionally per module, as in
-        /// "info,hearth_mesh=debug". The `HEARTH_LOG` environment variable overrides it. The default
-        /// silences the CQL driver, which repeats every second what the node logs once.
+        /// "info,hearth_mesh=debug". The `HEARTH_LOG` environment variable overrides it. The
+        /// default silences the CQL driver, which repeats every second what the node logs once.
         level: String = default(r#""info,scylla=off""#),
     }
 }
@@ -103,8 +103,8 @@ section! {
         datacenters: BTreeMap<String, String> = required(r#"{ eu-west = "dc1", us-east = "dc2", ap-south = "dc3" }"#),
         /// Replication factor per datacenter. With 3, a region tolerates the loss of one server.
         copies: NonZeroUsize = default("3"),
-        /// Prefix for keyspace names, so that several meshes can share a cluster. Letters, digits and
-        /// underscores only.
+        /// Prefix for keyspace names, so that several meshes can share a cluster. Letters, digits
+        /// and underscores only.
         prefix: String = default(r#""""#),
         /// Role to log in as. If unset, the node does not authenticate.
         user: Option<String> = optional(r#""hearth""#),
@@ -165,18 +165,18 @@ section! {
         /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
         tls_key: Option<PathBuf> = optional(r#""edge.key.pem""#),
         /// File with up to four TLS session ticket secrets, one per line, of at least 32 characters
-        /// each (`openssl rand -hex 32`). The first encrypts new tickets and all of them decrypt. Use
-        /// the same file on all edges of a region so that clients can resume at any of them. The file
-        /// must be readable only by its owner.
+        /// each (`openssl rand -hex 32`). The first encrypts new tickets and all of them decrypt.
+        /// Use the same file on all edges of a region so that clients can resume at any of them.
+        /// The file must be readable only by its owner.
         tls_tickets: Option<PathBuf> = optional(r#""tickets.secret""#),
         /// Addresses or networks of trusted proxies, such as "10.0.0.0/8". Only these can report a
         /// client's address.
         proxies: Vec<Network> = default("[]"),
-        /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With "proxy-v2",
-        /// a proxy connection without a PROXY protocol version 2 header is closed.
+        /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With
+        /// "proxy-v2", a proxy connection without a PROXY protocol version 2 header is closed.
         proxies_tell: ProxyProtocol = default(r#""proxy-v2""#),
-        /// When the edge drains, it spreads the disconnection of its sessions over this time. Must be
-        /// less than `drain_seconds`.
+        /// When the edge drains, it spreads the disconnection of its sessions over this time. Must
+        /// be less than `drain_seconds`.
         spread_seconds: u64 = default("10"),
         /// Web origins allowed to use this edge (CORS), such as "https://chat.example.org", in
         /// addition to the URLs of all edges. "*" allows any origin.
@@ -211,15 +211,15 @@ section! {
     /// counters and cached history pages. Sessions and messaging continue if it is down or flushed.
     #[derive(Clone, Debug)]
     pub(crate) struct RedisSection {
-        /// For each zone, the host:port of its server, or of some cluster nodes. Zones must not share
-        /// a server. For an unlisted zone, each edge keeps this state locally.
+        /// For each zone, the host:port of its server, or of some cluster nodes. Zones must not
+        /// share a server. For an unlisted zone, each edge keeps this state locally.
         zones: BTreeMap<String, Vec<String>> = default("{}"),
         /// Whether the servers run Redis Cluster.
         cluster: bool = default("false"),
         /// User to log in as. Defaults to the Redis default user.
         user: Option<String> = optional(r#""hearth""#),
-        /// File with the user's password. If unset, the edge does not authenticate. The file must be
-        /// readable only by its owner.
+        /// File with the user's password. If unset, the edge does not authenticate. The file must
+        /// be readable only by its owner.
         password_file: Option<PathBuf> = optional(r#""redis.password""#),
         /// CA certificate for verifying the servers (PEM). If unset, connections are not encrypted.
         tls_ca: Option<PathBuf> = optional(r#""redis-ca.pem""#),
@@ -269,8 +269,9 @@ impl Common {
     /// Resolves its own paths and `others` relative to the configuration file.
     fn resolve_paths<'a>(&'a mut self, file: &Path, others: impl Iterator<Item = &'a mut PathBuf>) {
         file.clone_into(&mut self.file);
-        let Self { who, mesh, admin, .. } = self;
-        let own = [&mut who.world, &mut who.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
+        let Self { who: identity, mesh, admin, .. } = self;
+        let own =
+            [&mut identity.world, &mut identity.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
         for path in own.into_iter().chain(&mut admin.token_file).chain(others) {
             *path = config::resolve_path(file, path);
         }

@@ -30,8 +30,8 @@ impl Process {
 
     /// Starts recording the node's state and serving reports to other consoles.
     pub(super) fn start_reporting(&self, node: Node) {
-        let (tasks, asked, this) = (&self.shared.tasks, self.clone(), self.clone());
-        let report = move |cursor| asked.own_report(cursor);
+        let (tasks, reporter, this) = (&self.shared.tasks, self.clone(), self.clone());
+        let report = move |cursor| reporter.own_report(cursor);
         tasks.spawn_until_stop("reports", reports::serve(node.mesh.clone(), tasks.clone(), report));
         tasks.spawn_until_stop("recorder", async move {
             let health = || (this.shared.lifecycle.state(), this.readiness());
@@ -61,10 +61,10 @@ impl Deployment for Process {
         if *node == self.shared.context.node {
             return Ok(self.own_report(cursor));
         }
-        reports::ask(&self.shared.node.get().ok_or(NoReport::Silent)?.mesh, node, cursor).await
+        reports::request(&self.shared.node.get().ok_or(NoReport::Silent)?.mesh, node, cursor).await
     }
 
-    fn can(&self) -> &'static [&'static str] {
+    fn supported_commands(&self) -> &'static [&'static str] {
         match self.shared.context.node.role {
             NodeRole::Core => &["drain", "undrain", "failover", "failback", "move"],
             NodeRole::Edge | NodeRole::Worker => &["drain", "undrain"],
@@ -77,7 +77,7 @@ impl Deployment for Process {
     }
 
     async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String> {
-        let node = self.addressed(command).map_err(|error| format!("{error:#}"))?;
+        let node = self.target_node(command).map_err(|error| format!("{error:#}"))?;
         let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
         let preview = node.preview_failover(&self.shared.context.world, *region).await;
         preview.map(Some).map_err(|error| format!("{error:#}"))

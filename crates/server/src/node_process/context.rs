@@ -27,7 +27,7 @@ pub(crate) struct NodeContext {
     /// The name of the node's region.
     pub(crate) region: String,
     /// The node's own entry in `nodes.toml`.
-    pub(crate) own: Address,
+    pub(crate) address: Address,
 }
 
 impl NodeContext {
@@ -39,7 +39,7 @@ impl NodeContext {
         let world = Arc::new(read_world(&common.who.world)?);
         let file = common.file.display();
         let name = common.who.node.clone();
-        let node = world.node_named(&name).with_context(|| format!("{file}: node"))?;
+        let node = world.parse_node_name(&name).with_context(|| format!("{file}: node"))?;
         if node.role != role {
             let [role_name, subcommand] = match node.role {
                 NodeRole::Core => ["a core", "core"],
@@ -52,15 +52,15 @@ impl NodeContext {
         }
         let addresses = Addresses::read(&common.who.nodes, &world)?;
         let nodes = common.who.nodes.display();
-        let own = addresses.of(&node).cloned();
-        let own = own.with_context(|| {
+        let address = addresses.get(&node).cloned();
+        let address = address.with_context(|| {
             format!(
                 "{nodes} has no address for {name}: add [[node]] id = \"{name}\" and mesh = \
              \"host:port\""
             )
         })?;
         let region = world.region_name(node.region);
-        let context = Self { common: common.clone(), world, node, name, region, own };
+        let context = Self { common: common.clone(), world, node, name, region, address };
         // Check that the certificate belongs to this node before anything is started.
         context.check_certificate()?;
         Ok(context)
@@ -88,13 +88,14 @@ impl NodeContext {
     /// Fails if a file is unreadable or invalid, or other users can read the key.
     pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
         let MeshSection { ca, cert, key, .. } = &self.common.mesh;
-        let pem = |path: &Path, what: &str| {
+        let pem = |path: &Path, setting: &str| {
             let hint = "create it with `hearth admin ca issue`";
-            fs::read_to_string(path)
-                .with_context(|| format!("[mesh] {what}: cannot read {} ({hint})", path.display()))
+            fs::read_to_string(path).with_context(|| {
+                format!("[mesh] {setting}: cannot read {} ({hint})", path.display())
+            })
         };
         let (chain, key_pem, ca) = (pem(cert, "cert")?, pem(key, "key")?, pem(ca, "ca")?);
-        authority::refuse_exposed(key)?;
+        authority::ensure_private(key)?;
         Identity::from_pem(&chain, &key_pem, &ca)
             .with_context(|| format!("[mesh] {}", cert.display()))
     }
@@ -107,10 +108,10 @@ impl NodeContext {
     pub(crate) fn admission(&self, addresses: &Addresses) -> anyhow::Result<Admission> {
         let named = addresses.iter().map(|(node, _)| node.clone()).collect();
         let revoked = match &self.common.mesh.revoked {
-            Some(file) => revoked(file)?,
+            Some(file) => read_revoked(file)?,
             None => BTreeSet::new(),
         };
-        Ok(Admission { named: Some(named), revoked })
+        Ok(Admission { allowlist: Some(named), revoked })
     }
 
     fn check_certificate(&self) -> anyhow::Result<()> {
@@ -133,7 +134,7 @@ impl NodeContext {
 
     /// Returns the listen address of the mesh endpoint.
     pub(crate) fn mesh_bind(&self, mesh: &MeshSection) -> SocketAddr {
-        mesh.bind.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.own.mesh.port)))
+        mesh.bind.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.address.mesh.port)))
     }
 }
 
@@ -154,10 +155,10 @@ pub fn read_world(path: &Path) -> anyhow::Result<World> {
 }
 
 /// Reads the serial numbers from a certificate revocation list.
-fn revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
+fn read_revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
     let file = path.display();
     let text = read_text(path, "[mesh] revoked")?;
-    Admission::revoked_in(&text).map_err(|InvalidSerial { line, text }| {
+    Admission::parse_revoked(&text).map_err(|InvalidSerial { line, text }| {
         anyhow::anyhow!(
             "[mesh] revoked: {file}:{line}: {text:?} is not a hexadecimal serial number, as \
              printed by `openssl x509 -serial`"
@@ -169,8 +170,8 @@ fn revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
 ///
 /// # Errors
 /// Fails if the file cannot be read, other users can read it, or the secret is too short.
-pub(crate) fn secret(path: &Path) -> anyhow::Result<String> {
-    authority::refuse_exposed(path)?;
+pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
+    authority::ensure_private(path)?;
     let name = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     let secret = text.trim();

@@ -22,7 +22,7 @@ impl Operator for Process {
         self.shared.tasks.spawn("drain", async move {
             let spread = process.shared.role.spread();
             if drain.run_until_cancelled(node.drain(spread)).await.is_some() {
-                process.shared.lifecycle.drained(&drain);
+                process.shared.lifecycle.mark_drained(&drain);
                 tracing::info!("drained");
             }
         });
@@ -52,7 +52,7 @@ impl CommandHandler for Process {
 
 impl Process {
     /// Returns the running node. Fails if the command is a drain or undrain of another target.
-    pub(super) fn addressed(&self, command: &AdminCommand) -> anyhow::Result<&Node> {
+    pub(super) fn target_node(&self, command: &AdminCommand) -> anyhow::Result<&Node> {
         let context = &self.shared.context;
         if let AdminCommand::Drain(target) | AdminCommand::Undrain(target) = command {
             ensure!(
@@ -66,16 +66,16 @@ impl Process {
     }
 
     async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
-        let (node, lifecycle) = (self.addressed(command)?, &self.shared.lifecycle);
+        let (node, lifecycle) = (self.target_node(command)?, &self.shared.lifecycle);
         match command {
             AdminCommand::Drain(_) => {
-                self.drain().map_err(|why| anyhow!(why))?;
+                self.drain().map_err(|reason| anyhow!(reason))?;
                 while lifecycle.state() == State::Draining {
                     tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
                 }
                 ensure!(lifecycle.state().is_leaving(), "the drain was cancelled");
             }
-            AdminCommand::Undrain(_) => self.undrain().map_err(|why| anyhow!(why))?,
+            AdminCommand::Undrain(_) => self.undrain().map_err(|reason| anyhow!(reason))?,
             AdminCommand::Failover { .. }
             | AdminCommand::Failback(_)
             | AdminCommand::Move { .. }

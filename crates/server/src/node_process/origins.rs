@@ -13,7 +13,7 @@ pub enum Origin {
     Any,
     /// An origin as browsers serialize it: `https://host`, with a port unless it is the scheme's
     /// default.
-    Page(String),
+    Exact(String),
 }
 
 impl FromStr for Origin {
@@ -27,8 +27,8 @@ impl FromStr for Origin {
         // default port is allowed.
         let text = text.to_ascii_lowercase();
         origin_of(&text)
-            .filter(|page| matches!(text.strip_prefix(page), Some("" | ":80" | ":443")))
-            .map(Self::Page)
+            .filter(|exact| matches!(text.strip_prefix(exact), Some("" | ":80" | ":443")))
+            .map(Self::Exact)
             .ok_or("expected https://host, https://host:port or \"*\"")
     }
 }
@@ -40,18 +40,18 @@ impl<'de> Deserialize<'de> for Origin {
 }
 
 impl Origin {
-    fn is(&self, origin: &str) -> bool {
+    fn matches(&self, origin: &str) -> bool {
         match self {
             Self::Any => true,
-            Self::Page(page) => page == origin,
+            Self::Exact(exact) => exact == origin,
         }
     }
 }
 
-/// Returns whether `origin` may use an edge: it is either configured in `more` or the origin of an
-/// edge's URL.
-pub(super) fn allows(more: &[Origin], addresses: &Addresses, origin: &str) -> bool {
-    more.iter().any(|allowed| allowed.is(origin))
+/// Returns whether `origin` may use an edge: it is either configured in `configured` or the origin
+/// of an edge's URL.
+pub(super) fn allows(configured: &[Origin], addresses: &Addresses, origin: &str) -> bool {
+    configured.iter().any(|allowed| allowed.matches(origin))
         || addresses.edges().any(|(_, _, url)| origin_of(url).is_some_and(|own| own == origin))
 }
 
@@ -83,8 +83,8 @@ mod tests {
             ("https://chat.example.org#top", None),
             ("", None),
         ] {
-            let read = text.parse::<Origin>().ok();
-            assert_eq!(read, origin.map(|origin| Origin::Page(origin.to_owned())), "{text}");
+            let parsed = text.parse::<Origin>().ok();
+            assert_eq!(parsed, origin.map(|origin| Origin::Exact(origin.to_owned())), "{text}");
         }
         assert_eq!("*".parse(), Ok(Origin::Any));
         assert_eq!(origin_of("https://a.example:8443/chat").unwrap(), "https://a.example:8443");

@@ -32,7 +32,7 @@ const START_GRACE: Duration = Duration::from_secs(30);
 pub(super) struct Outages(Mutex<BTreeSet<String>>);
 
 impl Outages {
-    pub(super) fn remarks(&self) -> Vec<String> {
+    pub(super) fn warnings(&self) -> Vec<String> {
         self.0.lock().iter().cloned().collect()
     }
 }
@@ -199,9 +199,9 @@ mod tests {
         assert_eq!(check(false, 2), None);
         assert_eq!(check(true, 0), None);
         assert_eq!(check(false, 3), Some(Change::Lost));
-        assert_eq!(outages.remarks(), ["it is lost"]);
+        assert_eq!(outages.warnings(), ["it is lost"]);
         assert_eq!(check(false, 9), None);
         assert_eq!(check(true, 1), Some(Change::Recovered));
-        assert_eq!(outages.remarks(), Vec::<String>::new());
+        assert_eq!(outages.warnings(), Vec::<String>::new());
     }
 }

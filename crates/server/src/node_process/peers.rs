@@ -29,23 +29,23 @@ const OWN_NAME_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Dura
 ///
 /// # Errors
 /// Fails if the name does not resolve to such an address in time.
-pub(crate) async fn own(
+pub(crate) async fn resolve_own(
     net: &dyn Net,
     own: &HostPort,
     bind: SocketAddr,
 ) -> anyhow::Result<SocketAddr> {
     let backoff = Backoff::new(OWN_NAME_BACKOFF.0, OWN_NAME_BACKOFF.1);
     let look_up = || look_up(net, own, bind);
-    retry::within(OWN_NAME_TIMEOUT, backoff, |_| true, look_up).await.map_err(|why| {
+    retry::within(OWN_NAME_TIMEOUT, backoff, |_| true, look_up).await.map_err(|error| {
         anyhow!(
-            "cannot resolve this node's address {own} in nodes.toml: {why}; use an address \
+            "cannot resolve this node's address {own} in nodes.toml: {error}; use an address \
              that the other nodes can reach"
         )
     })
 }
 
 /// Keeps the mesh's peer addresses up to date until `stop` is cancelled.
-pub(crate) async fn follow(
+pub(crate) async fn refresh(
     mesh: Mesh,
     net: Arc<dyn Net>,
     bind: SocketAddr,
@@ -54,13 +54,13 @@ pub(crate) async fn follow(
 ) {
     let mut last_resolved: HashMap<NodeId, Result<SocketAddr, String>> = HashMap::new();
     loop {
-        let now = addresses.borrow_and_update().clone();
-        let others = now.iter().filter(|(node, _)| *node != mesh.node());
+        let current = addresses.borrow_and_update().clone();
+        let others = current.iter().filter(|(node, _)| *node != mesh.node());
         let others: Vec<_> =
             others.map(|(node, address)| (node.clone(), address.mesh.clone())).collect();
-        let lookups = others.into_iter().map(|(node, wanted)| {
+        let lookups = others.into_iter().map(|(node, target)| {
             let net = Arc::clone(&net);
-            async move { (node, look_up(&*net, &wanted, bind).await) }
+            async move { (node, look_up(&*net, &target, bind).await) }
         });
         let mut lookups = stream::iter(lookups).buffer_unordered(LOOKUPS_MAX);
         while let Some((node, found)) = lookups.next().await {
@@ -83,8 +83,8 @@ pub(crate) async fn follow(
     }
 }
 
-async fn look_up(net: &dyn Net, wanted: &HostPort, bind: SocketAddr) -> Result<SocketAddr, String> {
-    let found = net.lookup(&wanted.host, wanted.port).await.map_err(|error| error.to_string())?;
+async fn look_up(net: &dyn Net, target: &HostPort, bind: SocketAddr) -> Result<SocketAddr, String> {
+    let found = net.lookup(&target.host, target.port).await.map_err(|error| error.to_string())?;
     let family = found.into_iter().find(|addr| addr.is_ipv4() == bind.is_ipv4());
     let needed = if bind.is_ipv4() { "IPv4" } else { "IPv6" };
     family.ok_or_else(|| format!("the host has no {needed} address, which [mesh] bind requires"))
@@ -100,9 +100,9 @@ mod tests {
     async fn the_advertised_address_has_the_family_of_the_bind_address() {
         let (four, six) = ("0.0.0.0:1".parse().unwrap(), "[::]:1".parse().unwrap());
         let host: HostPort = "127.0.0.1:7400".parse().unwrap();
-        assert_eq!(own(&OsNet, &host, four).await.unwrap().to_string(), "127.0.0.1:7400");
+        assert_eq!(resolve_own(&OsNet, &host, four).await.unwrap().to_string(), "127.0.0.1:7400");
         assert!(look_up(&OsNet, &host, six).await.unwrap_err().contains("no IPv6 address"));
         let host: HostPort = "[::1]:7400".parse().unwrap();
-        assert_eq!(own(&OsNet, &host, six).await.unwrap().to_string(), "[::1]:7400");
+        assert_eq!(resolve_own(&OsNet, &host, six).await.unwrap().to_string(), "[::1]:7400");
     }
 }

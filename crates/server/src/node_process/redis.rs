@@ -17,7 +17,7 @@ use crate::authority;
 /// # Errors
 /// Fails if two zones share a server, a zone does not include this region, a file cannot be read,
 /// or other users can read a secret.
-pub(super) fn regional(
+pub(super) fn region_cache(
     config: &RedisSection,
     world: &World,
     region: RegionId,
@@ -25,10 +25,10 @@ pub(super) fn regional(
     let options = options(config).context("[redis]")?;
     let mut servers = BTreeMap::new();
     for (zone, addresses) in &config.zones {
-        let id = own_server(world, region, zone, addresses).context("[redis] zones")?;
-        let of_others = config.zones.iter().filter(|(other, _)| *other != zone);
-        let mut of_others = of_others.flat_map(|(_, addresses)| addresses);
-        if let Some(address) = of_others.find(|address| addresses.contains(address)) {
+        let id = validate_zone(world, region, zone, addresses).context("[redis] zones")?;
+        let other_servers = config.zones.iter().filter(|(other, _)| *other != zone);
+        let mut other_servers = other_servers.flat_map(|(_, addresses)| addresses);
+        if let Some(address) = other_servers.find(|address| addresses.contains(address)) {
             bail!(
                 "[redis] zones: {address} is used for two zones; each zone needs its own servers"
             );
@@ -43,7 +43,7 @@ pub(super) fn regional(
 ///
 /// # Errors
 /// Fails if the zone does not exist, does not include `region`, or has no servers.
-fn own_server(
+fn validate_zone(
     world: &World,
     region: RegionId,
     zone: &str,
@@ -62,14 +62,14 @@ fn own_server(
 
 fn options(config: &RedisSection) -> anyhow::Result<RedisOptions> {
     let RedisSection { zones: _, cluster, user, password_file, tls_ca, tls_cert, tls_key } = config;
-    let password = password_file.as_deref().map(|file| secret(file, "password_file"));
+    let password = password_file.as_deref().map(|file| read_secret(file, "password_file"));
     let password = password.transpose()?.map(|password| password.trim_end().to_owned());
     let tls = match tls_ca {
         Some(ca) => {
             let client = match (tls_cert, tls_key) {
                 (Some(cert), Some(key)) => Some((
                     read_text(cert, "tls_cert")?.into_bytes(),
-                    secret(key, "tls_key")?.into_bytes(),
+                    read_secret(key, "tls_key")?.into_bytes(),
                 )),
                 _ => None,
             };
@@ -81,7 +81,7 @@ fn options(config: &RedisSection) -> anyhow::Result<RedisOptions> {
     Ok(RedisOptions { is_cluster: *cluster, user, password, tls, ..RedisOptions::default() })
 }
 
-fn secret(path: &Path, what: &str) -> anyhow::Result<String> {
-    authority::refuse_exposed(path).with_context(|| what.to_owned())?;
-    read_text(path, what)
+fn read_secret(path: &Path, key: &str) -> anyhow::Result<String> {
+    authority::ensure_private(path).with_context(|| key.to_owned())?;
+    read_text(path, key)
 }

@@ -22,15 +22,15 @@ impl Process {
     /// Reloads all parts independently, so that an error in one does not block the others.
     pub(super) fn reload_all(&self) -> ReloadOutcome {
         let mut reloaded = ReloadOutcome::default();
-        let mut note = |what: anyhow::Result<Vec<String>>| match what {
-            Ok(taken) => reloaded.taken.extend(taken),
+        let mut record = |what: anyhow::Result<Vec<String>>| match what {
+            Ok(applied) => reloaded.taken.extend(applied),
             Err(why) => reloaded.refused.push(format!("{why:#}").replace('\n', " ")),
         };
-        note(self.renew());
-        note(self.renew_edge());
-        note(self.renew_store());
-        note(self.reload_world());
-        note(self.reload_addresses());
+        record(self.renew());
+        record(self.renew_edge());
+        record(self.renew_store());
+        record(self.reload_world());
+        record(self.reload_addresses());
         for what in &reloaded.taken {
             tracing::info!(what, "reloaded");
         }
@@ -55,7 +55,7 @@ impl Process {
             return Ok(Vec::new());
         };
         if let Component::Edge(edge) = &self.node()?.component {
-            edge.renew(tls);
+            edge.renew_tls(tls);
         }
         let cert = config.edge.tls_cert.as_deref().unwrap_or(Path::new("")).display();
         Ok(vec![format!("{cert}: new client connections use this certificate")])
@@ -89,44 +89,44 @@ impl Process {
             Some(trust) => Some(trust.verifier(&world, context)?),
             None => None,
         };
-        context.world.take_tenants(&world).with_context(|| file.to_string())?;
+        context.world.reload_tenants(&world).with_context(|| file.to_string())?;
         let node = self.node()?;
-        node.mesh.set_world(world.claim());
+        node.mesh.set_world(world.digests());
         self.publish_mesh_metrics();
-        let mut taken = vec![format!("{file}: {} tenants", world.tenants.len())];
+        let mut applied = vec![format!("{file}: {} tenants", world.tenants.len())];
         if let (Component::Edge(edge), Some(verifier)) = (&node.component, verifier) {
             edge.set_tenant_limits(&world);
             edge.set_verifier(Arc::new(verifier));
             let providers = world.tenants.iter().flat_map(|tenant| &tenant.providers).count();
-            taken.push(format!("{file}: the keys of {providers} identity providers"));
+            applied.push(format!("{file}: the keys of {providers} identity providers"));
         }
-        Ok(taken)
+        Ok(applied)
     }
 
     fn reload_addresses(&self) -> anyhow::Result<Vec<String>> {
         let context = &self.shared.context;
         let file = context.common.who.nodes.display();
         let addresses = context.addresses()?;
-        if addresses.of(&context.node) != Some(&context.own) {
+        if addresses.get(&context.node) != Some(&context.address) {
             bail!("{file}: this node's own entry has changed: restart it to apply the file");
         }
         let old = self.shared.addresses.borrow().clone();
-        let gone = old.iter().filter(|(node, _)| addresses.of(node).is_none());
-        let gone = gone.map(|(node, _)| {
+        let removed = old.iter().filter(|(node, _)| addresses.get(node).is_none());
+        let removed = removed.map(|(node, _)| {
             format!(
                 "{file}: {} is no longer listed: its link is closed",
                 context.world.name_of(node)
             )
         });
-        let mut taken: Vec<_> = gone.collect();
-        taken.insert(0, format!("{file}: the addresses of {} nodes", addresses.iter().count()));
+        let mut applied: Vec<_> = removed.collect();
+        applied.insert(0, format!("{file}: the addresses of {} nodes", addresses.iter().count()));
         let admission = context.admission(&addresses)?;
         if !admission.revoked.is_empty() {
-            taken.push(format!("{} revoked certificates", admission.revoked.len()));
+            applied.push(format!("{} revoked certificates", admission.revoked.len()));
         }
         self.shared.addresses.send_replace(Arc::new(addresses));
-        self.node()?.mesh.admit(admission);
-        Ok(taken)
+        self.node()?.mesh.set_admission(admission);
+        Ok(applied)
     }
 }
 
@@ -134,6 +134,6 @@ impl Process {
 fn without_tenants(world: &World) -> World {
     let mut world = World::clone(world);
     world.tenants.clear();
-    world.forget_tenants();
+    world.reset_tenants();
     world
 }

@@ -22,19 +22,23 @@ const RATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// Requests a report from another node. The mesh authenticates the peer and limits the response to
 /// one frame. Cancel safe.
-pub(super) async fn ask(mesh: &Mesh, peer: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {
+pub(super) async fn request(
+    mesh: &Mesh,
+    peer: &NodeId,
+    cursor: Cursor,
+) -> Result<Report, NoReport> {
     if !mesh.membership().borrow().is_alive(peer) {
         return Err(NoReport::Silent);
     }
-    if mesh.lacks(peer, Feature::Reports) {
+    if mesh.lacks_feature(peer, Feature::Reports) {
         return Err(NoReport::Older);
     }
-    let asked = async {
+    let exchange = async {
         let mut channel = mesh.open(peer, Purpose::Report).await.ok()?;
         channel.send(serde_json::to_vec(&cursor).ok()?.into()).await.ok()?;
         serde_json::from_slice(&channel.recv().await.ok()??).ok()
     };
-    asked.await.ok_or(NoReport::Silent)
+    exchange.await.ok_or(NoReport::Silent)
 }
 
 /// Serves reports to other nodes until the mesh stops.
@@ -45,19 +49,19 @@ where
     // This map is bounded, because only the nodes in `nodes.toml` can connect.
     let mut permits = HashMap::<NodeId, Arc<Semaphore>>::new();
     while let Some(channel) = mesh.accept_report().await {
-        let of_peer = permits.entry(channel.peer().clone());
-        let of_peer = of_peer.or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_PER_WINDOW)));
-        let Ok(permit) = Arc::clone(of_peer).try_acquire_owned() else { continue };
-        let answering = timeout(RATE_WINDOW, answer(channel, report.clone()));
+        let semaphore = permits.entry(channel.peer().clone());
+        let semaphore = semaphore.or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_PER_WINDOW)));
+        let Ok(permit) = Arc::clone(semaphore).try_acquire_owned() else { continue };
+        let responding = timeout(RATE_WINDOW, respond(channel, report.clone()));
         tasks.spawn_until_stop("report", async move {
-            _ = tokio::join!(answering, sleep(RATE_WINDOW));
+            _ = tokio::join!(responding, sleep(RATE_WINDOW));
             drop(permit);
         });
     }
 }
 
-async fn answer(mut channel: Channel, report: impl Fn(Cursor) -> Report) -> Option<()> {
+async fn respond(mut channel: Channel, report: impl Fn(Cursor) -> Report) -> Option<()> {
     let cursor = serde_json::from_slice(&channel.recv().await.ok()??).ok()?;
-    let answer = serde_json::to_vec(&report(cursor)).ok()?;
-    channel.send(answer.into()).await.ok()
+    let response = serde_json::to_vec(&report(cursor)).ok()?;
+    channel.send(response.into()).await.ok()
 }

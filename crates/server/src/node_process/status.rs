@@ -6,7 +6,7 @@ use wire::{NodeId, NodeRole};
 
 use super::Process;
 use super::lifecycle::State;
-use crate::assembly::{Component, Node, panic_trouble};
+use crate::assembly::{Component, Node, panic_problem};
 use crate::status::Status;
 
 /// `/readyz` warns if the certificate expires in fewer days than this.
@@ -22,23 +22,23 @@ impl Process {
             State::Serving => {}
             State::Starting => reasons.push("the node is starting".to_owned()),
             State::Draining => reasons.push("the node is draining".to_owned()),
-            State::Drained => reasons.push(self.drained()),
+            State::Drained => reasons.push(self.drained_reason()),
             State::Ending => reasons.push("the node is shutting down".to_owned()),
         }
         if shared.context.node.role != NodeRole::Edge {
-            reasons.extend(shared.health.troubles());
+            reasons.extend(shared.health.problems());
         }
         let panicked = shared.tasks.panicked();
-        reasons.extend(panicked.into_iter().map(panic_trouble));
-        let Some(node) = shared.node.get() else { return Readiness::unless(reasons) };
-        reasons.extend(node.troubles());
+        reasons.extend(panicked.into_iter().map(panic_problem));
+        let Some(node) = shared.node.get() else { return Readiness::from_reasons(reasons) };
+        reasons.extend(node.problems());
         reasons.extend(self.isolation(node));
         let ready = reasons.is_empty();
-        reasons.extend(shared.outages.remarks());
+        reasons.extend(shared.outages.warnings());
         reasons.extend(
             self.peers_missing(node).iter().map(|name| format!("mesh: peer {name} is missing")),
         );
-        reasons.extend(node.mesh.other_worlds().iter().map(|id| {
+        reasons.extend(node.mesh.world_mismatches().iter().map(|id| {
             let name = shared.context.world.name_of(id);
             format!("mesh: {name} uses a different world file than this node")
         }));
@@ -46,12 +46,12 @@ impl Process {
         Readiness { ready, reasons }
     }
 
-    fn drained(&self) -> String {
-        match self.shared.node.get().map_or(0, |node| node.serves().len()) {
+    fn drained_reason(&self) -> String {
+        match self.shared.node.get().map_or(0, |node| node.served_shards().len()) {
             0 => "the node is drained".to_owned(),
-            kept => {
+            remaining => {
                 format!(
-                    "the node is drained, except for {kept} shards that no other core can \
+                    "the node is drained, except for {remaining} shards that no other core can \
                  currently serve"
                 )
             }
@@ -62,43 +62,42 @@ impl Process {
     /// another live core, if any is configured, because otherwise it may itself be partitioned.
     fn isolation(&self, node: &Node) -> Option<String> {
         let membership = node.mesh.membership();
-        let living = membership.borrow();
+        let members = membership.borrow();
         let core = |id: &&NodeId| id.role == NodeRole::Core && **id != node.id;
         let addresses = self.shared.addresses.borrow();
-        let named = addresses.iter().map(|(id, _)| id).filter(core).count();
-        let none_up = !living.nodes.keys().any(|id| core(&id));
+        let configured = addresses.iter().map(|(id, _)| id).filter(core).count();
+        let none_up = !members.nodes.keys().any(|id| core(&id));
         match &node.component {
             Component::Edge(_) | Component::Worker(_) => {
                 none_up.then(|| "mesh: no core is up".to_owned())
             }
-            Component::Core(_) => {
-                (named > 0 && none_up).then(|| format!("mesh: none of {named} other cores is up"))
-            }
+            Component::Core(_) => (configured > 0 && none_up)
+                .then(|| format!("mesh: none of {configured} other cores is up")),
         }
     }
 
     fn peers_missing(&self, node: &Node) -> Vec<String> {
         let membership = node.mesh.membership();
-        let living = membership.borrow();
+        let members = membership.borrow();
         let addresses = self.shared.addresses.borrow();
-        let missed = addresses.iter().filter(|(id, _)| **id != node.id && !living.is_alive(id));
-        missed.map(|(id, _)| self.shared.context.world.name_of(id)).collect()
+        let missing = addresses.iter().filter(|(id, _)| **id != node.id && !members.is_alive(id));
+        missing.map(|(id, _)| self.shared.context.world.name_of(id)).collect()
     }
 
     pub(super) fn status(&self) -> serde_json::Value {
         let (shared, node) = (&self.shared, self.shared.node.get());
         let health = (shared.lifecycle.state(), self.readiness());
-        let mut status = Status::of(&shared.context.world, &shared.context.node, node, health);
+        let mut status = Status::new(&shared.context.world, &shared.context.node, node, health);
         status.peers_missing = node.map(|node| self.peers_missing(node)).unwrap_or_default();
         status.store_troubles =
-            (shared.context.node.role != NodeRole::Edge).then(|| shared.health.troubles());
+            (shared.context.node.role != NodeRole::Edge).then(|| shared.health.problems());
         serde_json::json!(status)
     }
 }
 
 /// Returns a warning if the node's certificate expires soon.
 fn expiry_warning(node: &Node) -> Option<String> {
-    let left = node.mesh.certificate_ends_at().saturating_sub(clock::unix_time().as_secs());
+    let left = node.mesh.certificate_expiry().saturating_sub(clock::unix_time().as_secs());
     let days = left / (24 * 60 * 60);
     (days < CERTIFICATE_DAYS_MIN).then(|| {
         format!(

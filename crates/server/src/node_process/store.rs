@@ -26,7 +26,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The health of the store, as observed by this node.
 #[derive(Default)]
 pub(crate) struct Health {
-    now: Mutex<HealthState>,
+    state: Mutex<HealthState>,
 }
 
 #[derive(Default)]
@@ -39,32 +39,32 @@ struct HealthState {
 
 impl Health {
     /// Returns the store problems that make the node unready.
-    pub(crate) fn troubles(&self) -> Vec<String> {
-        let now = self.now.lock();
-        let opening =
-            (!now.opened && now.failing.is_empty()).then(|| "store: not connected yet".to_owned());
-        let failing = now.failing.iter().map(|(what, why)| format!("store: {what}: {why}"));
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let current = self.state.lock();
+        let opening = (!current.opened && current.failing.is_empty())
+            .then(|| "store: not connected yet".to_owned());
+        let failing = current.failing.iter().map(|(key, error)| format!("store: {key}: {error}"));
         opening.into_iter().chain(failing).collect()
     }
 
-    fn set(&self, what: &str, state: Result<(), String>) {
-        let mut now = self.now.lock();
-        match state {
+    fn set(&self, what: &str, result: Result<(), String>) {
+        let mut current = self.state.lock();
+        match result {
             Ok(()) => {
-                if now.failing.remove(what).is_some() {
+                if current.failing.remove(what).is_some() {
                     tracing::info!(what, "the store is available again");
                 }
             }
             Err(why) => {
-                if now.failing.insert(what.to_owned(), why.clone()).is_none() {
+                if current.failing.insert(what.to_owned(), why.clone()).is_none() {
                     tracing::warn!(what, why, "the store is unavailable");
                 }
             }
         }
     }
 
-    fn opened(&self) {
-        *self.now.lock() = HealthState { opened: true, failing: BTreeMap::new() };
+    fn mark_opened(&self) {
+        *self.state.lock() = HealthState { opened: true, failing: BTreeMap::new() };
     }
 }
 
@@ -89,9 +89,9 @@ pub(crate) fn options(
         };
         datacenters.push((region.id, datacenter.clone()));
     }
-    let zoned = world.zones.iter().flat_map(|zone| &zone.regions);
+    let zone_regions = world.zones.iter().flat_map(|zone| &zone.regions);
     if let Some(missing_region) =
-        zoned.chain([&region]).find(|id| !datacenters.iter().any(|(known, _)| known == *id))
+        zone_regions.chain([&region]).find(|id| !datacenters.iter().any(|(known, _)| known == *id))
     {
         let name = world.region_name(*missing_region);
         bail!(
@@ -101,8 +101,8 @@ pub(crate) fn options(
     }
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     Ok(ScyllaOptions {
-        founding: world.zones.iter().map(|zone| (zone.id, zone.founding())).collect(),
-        log_kept: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
+        founding_params: world.zones.iter().map(|zone| (zone.id, zone.founding_line())).collect(),
+        log_retention: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
         copies: store.copies.get(),
         prefix: store.prefix.as_str().into(),
         access: store_credentials::read(store).with_context(|| file.to_string())?,
@@ -123,15 +123,15 @@ pub(crate) async fn open(
     health: &Health,
 ) -> anyhow::Result<(Scylla, Arc<dyn Store>)> {
     let options = options(config, &context.world, context.node.region)?;
-    let until = Instant::now() + Duration::from_secs(config.store.wait_seconds);
+    let deadline = Instant::now() + Duration::from_secs(config.store.wait_seconds);
     loop {
         match try_to_open(&options, config).await {
             Ok(opened) => {
-                health.opened();
+                health.mark_opened();
                 return Ok(opened);
             }
             Err(OpenFailure::Permanent(error)) => return Err(error),
-            Err(OpenFailure::Unavailable(error)) if Instant::now() >= until => {
+            Err(OpenFailure::Unavailable(error)) if Instant::now() >= deadline => {
                 let (file, points) =
                     (config.common.file.display(), config.store.contact_points.join(", "));
                 let waited = config.store.wait_seconds;
@@ -163,17 +163,17 @@ async fn try_to_open(
     let connection = connect(options, config).await?;
     let file = config.common.file.display();
     if config.store.check {
-        let wrong = connection.schema().check().await.map_err(|error| match error {
+        let issues = connection.schema().check().await.map_err(|error| match error {
             SchemaError::Forbidden { .. } => OpenFailure::Permanent(error.into()),
             SchemaError::Cluster { .. }
             | SchemaError::OtherFormat { .. }
             | SchemaError::Datacenters(_)
-            | SchemaError::Answer { .. } => OpenFailure::Unavailable(error.into()),
+            | SchemaError::UnexpectedResult { .. } => OpenFailure::Unavailable(error.into()),
         })?;
-        if !wrong.is_empty() {
+        if !issues.is_empty() {
             return Err(OpenFailure::Permanent(anyhow!(
                 "the store check failed: {}",
-                list(&wrong, &file.to_string())
+                format_issues(&issues, &file.to_string())
             )));
         }
     }
@@ -208,7 +208,7 @@ pub(crate) async fn connect_once(
     config: &CoreConfig,
 ) -> anyhow::Result<Scylla> {
     let points = options.contact_points.join(", ");
-    connect(options, config).await.map_err(|refusal| match refusal {
+    connect(options, config).await.map_err(|failure| match failure {
         OpenFailure::Permanent(error) => error,
         OpenFailure::Unavailable(error) => {
             error.context(format!("[store] contact_points {points}"))
@@ -217,13 +217,13 @@ pub(crate) async fn connect_once(
 }
 
 /// Formats all schema issues and their fixes as one line.
-fn list(wrong: &[SchemaIssue], file: &str) -> String {
+fn format_issues(issues: &[SchemaIssue], file: &str) -> String {
     // Most issues of a new cluster have the same fix, so they are summarized as a count.
-    let missing = wrong.iter().filter(|wrong| wrong.hint == "apply the schema").count();
-    let mut all: Vec<_> = wrong
+    let missing = issues.iter().filter(|issues| issues.hint == "apply the schema").count();
+    let mut all: Vec<_> = issues
         .iter()
-        .filter(|wrong| wrong.hint != "apply the schema")
-        .map(|wrong| format!("{}: {}", wrong.what, wrong.hint))
+        .filter(|issues| issues.hint != "apply the schema")
+        .map(|issues| format!("{}: {}", issues.problem, issues.hint))
         .collect();
     if missing > 0 {
         let subject = if missing == 1 { "keyspace or table is" } else { "keyspaces or tables are" };
@@ -237,7 +237,7 @@ fn list(wrong: &[SchemaIssue], file: &str) -> String {
 
 /// Returns one shard for each combination of zone and durability class homed in `region`, keyed by
 /// a display name.
-pub(crate) fn kinds(world: &World, region: RegionId) -> BTreeMap<String, ShardId> {
+pub(crate) fn probe_shards(world: &World, region: RegionId) -> BTreeMap<String, ShardId> {
     let mut kinds = BTreeMap::new();
     for shard in world.shards_homed_in(region) {
         let zone = world.zone(shard.zone).map(|zone| zone.name.as_str()).unwrap_or_default();
@@ -263,19 +263,19 @@ pub(crate) async fn watch(
             _ = tick.tick() => {}
         }
         for (kind, shard) in &kinds {
-            let begun = Instant::now();
-            let answer: Result<_, StoreError> = store.fence(*shard).await;
-            let seconds = begun.elapsed().as_secs_f64();
+            let started = Instant::now();
+            let result: Result<_, StoreError> = store.fence(*shard).await;
+            let seconds = started.elapsed().as_secs_f64();
             metrics::histogram!("hearth_store_quorum_read_seconds", "kind" => kind.clone())
                 .record(seconds);
-            let answer = match answer {
+            let result = match result {
                 // The highest epoch wins, so writing epoch 0 changes nothing.
                 Ok(_) => store.write_fence(*shard, Epoch(0)).await,
                 Err(error) => Err(error),
             };
             metrics::gauge!("hearth_store_answers", "kind" => kind.clone())
-                .set(f64::from(u8::from(answer.is_ok())));
-            health.set(kind, answer.map_err(|error| error.to_string()));
+                .set(f64::from(u8::from(result.is_ok())));
+            health.set(kind, result.map_err(|error| error.to_string()));
         }
     }
 }

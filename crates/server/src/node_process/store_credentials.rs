@@ -17,7 +17,7 @@ use crate::authority;
 pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
     let login = match (&store.user, &store.password_file) {
         (Some(user), Some(file)) => {
-            let password = secret(file, "[store] password_file")?;
+            let password = read_secret(file, "[store] password_file")?;
             Some(Login { user: user.clone(), password })
         }
         _ => None,
@@ -25,26 +25,31 @@ pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
     let tls = match &store.tls_ca {
         Some(ca) => {
             let own = match (&store.tls_cert, &store.tls_key) {
-                (Some(cert), Some(key)) => {
-                    Some((read_text(cert, "[store] tls_cert")?, secret(key, "[store] tls_key")?))
-                }
+                (Some(cert), Some(key)) => Some((
+                    read_text(cert, "[store] tls_cert")?,
+                    read_secret(key, "[store] tls_key")?,
+                )),
                 _ => None,
             };
             let server_name = store.tls_name.clone();
-            Some(Tls { authorities: read_text(ca, "[store] tls_ca")?, server_name, own })
+            Some(Tls {
+                authorities: read_text(ca, "[store] tls_ca")?,
+                server_name,
+                client_cert: own,
+            })
         }
         None => None,
     };
     Ok(Access { login, tls })
 }
 
-fn secret(path: &Path, what: &str) -> anyhow::Result<String> {
-    let secret = read_text(path, what)?;
-    authority::refuse_exposed(path).with_context(|| what.to_owned())?;
+fn read_secret(path: &Path, key: &str) -> anyhow::Result<String> {
+    let secret = read_text(path, key)?;
+    authority::ensure_private(path).with_context(|| key.to_owned())?;
     // Editors and `echo` add a trailing newline.
     let secret = secret.trim_end_matches(['\r', '\n']);
     if secret.is_empty() {
-        bail!("{what}: {} is empty", path.display());
+        bail!("{key}: {} is empty", path.display());
     }
     Ok(secret.to_owned())
 }

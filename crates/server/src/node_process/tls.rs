@@ -15,16 +15,16 @@ use crate::authority;
 pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<Option<Tls>> {
     let (Some(cert), Some(key)) = (&edge.tls_cert, &edge.tls_key) else { return Ok(None) };
     let (chain, key_pem) = (read_text(cert, "[edge] tls_cert")?, read_text(key, "[edge] tls_key")?);
-    authority::refuse_exposed(key)?;
+    authority::ensure_private(key)?;
     let tickets = match &edge.tls_tickets {
         Some(path) => {
             let secrets = read_text(path, "[edge] tls_tickets")?;
-            authority::refuse_exposed(path)?;
+            authority::ensure_private(path)?;
             Some(secrets)
         }
         None => None,
     };
-    let url = context.own.url.as_deref().unwrap_or_default();
+    let url = context.address.url.as_deref().unwrap_or_default();
     if !url.starts_with("https://") {
         let (name, nodes) = (&context.name, context.common.who.nodes.display());
         bail!("[edge] tls_cert: {name} uses TLS, but its url in {nodes} is {url}: use https://");

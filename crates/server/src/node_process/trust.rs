@@ -23,10 +23,11 @@ impl TrustAnchors {
     /// Fails if a key is missing, invalid or readable by other users, or if the identity providers'
     /// keys cannot be read.
     pub(crate) fn load(auth: &AuthSection, context: &NodeContext) -> anyhow::Result<Self> {
-        let stream = StreamKey::load(&auth.keys).map_err(|error| missing(error, &auth.keys, ""))?;
+        let stream =
+            StreamKey::load(&auth.keys).map_err(|error| with_hint(error, &auth.keys, ""))?;
         let dev = if auth.dev_tokens {
             let issuer = DevIssuer::load(&auth.keys)
-                .map_err(|error| missing(error, &auth.keys, " --dev"))?;
+                .map_err(|error| with_hint(error, &auth.keys, " --dev"))?;
             Some(issuer.public_key())
         } else {
             None
@@ -49,7 +50,7 @@ impl TrustAnchors {
     }
 }
 
-fn missing(error: KeyError, keys: &Path, flag: &str) -> anyhow::Error {
+fn with_hint(error: KeyError, keys: &Path, flag: &str) -> anyhow::Error {
     let keys = keys.display();
     let hint = format!(
         "[auth] keys: all edges share one key; create it with `hearth admin keys init --dir \

@@ -83,9 +83,9 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         {
             return Ok(value.clone());
         }
-        let began = Instant::now();
+        let started = Instant::now();
         let value = load.await?;
-        *entry = Some((began, value.clone()));
+        *entry = Some((started, value.clone()));
         Ok(value)
     }
 }

@@ -42,8 +42,8 @@ impl Call {
 
     /// Returns `forbidden` unless the token has one of these roles.
     pub fn require(&self, roles: &[&str]) -> Result<(), Refusal> {
-        let mut held = self.head.caller.iter().flat_map(|caller| &caller.roles);
-        if held.any(|role| roles.contains(&role.as_str())) {
+        let mut granted = self.head.caller.iter().flat_map(|caller| &caller.roles);
+        if granted.any(|role| roles.contains(&role.as_str())) {
             return Ok(());
         }
         Err(Refusal::new(
@@ -54,7 +54,7 @@ impl Call {
 
     /// Returns the path parameter at the zero-based `index`.
     pub fn path(&self, index: usize) -> Result<&str, Refusal> {
-        self.head.path.get(index).map(String::as_str).ok_or_else(|| self.unknown())
+        self.head.path.get(index).map(String::as_str).ok_or_else(|| self.unsupported())
     }
 
     #[must_use]
@@ -87,7 +87,7 @@ impl Call {
 
     /// Returns the error for an unknown operation, such as one that only a newer version supports.
     #[must_use]
-    pub fn unknown(&self) -> Refusal {
+    pub fn unsupported(&self) -> Refusal {
         Refusal::new(ErrorCode::NotFound, "the service does not support this request")
     }
 }
@@ -97,8 +97,8 @@ pub fn bad_request(message: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::BadRequest, message.to_string())
 }
 
-fn invalid_request(part: &str, why: impl ToString) -> Refusal {
-    bad_request(format!("invalid {part}: {}", truncate_middle(&why.to_string())))
+fn invalid_request(part: &str, reason: impl ToString) -> Refusal {
+    bad_request(format!("invalid {part}: {}", truncate_middle(&reason.to_string())))
 }
 
 pub struct Reply {

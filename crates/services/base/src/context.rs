@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consumer::Followed;
+use consumer::TailedFrame;
 use futures_util::stream::BoxStream;
 use mesh::Mesh;
 use net::Net;
@@ -20,7 +20,7 @@ use wire::{ConversationId, ErrorCode, NodeId, Position, ShardId, TenantId, UserI
 use crate::cache::Cache;
 use crate::call::Reply;
 use crate::egress::Egress;
-use crate::owners::{ANSWER_TIMEOUT, Owners, unavailable};
+use crate::owners::{Owners, REQUEST_TIMEOUT, unavailable};
 use crate::table::Table;
 
 /// Maximum number of conversations whose tenant is cached.
@@ -110,7 +110,11 @@ impl ServiceContext {
     /// Streams the committed frames of any shard in this region's zones ([`consumer::follow`]). The
     /// stream ends only when the node stops.
     #[must_use]
-    pub fn follow(&self, shard: ShardId, from: Option<Position>) -> BoxStream<'static, Followed> {
+    pub fn follow(
+        &self,
+        shard: ShardId,
+        from: Option<Position>,
+    ) -> BoxStream<'static, TailedFrame> {
         consumer::follow(self.store.clone(), shard, from, &self.tasks)
     }
 
@@ -171,7 +175,7 @@ impl ServiceContext {
     pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
         let load = async {
             let read = Box::pin(self.read_tenant(id));
-            tokio::time::timeout(ANSWER_TIMEOUT, read).await.map_err(|_| unavailable())
+            tokio::time::timeout(REQUEST_TIMEOUT, read).await.map_err(|_| unavailable())
         };
         self.tenants.get(id, load).await
     }

@@ -42,8 +42,8 @@ config::section! {
     /// Restrictions on the outgoing HTTP requests of all services.
     #[derive(Clone, Debug)]
     pub struct Config: Default {
-        /// Private networks that user-supplied URLs may reach, even without TLS. In `hearth up`, the
-        /// default is loopback.
+        /// Private networks that user-supplied URLs may reach, even without TLS. In `hearth up`,
+        /// the default is loopback.
         allow: Option<Vec<IpNet>> = optional(r#"["10.8.0.0/16"]"#),
         /// CA certificates (PEM) to trust in addition to the system's.
         ca_files: Vec<PathBuf> = default("[]"),
@@ -55,11 +55,11 @@ config::section! {
 
 /// The origin of a URL, which determines the addresses it may reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Chosen {
+pub enum UrlSource {
     /// Supplied by a user, such as a webhook or a push endpoint.
-    ByUser,
+    User,
     /// Taken from the configuration. May point to a private address.
-    ByOperator,
+    Operator,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -81,8 +81,8 @@ struct Shared {
     allow: Arc<[IpNet]>,
     zones: BTreeMap<ZoneId, Vec<String>>,
     authorities: Vec<CertificateDer<'static>>,
-    /// One client per [`Chosen`] variant, so that a request to a user-supplied URL never reuses a
-    /// connection opened for a configured URL.
+    /// One client per [`UrlSource`] variant, so that a request to a user-supplied URL never reuses
+    /// a connection opened for a configured URL.
     clients: [OnceLock<Client>; 2],
 }
 
@@ -104,10 +104,10 @@ impl Egress {
         }
         let mut authorities = Vec::new();
         for file in config.ca_files.iter().map(|file| config_dir.join(file)) {
-            let read: Result<Vec<_>, _> =
+            let certs: Result<Vec<_>, _> =
                 CertificateDer::pem_file_iter(&file).and_then(Iterator::collect);
             authorities
-                .extend(read.map_err(|why| StartError(format!("{}: {why}", file.display())))?);
+                .extend(certs.map_err(|error| StartError(format!("{}: {error}", file.display())))?);
         }
         let allow = config.allow.unwrap_or_default().into();
         Ok(Self(Arc::new(Shared { net, allow, zones, authorities, clients: Default::default() })))
@@ -121,40 +121,40 @@ impl Egress {
     pub async fn send(
         &self,
         zone: ZoneId,
-        chosen: Chosen,
+        source: UrlSource,
         request: Request<Bytes>,
     ) -> Result<Response<Bytes>, EgressError> {
         let exchange = async {
-            let (head, body) = self.stream(zone, chosen, request).await?.into_parts();
-            let body = match chosen {
-                Chosen::ByUser => {
+            let (head, body) = self.stream(zone, source, request).await?.into_parts();
+            let body = match source {
+                UrlSource::User => {
                     Limited::new(body, USER_BODY_BYTES_MAX).collect().await.unwrap_or_default()
                 }
-                Chosen::ByOperator => {
+                UrlSource::Operator => {
                     Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|it| failed(&*it))?
                 }
             };
             Ok(Response::from_parts(head, body.to_bytes()))
         };
-        let answer = tokio::time::timeout(TIMEOUT, exchange).await;
-        answer.map_err(|_| EgressError::Failed("the request timed out".into()))?
+        let result = tokio::time::timeout(TIMEOUT, exchange).await;
+        result.map_err(|_| EgressError::Failed("the request timed out".into()))?
     }
 
     /// Like [`Egress::send`], but the caller applies the timeout and reads the body.
     pub async fn stream(
         &self,
         zone: ZoneId,
-        chosen: Chosen,
+        source: UrlSource,
         mut request: Request<Bytes>,
     ) -> Result<Response<Incoming>, EgressError> {
         self.check_host(zone, rules::target(request.uri())?.0)?;
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("hearth"));
-        self.start(chosen, request).await.map_err(|error| failed(&error))
+        self.start(source, request).await.map_err(|error| failed(&error))
     }
 
     /// Not `async`, so that hyper's client is compiled once, here, and not in every service.
-    fn start(&self, chosen: Chosen, request: Request<Bytes>) -> ResponseFuture {
-        self.client(chosen).request(request.map(Full::new))
+    fn start(&self, source: UrlSource, request: Request<Bytes>) -> ResponseFuture {
+        self.client(source).request(request.map(Full::new))
     }
 
     /// Validates a URL in advance, so that the user gets an early error. A host name that does not
@@ -162,9 +162,9 @@ impl Egress {
     ///
     /// # Errors
     /// `bad_request` or `residency_denied`.
-    pub async fn check(&self, zone: ZoneId, chosen: Chosen, url: &Uri) -> Result<(), Refusal> {
+    pub async fn check(&self, zone: ZoneId, source: UrlSource, url: &Uri) -> Result<(), Refusal> {
         self.check_host(zone, rules::target(url)?.0)?;
-        self.connector(chosen).resolve(url).await.map(drop)
+        self.connector(source).resolve(url).await.map(drop)
     }
 
     /// Checks only the zone's list of allowed hosts. Used for connections that are not HTTP.
@@ -172,7 +172,7 @@ impl Egress {
     /// # Errors
     /// `residency_denied`. The rejection is logged as residency evidence.
     pub fn check_host(&self, zone: ZoneId, host: &str) -> Result<(), Refusal> {
-        if self.0.zones.get(&zone).is_none_or(|hosts| rules::lists(hosts, host)) {
+        if self.0.zones.get(&zone).is_none_or(|hosts| rules::matches_any(hosts, host)) {
             return Ok(());
         }
         tracing::warn!(target: "hearth::residency", evidence = "refused", zone = zone.0, host, "rejected egress to a host outside the zone");
@@ -192,13 +192,13 @@ impl Egress {
             .with_no_client_auth()
     }
 
-    fn connector(&self, chosen: Chosen) -> Connector {
-        let allow = (chosen == Chosen::ByUser).then(|| self.0.allow.clone());
+    fn connector(&self, source: UrlSource) -> Connector {
+        let allow = (source == UrlSource::User).then(|| self.0.allow.clone());
         Connector { net: self.0.net.clone(), allow }
     }
 
-    fn client(&self, chosen: Chosen) -> &Client {
-        self.0.clients[chosen as usize].get_or_init(|| {
+    fn client(&self, source: UrlSource) -> &Client {
+        self.0.clients[source as usize].get_or_init(|| {
             let https = HttpsConnectorBuilder::new().with_tls_config(self.tls()).https_or_http();
             hyper_util::client::legacy::Client::builder(TokioExecutor::new())
                 .timer(TokioTimer::new())
@@ -206,7 +206,7 @@ impl Egress {
                 .http2_keep_alive_timeout(TIMEOUT / 3)
                 .pool_timer(TokioTimer::new())
                 .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST)
-                .build(https.enable_all_versions().wrap_connector(self.connector(chosen)))
+                .build(https.enable_all_versions().wrap_connector(self.connector(source)))
         })
     }
 }
@@ -226,8 +226,8 @@ fn failed(error: &(dyn std::error::Error + 'static)) -> EgressError {
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let wait = text.parse().map(Duration::from_secs).ok().or_else(|| {
-        let at = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        Some(at.saturating_sub(tasks::clock::unix_time()))
+        let retry_at = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        Some(retry_at.saturating_sub(tasks::clock::unix_time()))
     });
     Some(wait?.min(Duration::from_secs(24 * 3_600)))
 }

@@ -32,9 +32,11 @@ use std::sync::Arc;
 
 pub use cache::Cache;
 pub use call::{Call, Handler, Reply, bad_request};
-pub use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow};
+pub use consumer::{
+    Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
+};
 pub use context::{ServiceContext, ServiceContextOptions};
-pub use egress::{Chosen, Egress, EgressError, retry_after};
+pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
 pub use table::Table;
 pub use worker::Worker;

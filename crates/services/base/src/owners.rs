@@ -16,20 +16,20 @@ use wire::stream::ToOwner;
 use wire::version::{self, Feature};
 use wire::{ConversationId, ErrorCode, ShardId};
 
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of outstanding requests per shard. Further requests wait until their timeout.
-const OPEN_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 256;
 
 pub(crate) struct Owners {
     mesh: Mesh,
     client: ShardClient,
-    open: Mutex<HashMap<ShardId, Arc<Semaphore>>>,
+    permits: Mutex<HashMap<ShardId, Arc<Semaphore>>>,
 }
 
 impl Owners {
     pub(crate) fn new(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
         let client = ShardClient::without_retries(world, mesh.clone(), tasks);
-        Self { mesh, client, open: Mutex::default() }
+        Self { mesh, client, permits: Mutex::default() }
     }
 
     pub(crate) async fn command(
@@ -74,7 +74,7 @@ impl Owners {
                 }
             }
         };
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, answer).await;
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, answer).await;
         answer.ok().flatten().unwrap_or_else(|| Err(unavailable()))
     }
 
@@ -85,19 +85,19 @@ impl Owners {
         conversation: ConversationId,
         frame: impl FnOnce(u64) -> ToOwner + Send + Sync + 'static,
     ) -> Option<Response> {
-        let open = {
-            let mut open = self.open.lock();
-            open.entry(shard).or_insert_with(|| Arc::new(Semaphore::new(OPEN_MAX))).clone()
+        let permits = {
+            let mut permits = self.permits.lock();
+            permits.entry(shard).or_insert_with(|| Arc::new(Semaphore::new(IN_FLIGHT_MAX))).clone()
         };
-        let permit = open.acquire_owned().await.ok()?;
-        let (answer, answered) = oneshot::channel();
+        let permit = permits.acquire_owned().await.ok()?;
+        let (tx, rx) = oneshot::channel();
         let respond = Box::new(move |response| {
             drop(permit);
             // The caller may have timed out.
-            let _ = answer.send(response);
+            let _ = tx.send(response);
         });
         self.client.send_frame(shard, conversation, frame, respond);
-        answered.await.ok()
+        rx.await.ok()
     }
 }
 

@@ -21,11 +21,11 @@ use crate::context::ServiceContext;
 
 /// Maximum number of concurrent authenticated calls per node, per tenant and per user. Further
 /// calls fail with `overloaded`.
-const OPEN_MAX: [u32; 3] = [512, 256, 64];
+const CALLS_MAX: [u32; 3] = [512, 256, 64];
 /// Maximum number of concurrent calls without a user, for each operation, per node and per tenant.
 /// They are counted separately, so that unauthenticated clients cannot starve users and neither can
 /// starve an edge's poll for suspensions.
-const OPERATION_OPEN_MAX: [u32; 2] = [128, 64];
+const OPERATION_CALLS_MAX: [u32; 2] = [128, 64];
 
 /// The channel of a call, used first by the request body and then by the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
@@ -33,13 +33,13 @@ type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 struct Server {
     context: ServiceContext,
     handlers: HashMap<&'static str, Arc<dyn Handler>>,
-    open: KeyedSemaphore<String>,
+    permits: KeyedSemaphore<String>,
 }
 
 /// Serves calls until the context's tasks are stopped.
 pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
     let server =
-        Arc::new(Server { context: context.clone(), handlers, open: KeyedSemaphore::default() });
+        Arc::new(Server { context: context.clone(), handlers, permits: KeyedSemaphore::default() });
     context.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.context.mesh.accept_call().await {
             server.context.tasks.spawn_until_stop("call", server.clone().serve(channel));
@@ -58,17 +58,17 @@ impl Server {
         let channel: SharedChannel = Arc::new((sender, receiver).into());
         let rest = later_chunks((!is_last).then(|| channel.clone()));
         let call = Call { head: *head, body: calls::body(first).chain(rest).boxed() };
-        let answered = self.answer(&peer, call, &channel).await;
+        let result = self.handle(&peer, call, &channel).await;
         let Some(channel) = Arc::into_inner(channel) else { return };
         let (mut sender, _receiver) = channel.into_inner();
         // The caller may have disconnected.
-        if let Err(refusal) = answered {
+        if let Err(refusal) = result {
             let _ = calls::send(&mut sender, &CallFrame::Refused(refusal)).await;
         }
         let _ = sender.finish().await;
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         peer: &NodeId,
         call: Call,
@@ -81,7 +81,7 @@ impl Server {
         let handler = handler.ok_or_else(|| {
             Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
         })?;
-        let _permits = admit(&self.open, head)?;
+        let _permits = admit(&self.permits, head)?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
@@ -89,32 +89,35 @@ impl Server {
     }
 }
 
-fn admit(open: &KeyedSemaphore<String>, head: &CallHead) -> Result<Vec<Permit<String>>, Refusal> {
+fn admit(
+    permits: &KeyedSemaphore<String>,
+    head: &CallHead,
+) -> Result<Vec<Permit<String>>, Refusal> {
     let CallHead { tenant, service, operation, .. } = head;
     let overloaded = || Refusal::new(ErrorCode::Overloaded, "too many concurrent requests");
-    let take = |(key, max)| open.try_acquire(key, max).ok_or_else(overloaded);
+    let acquire = |(key, max)| permits.try_acquire(key, max).ok_or_else(overloaded);
     let Some(caller) = &head.caller else {
         let keys = [format!("{service}/{operation}"), format!("{service}/{operation}/{tenant}")];
-        return keys.into_iter().zip(OPERATION_OPEN_MAX).map(take).collect();
+        return keys.into_iter().zip(OPERATION_CALLS_MAX).map(acquire).collect();
     };
     let user = &caller.actor.user;
     let keys = [String::new(), format!("tenant/{tenant}"), format!("user/{tenant}/{user}")];
-    keys.into_iter().zip(OPEN_MAX).map(take).collect()
+    keys.into_iter().zip(CALLS_MAX).map(acquire).collect()
 }
 
 fn check_zone(
     world: &World,
-    here: RegionId,
+    local_region: RegionId,
     peer: &NodeId,
     head: &CallHead,
 ) -> Result<(), Refusal> {
     let is_allowed = world.zone_of(&head.tenant).is_some_and(|zone| {
-        let may_ask = if peer.role == NodeRole::Edge {
+        let peer_allowed = if peer.role == NodeRole::Edge {
             world.edge_serves(peer.region, zone.id) == ServeDecision::Yes
         } else {
             zone.regions.contains(&peer.region)
         };
-        may_ask && zone.regions.contains(&here)
+        peer_allowed && zone.regions.contains(&local_region)
     });
     if is_allowed && head.caller.as_ref().is_none_or(|caller| caller.actor.tenant == head.tenant) {
         return Ok(());
@@ -167,30 +170,31 @@ mod tests {
     fn a_pinned_tenants_call_is_accepted_only_if_both_nodes_are_in_its_zone() {
         let world = World::default_world();
         let head = CallHead::new("search", "search", TenantId::new("demo-eu").unwrap());
-        let takes = |here, peer: &str| {
-            check_zone(&world, RegionId(here), &peer.parse().unwrap(), &head).is_ok()
+        let accepts = |local_region, peer: &str| {
+            check_zone(&world, RegionId(local_region), &peer.parse().unwrap(), &head).is_ok()
         };
-        assert!(takes(1, "r1/edge/1") && takes(1, "r1/core/2"));
-        assert!(!takes(2, "r1/edge/1") && !takes(1, "r2/edge/1") && !takes(1, "r2/core/1"));
+        assert!(accepts(1, "r1/edge/1") && accepts(1, "r1/core/2"));
+        assert!(!accepts(2, "r1/edge/1") && !accepts(1, "r2/edge/1") && !accepts(1, "r2/core/1"));
     }
 
     #[test]
     fn unauthenticated_calls_user_calls_and_suspension_polls_have_separate_limits() {
-        let open = KeyedSemaphore::default();
+        let permits = KeyedSemaphore::default();
         let head = |operation, tenant: usize| {
             CallHead::new("any", operation, TenantId::new(format!("t{tenant}")).unwrap())
         };
-        let fill = |head: CallHead| Vec::from_iter(std::iter::from_fn(|| admit(&open, &head).ok()));
-        let of_user = |tenant| {
+        let fill =
+            |head: CallHead| Vec::from_iter(std::iter::from_fn(|| admit(&permits, &head).ok()));
+        let user_head = |tenant| {
             let caller =
                 wire::service::Caller { actor: shard_client::system_actor(), roles: Vec::new() };
             CallHead { caller: Some(caller), ..head("test", tenant) }
         };
-        let _strangers: Vec<_> = (0..9).map(|tenant| fill(head("post", tenant))).collect();
-        let users: Vec<_> = (0..9).flat_map(|tenant| fill(of_user(tenant))).collect();
+        let _anonymous: Vec<_> = (0..9).map(|tenant| fill(head("post", tenant))).collect();
+        let users: Vec<_> = (0..9).flat_map(|tenant| fill(user_head(tenant))).collect();
         assert_eq!(users.len(), 512);
-        assert!(admit(&open, &head("poll_suspensions", 0)).is_ok());
+        assert!(admit(&permits, &head("poll_suspensions", 0)).is_ok());
         drop(users);
-        assert_eq!(fill(of_user(0)).len(), 64);
+        assert_eq!(fill(user_head(0)).len(), 64);
     }
 }

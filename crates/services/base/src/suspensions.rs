@@ -39,7 +39,7 @@ pub struct Suspensions(Table);
 
 impl Suspensions {
     #[must_use]
-    pub fn of(context: &ServiceContext, tenant: &TenantId) -> Self {
+    pub fn new(context: &ServiceContext, tenant: &TenantId) -> Self {
         Self(context.table(tenant, "suspensions"))
     }
 

@@ -114,7 +114,7 @@ impl Table {
             let after = all.last().map(|last| last.key.as_str()).or(after).map(Into::into);
             let query = Query::Entries { prefix: prefix.into(), after, limit };
             let answer = self.owners.query(self.id()?, Some(self.actor.clone()), query).await?;
-            let Answer::Entries { entries, has_more } = answer else { return Err(unreadable()) };
+            let Answer::Entries { entries, has_more } = answer else { return Err(decode_error()) };
             limit = limit.saturating_sub(u16::try_from(entries.len()).unwrap_or(u16::MAX));
             all.extend(entries);
             if !has_more || limit == 0 {
@@ -147,10 +147,10 @@ fn encode(value: &impl Serialize) -> Bytes {
 fn decode<T: DeserializeOwned>(stored: &Stored) -> Result<T, Refusal> {
     serde_json::from_slice(stored.value.as_deref().unwrap_or_default()).map_err(|_| {
         tracing::error!(tenant = %stored.tenant, table = %stored.table, "failed to decode a table entry");
-        unreadable()
+        decode_error()
     })
 }
 
-fn unreadable() -> Refusal {
+fn decode_error() -> Refusal {
     Refusal::new(ErrorCode::Internal, "failed to decode a table entry")
 }

@@ -42,12 +42,12 @@ pub struct Worker {
 /// The leases that this worker holds according to the last read of a roster.
 struct HeldLeases {
     epochs: BTreeMap<ShardId, u64>,
-    until: Instant,
+    expires_at: Instant,
 }
 
 impl HeldLeases {
     fn epoch(&self, shard: ShardId) -> Option<u64> {
-        self.epochs.get(&shard).copied().filter(|_| Instant::now() < self.until)
+        self.epochs.get(&shard).copied().filter(|_| Instant::now() < self.expires_at)
     }
 }
 
@@ -67,16 +67,16 @@ impl Worker {
         for zone in world.zones_of(context.node.region) {
             let mut shards = world.all_shards();
             shards.retain(|shard| shard.zone == zone.id);
-            for (name, consumer) in consumers.each() {
-                let held = watch::Sender::new(HeldLeases {
+            for (name, consumer) in consumers.split() {
+                let leases = watch::Sender::new(HeldLeases {
                     epochs: BTreeMap::new(),
-                    until: Instant::now(),
+                    expires_at: Instant::now(),
                 });
                 for &shard in &shards {
-                    let run = worker.clone().run(name, consumer.clone(), shard, held.subscribe());
+                    let run = worker.clone().run(name, consumer.clone(), shard, leases.subscribe());
                     tasks.spawn("consumer", run);
                 }
-                let renew = worker.clone().renew(name, zone.id, shards.clone(), held);
+                let renew = worker.clone().renew(name, zone.id, shards.clone(), leases);
                 tasks.spawn_until_stop("leases", renew);
             }
         }
@@ -111,7 +111,7 @@ impl Worker {
         name: &'static str,
         zone: ZoneId,
         shards: Vec<ShardId>,
-        held: watch::Sender<HeldLeases>,
+        leases: watch::Sender<HeldLeases>,
     ) {
         let ServiceContext { world, node, mesh, .. } = &self.context;
         let (table, started) = (self.context.zone_table(zone), Instant::now());
@@ -129,13 +129,13 @@ impl Worker {
             Ok(Some(roster))
         };
         loop {
-            let until = Instant::now() + LEASE;
+            let expires_at = Instant::now() + LEASE;
             match table.update(&format!("workers/{name}"), change).await {
                 Ok(roster) => {
-                    let own = |&shard| Some((shard, roster.as_ref()?.held_by(node, shard)?));
-                    held.send_replace(HeldLeases {
+                    let own = |&shard| Some((shard, roster.as_ref()?.lease_epoch(node, shard)?));
+                    leases.send_replace(HeldLeases {
                         epochs: shards.iter().filter_map(own).collect(),
-                        until,
+                        expires_at,
                     });
                 }
                 Err(refusal) => {
@@ -152,11 +152,11 @@ impl Worker {
         name: &'static str,
         consumer: Consumers,
         shard: ShardId,
-        mut held: watch::Receiver<HeldLeases>,
+        mut leases: watch::Receiver<HeldLeases>,
     ) {
         let (stopping, mut last) = (self.context.tasks.stopping(), None);
         while let Some(Some(epoch)) =
-            stopping.run_until_cancelled(acquire(&mut held, shard, last)).await
+            stopping.run_until_cancelled(acquire(&mut leases, shard, last)).await
         {
             last = Some(epoch);
             tracing::info!(consumer = name, %shard, epoch, "lease acquired, starting consumer");
@@ -165,7 +165,7 @@ impl Worker {
             let consume =
                 consumer.run_detached(shard, &self.context.store, &self.shard_client, &stop);
             tokio::join!(Box::pin(consume), async {
-                until_lost(&mut held, shard, epoch).await;
+                until_lost(&mut leases, shard, epoch).await;
                 stop.cancel();
             });
             self.running.send_if_modified(|running| running.remove(&(name, shard)));
@@ -178,26 +178,29 @@ impl Worker {
 /// returns the epoch. `waited` is an epoch for which that wait is already over. Returns `None` if
 /// renewals have stopped.
 async fn acquire(
-    held: &mut watch::Receiver<HeldLeases>,
+    leases: &mut watch::Receiver<HeldLeases>,
     shard: ShardId,
     mut waited: Option<u64>,
 ) -> Option<u64> {
     loop {
-        let epoch = held.wait_for(|held| held.epoch(shard).is_some()).await.ok()?.epochs[&shard];
+        let epoch =
+            leases.wait_for(|leases| leases.epoch(shard).is_some()).await.ok()?.epochs[&shard];
         if waited.replace(epoch) == Some(epoch) {
-            return held.has_changed().is_ok().then_some(epoch);
+            return leases.has_changed().is_ok().then_some(epoch);
         }
         sleep(LEASE + MARGIN).await;
     }
 }
 
-async fn until_lost(held: &mut watch::Receiver<HeldLeases>, shard: ShardId, epoch: u64) {
+async fn until_lost(leases: &mut watch::Receiver<HeldLeases>, shard: ShardId, epoch: u64) {
     loop {
-        let (now, until) = {
-            let held = held.borrow_and_update();
-            (held.epoch(shard), held.until)
+        let (current, expires_at) = {
+            let leases = leases.borrow_and_update();
+            (leases.epoch(shard), leases.expires_at)
         };
-        if now != Some(epoch) || !matches!(timeout_at(until, held.changed()).await, Ok(Ok(()))) {
+        if current != Some(epoch)
+            || !matches!(timeout_at(expires_at, leases.changed()).await, Ok(Ok(())))
+        {
             return;
         }
     }
@@ -211,15 +214,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_holder_that_cannot_renew_stops_before_the_next_one_starts() {
-        let (shard, began) = (World::default_world().all_shards()[0], Instant::now());
-        let held =
-            |epoch, until| watch::channel(HeldLeases { epochs: [(shard, epoch)].into(), until });
+        let (shard, started) = (World::default_world().all_shards()[0], Instant::now());
+        let lease = |epoch, expires_at| {
+            watch::channel(HeldLeases { epochs: [(shard, epoch)].into(), expires_at })
+        };
         let ((_cut_off, mut old), (_renews, mut new)) =
-            (held(1, began + LEASE), held(2, began + LEASE * 9));
+            (lease(1, started + LEASE), lease(2, started + LEASE * 9));
         tokio::select! {
             biased;
             _ = acquire(&mut new, shard, None) => panic!("two workers run one shard"),
-            () = until_lost(&mut old, shard, 1) => assert!(began.elapsed() >= LEASE),
+            () = until_lost(&mut old, shard, 1) => assert!(started.elapsed() >= LEASE),
         }
         assert_eq!(acquire(&mut new, shard, None).await, Some(2));
     }

@@ -13,7 +13,7 @@ use wire::{Position, ShardId};
 pub struct Cursors(BTreeMap<String, Position>);
 
 impl Cursors {
-    pub(crate) fn of(&self, shard: ShardId) -> Position {
+    pub(crate) fn get(&self, shard: ShardId) -> Position {
         self.0.get(&shard.to_string()).copied().unwrap_or_default()
     }
 

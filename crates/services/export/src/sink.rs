@@ -90,8 +90,8 @@ fn failed(error: impl Display) -> SinkError {
 async fn with_timeout<T, E: Display>(
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, SinkError> {
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
-    answer.map_err(|_| failed("the request to the broker timed out"))?.map_err(failed)
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
+    result.map_err(|_| failed("the request to the broker timed out"))?.map_err(failed)
 }
 
 /// TLS settings and credentials for the connection to a broker.

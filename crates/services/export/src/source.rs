@@ -14,7 +14,7 @@ use futures_util::future::select_all;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lru::LruCache;
 use serde::{Deserialize, Serialize};
-use service::{Followed, follow};
+use service::{TailedFrame, follow};
 use store::Store;
 use tasks::{Backoff, Tasks, retry};
 use tokio::sync::{mpsc, watch};
@@ -75,7 +75,7 @@ impl Source for ZoneLog {
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
         let shards = self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone);
         let sent: SentCursors =
-            shards.map(|shard| (shard, watch::Sender::new(from.of(shard)))).collect();
+            shards.map(|shard| (shard, watch::Sender::new(from.get(shard)))).collect();
         let (out, mut batches) = mpsc::channel(BATCHES_AHEAD_MAX);
         let log = self.clone();
         self.tasks.spawn_until_stop("export", async move {
@@ -115,7 +115,7 @@ impl Reader<'_> {
         let (shard, sent) = (self.shard, &self.sent[&self.shard]);
         let from = *sent.borrow();
         let mut frames = follow(self.log.store.clone(), shard, Some(from), &self.log.tasks);
-        while let Some(Followed { frame, cursor }) = frames.next().await {
+        while let Some(TailedFrame { frame, cursor }) = frames.next().await {
             // The cursor does not advance during a rebuild, so two shards being rebuilt would
             // deadlock if they waited for each other.
             let is_rebuilt = cursor.slot != frame.slot.next();
@@ -143,9 +143,10 @@ impl Reader<'_> {
     }
 
     async fn until_moved_out(&self, moved_in: &Change, from: ShardId) -> Result<(), SourceError> {
-        let (at, _) = self.projected(moved_in.conversation, moved_in.ver - 1).await?;
+        let (moved_out, _) = self.wait_projected(moved_in.conversation, moved_in.ver - 1).await?;
         if let Some(sent) = self.sent.get(&from) {
-            let has_passed = |sent: &Position| sent.epoch >= at.epoch && sent.slot > at.slot;
+            let has_passed =
+                |sent: &Position| sent.epoch >= moved_out.epoch && sent.slot > moved_out.slot;
             // Cannot fail, because the sender outlives this wait.
             let _ = sent.subscribe().wait_for(has_passed).await;
         }
@@ -156,27 +157,27 @@ impl Reader<'_> {
     /// history of a direct conversation may start with blocks.
     async fn tenant_of(&mut self, change: &Change) -> Result<Option<TenantId>, SourceError> {
         let id = change.conversation;
-        let mut tenant = created_for(change);
+        let mut tenant = tenant_if_created(change);
         // Bypass the cache for `MovedIn`: the conversation may have been created while it was in
         // another shard.
         if tenant.is_none()
             && !matches!(change.event, Event::MovedIn(_))
-            && let Some(known) = self.tenants.get(&id)
+            && let Some(cached) = self.tenants.get(&id)
         {
-            return Ok(known.clone());
+            return Ok(cached.clone());
         }
         let mut earlier = 1..change.ver;
         while tenant.is_none()
             && let Some(ver) = earlier.next()
         {
-            tenant = created_for(&self.projected(id, ver).await?.1);
+            tenant = tenant_if_created(&self.wait_projected(id, ver).await?.1);
         }
         self.tenants.put(id, tenant.clone());
         Ok(tenant)
     }
 
     /// Waits until a change is projected and returns it with its position in the log.
-    async fn projected(
+    async fn wait_projected(
         &self,
         id: ConversationId,
         ver: u64,
@@ -190,6 +191,6 @@ impl Reader<'_> {
     }
 }
 
-fn created_for(change: &Change) -> Option<TenantId> {
+fn tenant_if_created(change: &Change) -> Option<TenantId> {
     if let Event::Created(created) = &change.event { Some(created.tenant.clone()) } else { None }
 }

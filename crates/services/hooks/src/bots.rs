@@ -45,7 +45,7 @@ fn describe_token(schema: &mut schemars::Schema) {
 /// `POST /v1/bots`. The edge adds the token to the reply.
 pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
-    let (admin, name) = (call.actor()?, call.json::<NameRequest>().await?.checked()?);
+    let (admin, name) = (call.actor()?, call.json::<NameRequest>().await?.validate()?);
     let user_id = format!("{}{}", UserId::BOT_PREFIX, names::random::<8>());
     let user_id = UserId::new(user_id).expect("a short hex id is valid");
     let stream = context.world.user_stream_id(&admin.tenant, &user_id);

@@ -18,21 +18,21 @@ use tokio::time::Instant;
 use wire::change::Role;
 use wire::client::event::AckPayload;
 use wire::command::{Actor, Answer, Draft, MeshCommand, Query, Refusal};
-use wire::service::{locate, locator};
+use wire::service::{locator, parse_locator};
 use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
 use crate::names::{self, Name, NameRequest};
 use crate::suspended::Suspended;
 use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
 use body::Post;
-use rate::Rates;
+use rate::RateLimiter;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
 
 pub(crate) struct Incoming {
     context: ServiceContext,
     suspended: Suspended,
-    rates: Mutex<Rates>,
+    rates: Mutex<RateLimiter>,
 }
 
 /// An incoming webhook. One table entry lists all hooks of a conversation.
@@ -90,14 +90,14 @@ impl Hook {
 impl Incoming {
     pub(crate) fn new(context: ServiceContext, posts_per_minute: NonZeroU32) -> Self {
         let suspended = Suspended::new(context.clone());
-        Self { context, suspended, rates: Mutex::new(Rates::new(posts_per_minute.get())) }
+        Self { context, suspended, rates: Mutex::new(RateLimiter::new(posts_per_minute.get())) }
     }
 
     /// `POST /v1/conversations/{id}/hooks`
     pub(crate) async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let name = call.json::<NameRequest>().await?.checked()?;
+        let name = call.json::<NameRequest>().await?.validate()?;
         let actor = call.actor()?;
-        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let conversation = self.require_admin(&actor, call.path(0)?).await?;
         let rest = format!("{conversation}.{}", names::random::<24>());
         let secret = locator(&actor.tenant, None, &rest);
         let hook = Hook {
@@ -126,7 +126,7 @@ impl Incoming {
     /// `GET /v1/conversations/{id}/hooks`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
         let actor = call.actor()?;
-        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let conversation = self.require_admin(&actor, call.path(0)?).await?;
         let hooks = self.hooks(&actor.tenant, conversation).await?;
         Ok(Reply::json(200, &HookList { hooks: hooks.iter().map(Hook::view).collect() }))
     }
@@ -134,11 +134,11 @@ impl Incoming {
     /// `DELETE /v1/conversations/{id}/hooks/{hook}`
     pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
         let (actor, id) = (call.actor()?, call.path(1)?);
-        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let conversation = self.require_admin(&actor, call.path(0)?).await?;
         let remove = |hooks: Option<Vec<Hook>>| {
             let mut hooks = hooks.unwrap_or_default();
-            let at = hooks.iter().position(|hook| hook.id == id);
-            hooks.remove(at.ok_or_else(|| not_found("hook"))?);
+            let index = hooks.iter().position(|hook| hook.id == id);
+            hooks.remove(index.ok_or_else(|| not_found("hook"))?);
             Ok((!hooks.is_empty()).then_some(hooks))
         };
         self.table(&actor.tenant, conversation).update(&conversation.to_string(), remove).await?;
@@ -178,7 +178,7 @@ impl Incoming {
         tenant: &TenantId,
         secret: &str,
     ) -> Result<(ConversationId, Hook), Refusal> {
-        let (_, _, rest) = locate(secret).ok_or_else(|| not_found("hook"))?;
+        let (_, _, rest) = parse_locator(secret).ok_or_else(|| not_found("hook"))?;
         let (id, _) = rest.split_once('.').unwrap_or_default();
         let conversation = self.context.conversation(tenant, id).map_err(|_| not_found("hook"))?;
         let hash = names::hash(rest);
@@ -188,7 +188,7 @@ impl Incoming {
         let hooks = self.hooks(tenant, conversation).await?;
         let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
         let hook = hook.ok_or_else(|| not_found("hook"))?;
-        self.rates.lock().take(&hash, Instant::now())?;
+        self.rates.lock().acquire(&hash, Instant::now())?;
         let suspended = self.suspended.users(tenant).await?;
         if suspended.contains(&hook.user()) || suspended.contains(&hook.created_by) {
             return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its creator is suspended"));
@@ -197,7 +197,7 @@ impl Incoming {
     }
 
     /// Returns the group or channel with this id if the actor is one of its admins or its owner.
-    async fn administered(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
+    async fn require_admin(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
         let conversation = self.context.conversation(&actor.tenant, id)?;
         let mut members_after = None;
         let role = loop {
@@ -223,8 +223,16 @@ impl Incoming {
         Ok(conversation)
     }
 
-    async fn hooks(&self, tenant: &TenantId, of: ConversationId) -> Result<Vec<Hook>, Refusal> {
-        Ok(self.table(tenant, of).get(&of.to_string()).await?.unwrap_or_default())
+    async fn hooks(
+        &self,
+        tenant: &TenantId,
+        conversation: ConversationId,
+    ) -> Result<Vec<Hook>, Refusal> {
+        Ok(self
+            .table(tenant, conversation)
+            .get(&conversation.to_string())
+            .await?
+            .unwrap_or_default())
     }
 
     /// Returns the table for a conversation's hooks. There are only 16 such tables, so that guessed

@@ -91,7 +91,7 @@ impl Handler for Hooks {
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
             "check_bot" => bots::confirm(&self.context, call).await,
-            _ => Err(call.unknown()),
+            _ => Err(call.unsupported()),
         }
     }
 }
@@ -104,12 +104,12 @@ async fn audit(context: &ServiceContext, by: &Actor, action: &str, detail: serde
     }
 }
 
-fn not_found(what: &str) -> Refusal {
-    Refusal::new(ErrorCode::NotFound, format!("no such {what}"))
+fn not_found(resource: &str) -> Refusal {
+    Refusal::new(ErrorCode::NotFound, format!("no such {resource}"))
 }
 
-fn over_quota(most: usize, what: &str) -> Refusal {
-    Refusal::new(ErrorCode::QuotaExceeded, format!("at most {most} {what}"))
+fn over_quota(max: usize, resource: &str) -> Refusal {
+    Refusal::new(ErrorCode::QuotaExceeded, format!("at most {max} {resource}"))
 }
 
 fn unexpected_answer() -> Refusal {

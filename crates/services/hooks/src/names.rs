@@ -36,7 +36,7 @@ pub(crate) struct NameRequest {
 }
 
 impl NameRequest {
-    pub(crate) fn checked(self) -> Result<Option<Name>, Refusal> {
+    pub(crate) fn validate(self) -> Result<Option<Name>, Refusal> {
         self.name.map(|text| name("name", &text)).transpose()
     }
 }

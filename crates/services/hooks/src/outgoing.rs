@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use service::{Chosen, EgressError, ServiceContext};
+use service::{EgressError, ServiceContext, UrlSource};
 use tasks::Backoff;
 use tasks::clock::unix_time;
 use tokio::sync::Semaphore;
@@ -68,16 +68,22 @@ impl Outgoing {
     }
 
     /// Makes one delivery attempt. The response body is never exposed.
-    async fn attempt(&self, zone: ZoneId, to: &Subscription, id: &str, body: String) -> Attempt {
+    async fn attempt(
+        &self,
+        zone: ZoneId,
+        subscription: &Subscription,
+        id: &str,
+        body: String,
+    ) -> Attempt {
         let now_s = unix_time().as_secs();
-        let request = http::Request::post(&to.url)
+        let request = http::Request::post(&subscription.url)
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", now_s)
-            .header("webhook-signature", to.secret.sign(id, now_s, &body))
+            .header("webhook-signature", subscription.secret.sign(id, now_s, &body))
             .body(Bytes::from(body));
         let Ok(request) = request else { return Attempt::Forbidden };
-        match self.context.egress.send(zone, Chosen::ByUser, request).await {
+        match self.context.egress.send(zone, UrlSource::User, request).await {
             Ok(response) => Attempt::Answered {
                 status: response.status().as_u16(),
                 retry_after: service::retry_after(response.headers()),

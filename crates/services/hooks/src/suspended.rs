@@ -27,7 +27,7 @@ impl Suspended {
 
     pub(crate) async fn users(&self, tenant: &TenantId) -> Result<Arc<HashSet<UserId>>, Refusal> {
         let read = async {
-            let suspensions = Suspensions::of(&self.context, tenant).list(unix_ms()).await?;
+            let suspensions = Suspensions::new(&self.context, tenant).list(unix_ms()).await?;
             Ok(Arc::new(suspensions.into_iter().map(|it| it.user_id).collect()))
         };
         self.users.get(tenant.clone(), Box::pin(read)).await

@@ -20,22 +20,22 @@ const PAGES_MAX: usize = 10;
 
 /// # Errors
 /// `not_found`, or a retryable error if a conversation that might grant access does not respond.
-pub(crate) async fn readable(file: &File, reader: &Actor) -> Result<Record, Refusal> {
+pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record, Refusal> {
     let record = file.record().await?.ok_or_else(not_found)?;
     if record.owner == reader.user {
         return Ok(record);
     }
     record.content().ok_or_else(not_found)?;
     let references: Vec<Reference> = record.references.values().copied().collect();
-    let mut answers = stream::iter(references)
+    let mut results = stream::iter(references)
         .map(|reference| is_visible(file, reference, Some(reader.clone())))
         .buffer_unordered(CONCURRENT_QUERIES_MAX);
     let mut refusal = not_found();
-    while let Some(answer) = answers.next().await {
-        match answer {
+    while let Some(result) = results.next().await {
+        match result {
             Ok(true) => return Ok(record),
             Ok(false) => {}
-            Err(unknown) => refusal = unknown,
+            Err(error) => refusal = error,
         }
     }
     if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }

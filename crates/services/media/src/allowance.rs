@@ -20,7 +20,7 @@ pub(crate) struct Allowances {
 
 impl Allowances {
     /// Counts one file, or returns `quota_exceeded`.
-    pub(crate) fn take(
+    pub(crate) fn charge(
         &mut self,
         user: &UserId,
         bytes: u64,
@@ -42,7 +42,7 @@ impl Allowances {
         Ok(())
     }
 
-    /// Reverses [`Self::take`] for an upload that could not be created.
+    /// Reverses [`Self::charge`] for an upload that could not be created.
     pub(crate) fn refund(&mut self, user: &UserId, bytes: u64) {
         if let Some((files, used)) = self.used.get_mut(user) {
             (*files, *used) = (files.saturating_sub(1), used.saturating_sub(bytes));
@@ -58,12 +58,12 @@ mod tests {
     fn files_and_bytes_are_counted_per_user_and_day() {
         let config = Config { user_files_per_day: 2, user_bytes_per_day: 10, ..Config::default() };
         let [ann, eve] = ["ann", "eve"].map(|name| UserId::new(name).unwrap());
-        let mut all = Allowances::default();
-        let taken = [8, 3, 1, 1].map(|bytes| all.take(&eve, bytes, &config, 0).is_ok());
-        assert_eq!(taken, [true, false, true, false]);
-        all.take(&ann, 10, &config, 0).unwrap();
-        all.refund(&ann, 10);
-        all.take(&ann, 10, &config, 0).unwrap();
-        all.take(&eve, 10, &config, DAY_MS).unwrap();
+        let mut allowances = Allowances::default();
+        let accepted = [8, 3, 1, 1].map(|bytes| allowances.charge(&eve, bytes, &config, 0).is_ok());
+        assert_eq!(accepted, [true, false, true, false]);
+        allowances.charge(&ann, 10, &config, 0).unwrap();
+        allowances.refund(&ann, 10);
+        allowances.charge(&ann, 10, &config, 0).unwrap();
+        allowances.charge(&eve, 10, &config, DAY_MS).unwrap();
     }
 }

@@ -36,7 +36,7 @@ impl Handler for Api {
             "download" => blobs::get(shared, call).await,
             "attach" => attach::attach(shared, call).await,
             "review" => sweeper::review(&file(&call)?).await.map(|()| Reply::empty()),
-            _ => Err(call.unknown()),
+            _ => Err(call.unsupported()),
         }
     }
 }
@@ -44,6 +44,6 @@ impl Handler for Api {
 /// `GET /v1/media/{id}`
 async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     let links = Links::new(&file, &call)?;
-    let record = access::readable(&file, &call.actor()?).await?;
+    let record = access::authorize_read(&file, &call.actor()?).await?;
     Ok(Reply::json(200, &links.describe(&record).await?))
 }

@@ -25,7 +25,7 @@ impl Consumer for References {
         "media"
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         _: &ConsumerContext,
@@ -87,14 +87,14 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
 async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
     let change = |record: &mut Record| match effect {
         Effect::Add { owner: Some(user), .. } if **user != record.owner => Ok(()),
-        Effect::Add { name, reference, .. } => record.refer(name, *reference),
+        Effect::Add { name, reference, .. } => record.add_reference(name, *reference),
         Effect::Remove { name } => {
             record.references.remove(name);
             record.was_detached = true;
             Ok(())
         }
     };
-    match file.change(change).await {
+    match file.update(change).await {
         Ok(Some(record)) if record.was_detached && !record.is_posted() => {
             sweeper::request_review(&file).await
         }

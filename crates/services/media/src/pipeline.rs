@@ -86,13 +86,13 @@ struct Attempt<'a> {
 impl Attempt<'_> {
     async fn decide(&self) -> Result<(), Refusal> {
         let Self { file, storage, .. } = self;
-        let own = file.keys.attempt(&self.name);
-        let late = |_| Err(Refusal::new(ErrorCode::Overloaded, "the check timed out").into());
-        let checked = timeout(CHECK_TIMEOUT, Box::pin(self.check())).await.unwrap_or_else(late);
-        if checked.is_err() {
-            storage.delete_under(&own).await?;
+        let prefix = file.keys.attempt(&self.name);
+        let timed_out = |_| Err(Refusal::new(ErrorCode::Overloaded, "the check timed out").into());
+        let result = timeout(CHECK_TIMEOUT, Box::pin(self.check())).await.unwrap_or_else(timed_out);
+        if result.is_err() {
+            storage.delete_under(&prefix).await?;
         }
-        let (verdict, outcome) = match checked {
+        let (verdict, outcome) = match result {
             Ok(content) => (State::Ready(content), "ready"),
             Err(CheckError::Rejected(reason)) => (State::Rejected(reason), reason.code()),
             Err(CheckError::Failed(refusal)) => return Err(refusal),
@@ -109,9 +109,9 @@ impl Attempt<'_> {
         };
         // The write may have been applied despite an error, so the objects are left for the
         // sweeper.
-        match file.change(decide).await {
+        match file.update(decide).await {
             Ok(Some(_)) => {}
-            Ok(None) => return storage.delete_under(&own).await,
+            Ok(None) => return storage.delete_under(&prefix).await,
             Err(refusal) if refusal.code == ErrorCode::Conflict => return Ok(()),
             Err(refusal) => return Err(refusal),
         }
@@ -124,7 +124,7 @@ impl Attempt<'_> {
 
     async fn check(&self) -> Result<Content, CheckError> {
         let Self { file, storage, record, .. } = self;
-        let parts = record.sources(&storage.arrived(&file.keys).await?);
+        let parts = record.source_parts(&storage.uploaded_parts(&file.keys).await?);
         let parts = parts.ok_or(CheckError::Rejected(Reason::SizeMismatch))?;
         let upload = storage.read(parts.into_iter().map(|part| file.keys.part(part)).collect());
         let (head, upload) = peek(limited(upload, record.declared.bytes + 1)).await?;
@@ -187,7 +187,7 @@ impl Attempt<'_> {
             let _permit = permit;
             inspect::image::prepare(&original, format, pixels_max)
         });
-        let Prepared { full, thumbnail, facts } = match timeout(DECODE_TIMEOUT, decoding).await {
+        let Prepared { full, thumbnail, info } = match timeout(DECODE_TIMEOUT, decoding).await {
             Ok(Ok(Ok(prepared))) => prepared,
             Ok(Ok(Err(PrepareError::TooLarge))) | Err(_) => {
                 return Err(CheckError::Rejected(Reason::ImageTooLarge));
@@ -199,8 +199,8 @@ impl Attempt<'_> {
         };
         let (bytes, sha256) = (full.len() as u64, HEXLOWER.encode(digest(&SHA256, &full).as_ref()));
         self.writer(Variant::Full, &copy.content_type, true).put(full.into()).await?;
-        self.writer(Variant::Thumbnail, &facts.thumbnail_type, true).put(thumbnail.into()).await?;
-        Ok(Content { bytes, sha256, image: Some(facts), ..copy })
+        self.writer(Variant::Thumbnail, &info.thumbnail_type, true).put(thumbnail.into()).await?;
+        Ok(Content { bytes, sha256, image: Some(info), ..copy })
     }
 
     fn read_copy(&self) -> Body {
@@ -226,12 +226,15 @@ fn limited(body: Body, mut bytes: u64) -> Body {
 
 /// Returns the first bytes of a stream together with the complete stream.
 async fn peek(body: Body) -> Result<(Bytes, Body), Refusal> {
-    let (mut body, mut read) = (body.fuse(), Vec::new());
-    while read.len() < HEAD_BYTES
+    let (mut body, mut buffer) = (body.fuse(), Vec::new());
+    while buffer.len() < HEAD_BYTES
         && let Some(chunk) = body.try_next().await?
     {
-        read.extend_from_slice(&chunk);
+        buffer.extend_from_slice(&chunk);
     }
-    let read = Bytes::from(read);
-    Ok((read.slice(..read.len().min(HEAD_BYTES)), stream::iter([Ok(read)]).chain(body).boxed()))
+    let buffer = Bytes::from(buffer);
+    Ok((
+        buffer.slice(..buffer.len().min(HEAD_BYTES)),
+        stream::iter([Ok(buffer)]).chain(body).boxed(),
+    ))
 }

@@ -15,16 +15,16 @@ const TABLE: &str = "media/usage";
 /// # Errors
 /// `quota_exceeded`, in which case the bytes are released again.
 pub(crate) async fn reserve(file: &File, bytes: u64) -> Result<(), Refusal> {
-    count(file, |used| used.saturating_add(bytes)).await?;
-    let checked = check(file).await;
-    if checked.is_err() {
+    update_usage(file, |used| used.saturating_add(bytes)).await?;
+    let result = check(file).await;
+    if result.is_err() {
         release(file, bytes).await?;
     }
-    checked
+    result
 }
 
 pub(crate) async fn release(file: &File, bytes: u64) -> Result<(), Refusal> {
-    count(file, |used| used.saturating_sub(bytes)).await
+    update_usage(file, |used| used.saturating_sub(bytes)).await
 }
 
 async fn check(File { shared, tenant, .. }: &File) -> Result<(), Refusal> {
@@ -40,7 +40,10 @@ async fn check(File { shared, tenant, .. }: &File) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::QuotaExceeded, message))
 }
 
-async fn count(file: &File, change: impl Fn(u64) -> u64 + Send + Sync) -> Result<(), Refusal> {
+async fn update_usage(
+    file: &File,
+    change: impl Fn(u64) -> u64 + Send + Sync,
+) -> Result<(), Refusal> {
     let table = file.shared.context.table(&file.tenant, TABLE);
     let key = format!("{}/{:x}", file.id.region().0, file.id.stripe());
     table.update(&key, |used: Option<u64>| Ok(Some(change(used.unwrap_or(0))))).await.map(drop)

@@ -60,11 +60,11 @@ pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: u64,
     pub(crate) sha256: String,
-    pub(crate) image: Option<ImageFacts>,
+    pub(crate) image: Option<ImageInfo>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ImageFacts {
+pub(crate) struct ImageInfo {
     pub(crate) width: u32,
     pub(crate) height: u32,
     pub(crate) thumbnail_type: String,
@@ -141,19 +141,19 @@ impl Record {
 
     /// Returns the parts that make up the file, given the sizes of the uploaded parts, or `None` if
     /// some are missing.
-    pub(crate) fn sources(&self, arrived: &BTreeMap<u64, u64>) -> Option<Vec<u64>> {
+    pub(crate) fn source_parts(&self, uploaded: &BTreeMap<u64, u64>) -> Option<Vec<u64>> {
         let parts = self.parts();
-        let is_there =
-            |(n, range): (&u64, &Range<u64>)| arrived.get(n) == Some(&(range.end - range.start));
-        if !parts.is_empty() && parts.iter().all(is_there) {
+        let is_uploaded =
+            |(n, range): (&u64, &Range<u64>)| uploaded.get(n) == Some(&(range.end - range.start));
+        if !parts.is_empty() && parts.iter().all(is_uploaded) {
             return Some(parts.into_keys().collect());
         }
-        arrived.contains_key(&WHOLE).then(|| vec![WHOLE])
+        uploaded.contains_key(&WHOLE).then(|| vec![WHOLE])
     }
 
     /// Adds a reference. A retried send keeps the position of its first attempt, so that message
     /// can still be found.
-    pub(crate) fn refer(&mut self, name: &str, new: Reference) -> Result<(), Refusal> {
+    pub(crate) fn add_reference(&mut self, name: &str, new: Reference) -> Result<(), Refusal> {
         if let Reference::Pending { at_ms: now_ms, .. } = new
             && let Some(old) = self.references.get_mut(name)
         {
@@ -245,7 +245,9 @@ mod tests {
             [(MULTIPART_BYTES + 1, None, 9), (1 << 30, Some(1 << 16), 256), (1, Some(u64::MAX), 1)]
         {
             let parts = record(bytes, requested).parts();
-            let end = parts.values().try_fold(0, |at, part| (part.start == at).then_some(part.end));
+            let end = parts
+                .values()
+                .try_fold(0, |offset, part| (part.start == offset).then_some(part.end));
             assert_eq!((parts.len(), end), (count, Some(bytes)));
         }
     }
@@ -253,19 +255,21 @@ mod tests {
     #[test]
     fn a_short_part_counts_as_missing() {
         let record = record(150, Some(100));
-        assert_eq!(record.sources(&[(1, 100), (2, 49)].into()), None);
-        assert_eq!(record.sources(&[(1, 100), (2, 50)].into()), Some(vec![1, 2]));
-        assert_eq!(record.sources(&[(WHOLE, 150), (1, 100)].into()), Some(vec![WHOLE]));
+        assert_eq!(record.source_parts(&[(1, 100), (2, 49)].into()), None);
+        assert_eq!(record.source_parts(&[(1, 100), (2, 50)].into()), Some(vec![1, 2]));
+        assert_eq!(record.source_parts(&[(WHOLE, 150), (1, 100)].into()), Some(vec![WHOLE]));
     }
 
     #[test]
     fn a_retried_send_keeps_the_position_of_its_first_attempt() {
         let mut record = record(1, None);
-        record.refer("m", pending(4, 10)).unwrap();
-        record.refer("m", pending(9, 20)).unwrap();
+        record.add_reference("m", pending(4, 10)).unwrap();
+        record.add_reference("m", pending(9, 20)).unwrap();
         assert_eq!(record.references["m"], pending(4, 20));
-        record.refer("m", Reference::Posted { conversation: conversation(), seq: 5 }).unwrap();
-        record.refer("m", pending(9, 30)).unwrap();
+        record
+            .add_reference("m", Reference::Posted { conversation: conversation(), seq: 5 })
+            .unwrap();
+        record.add_reference("m", pending(9, 30)).unwrap();
         assert!(record.is_posted());
     }
 
@@ -275,16 +279,18 @@ mod tests {
         assert!(!record.is_orphan(999) && record.is_orphan(1_000));
         record.was_detached = true;
         assert!(record.is_orphan(0));
-        record.refer("m", pending(0, 0)).unwrap();
+        record.add_reference("m", pending(0, 0)).unwrap();
         assert!(!record.is_orphan(u64::MAX));
     }
 
     #[test]
     fn failed_sends_do_not_use_up_the_references() {
         let mut record = record(1, None);
-        record.refer("m", Reference::Posted { conversation: conversation(), seq: 5 }).unwrap();
+        record
+            .add_reference("m", Reference::Posted { conversation: conversation(), seq: 5 })
+            .unwrap();
         for n in 0..300 {
-            record.refer(&n.to_string(), pending(5, n)).unwrap();
+            record.add_reference(&n.to_string(), pending(5, n)).unwrap();
         }
         assert_eq!(record.references.len(), PENDING_MAX + 1);
         assert!(record.is_posted() && record.references.contains_key("268"));

@@ -5,7 +5,7 @@ use std::io;
 
 use futures_util::TryStreamExt as _;
 use serde::Deserialize;
-use service::{Body, Chosen, ServiceContext};
+use service::{Body, ServiceContext, UrlSource};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use wire::ErrorCode;
 use wire::command::Refusal;
@@ -84,7 +84,7 @@ async fn scan_with_http(file: &File, url: &str, content: Body) -> io::Result<boo
         .header("hearth-media-id", file.id.to_string())
         .body(body)
         .map_err(io::Error::other)?;
-    let sent = file.shared.context.egress.send(file.zone, Chosen::ByOperator, request).await;
+    let sent = file.shared.context.egress.send(file.zone, UrlSource::Operator, request).await;
     let response = sent.map_err(io::Error::other)?;
     if !response.status().is_success() {
         return Err(io::Error::other(response.status().to_string()));

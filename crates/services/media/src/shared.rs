@@ -26,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     buckets: HashMap<(ZoneId, RegionId), Storage>,
     /// The region's local folder, created on first use.
-    folder: OnceCell<Storage>,
+    local: OnceCell<Storage>,
     /// Limits are per tenant, so that a slow scan does not delay other tenants.
     limiters_by_tenant: Mutex<HashMap<TenantId, Arc<TenantLimiters>>>,
     pub(crate) images: Arc<Semaphore>,
@@ -59,7 +59,7 @@ impl Shared {
         let buckets = open_buckets(&context, &config.buckets)?;
         let limiters_by_tenant = Mutex::default();
         let images = Arc::new(Semaphore::new(IMAGES_MAX));
-        Ok(Self { context, config, buckets, folder: OnceCell::new(), limiters_by_tenant, images })
+        Ok(Self { context, config, buckets, local: OnceCell::new(), limiters_by_tenant, images })
     }
 
     /// Returns a handle to a file. Every access goes through this check, so no file is stored
@@ -76,15 +76,15 @@ impl Shared {
     }
 
     /// Returns this region's storage for a zone, or `None` if nothing has ever been uploaded.
-    pub(crate) async fn used_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
+    pub(crate) async fn existing_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
         match self.buckets.get(&(zone, self.context.node.region)) {
-            None if self.context.dir.join("media").exists() => self.folder().await.map(Some),
+            None if self.context.dir.join("media").exists() => self.local_storage().await.map(Some),
             bucket => Ok(bucket),
         }
     }
 
-    async fn folder(&self) -> Result<&Storage, Refusal> {
-        self.folder.get_or_try_init(|| Storage::folder(self.context.dir.join("media"))).await
+    async fn local_storage(&self) -> Result<&Storage, Refusal> {
+        self.local.get_or_try_init(|| Storage::local(self.context.dir.join("media"))).await
     }
 }
 
@@ -109,7 +109,7 @@ impl File {
     }
 
     /// Updates the record atomically and returns it, or `None` if there is no record.
-    pub(crate) async fn change(
+    pub(crate) async fn update(
         &self,
         change: impl Fn(&mut Record) -> Result<(), Refusal> + Send + Sync,
     ) -> Result<Option<Record>, Refusal> {
@@ -126,19 +126,19 @@ impl File {
 
     /// Returns the only region that can access the file's data, or `None` if the data is in a
     /// bucket.
-    pub(crate) fn folder_region(&self) -> Option<RegionId> {
+    pub(crate) fn storage_region(&self) -> Option<RegionId> {
         self.bucket().is_none().then(|| self.id.region())
     }
 
     /// Returns whether this node can access the file's data.
     pub(crate) fn is_reachable(&self) -> bool {
-        self.folder_region().is_none_or(|region| region == self.shared.context.node.region)
+        self.storage_region().is_none_or(|region| region == self.shared.context.node.region)
     }
 
     pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
         match self.bucket() {
             Some(bucket) => Ok(bucket),
-            None if self.is_reachable() => self.shared.folder().await,
+            None if self.is_reachable() => self.shared.local_storage().await,
             None => Err(not_found()),
         }
     }

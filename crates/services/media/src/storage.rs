@@ -81,7 +81,7 @@ pub(crate) struct Storage {
 }
 
 pub(crate) enum Backend {
-    Folder(PathBuf),
+    Local(PathBuf),
     #[cfg_attr(not(feature = "cloud-storage"), expect(dead_code))]
     Bucket {
         signer: Arc<dyn UrlSigner>,
@@ -117,10 +117,10 @@ pub(crate) fn open_buckets(
 }
 
 impl Storage {
-    pub(crate) async fn folder(root: PathBuf) -> Result<Self, Refusal> {
+    pub(crate) async fn local(root: PathBuf) -> Result<Self, Refusal> {
         tokio::fs::create_dir_all(&root).await.map_err(|error| unavailable(&error))?;
         let objects = LocalFileSystem::new_with_prefix(&root).map_err(failed)?.with_fsync(true);
-        Ok(Self { objects: Arc::new(objects), backend: Backend::Folder(root) })
+        Ok(Self { objects: Arc::new(objects), backend: Backend::Local(root) })
     }
 
     /// Returns a writer for one object. A bucket serves the object with the two given headers; a
@@ -145,7 +145,7 @@ impl Storage {
     }
 
     /// Returns the sizes of the uploaded parts, by part number.
-    pub(crate) async fn arrived(&self, keys: &Keys) -> Result<BTreeMap<u64, u64>, Refusal> {
+    pub(crate) async fn uploaded_parts(&self, keys: &Keys) -> Result<BTreeMap<u64, u64>, Refusal> {
         let size = |part: &ObjectMeta| Some((part.location.filename()?.parse().ok()?, part.size));
         Ok(self.list(&keys.incoming).await?.iter().filter_map(size).collect())
     }
@@ -167,7 +167,7 @@ impl Storage {
     }
 
     pub(crate) async fn delete_under(&self, prefix: &Path) -> Result<(), Refusal> {
-        if let Backend::Folder(root) = &self.backend {
+        if let Backend::Local(root) = &self.backend {
             // Remove the directory itself, because a listing omits the staging files that a crash
             // leaves behind.
             return match tokio::fs::remove_dir_all(root.join(prefix.as_ref())).await {
@@ -207,14 +207,14 @@ pub(crate) fn stream(object: object_store::GetResult) -> Body {
         return object.into_stream().map_err(failed).boxed();
     };
     let std::ops::Range { start, end } = object.range;
-    let next = move |(mut file, at): (tokio::fs::File, u64)| async move {
-        if at == start {
+    let next = move |(mut file, offset): (tokio::fs::File, u64)| async move {
+        if offset == start {
             file.seek(std::io::SeekFrom::Start(start)).await?;
         }
-        let size = CHUNK_BYTES.min(end - at);
+        let size = CHUNK_BYTES.min(end - offset);
         let mut chunk = vec![0; size as usize];
         file.read_exact(&mut chunk).await?;
-        std::io::Result::Ok((size > 0).then(|| (bytes::Bytes::from(chunk), (file, at + size))))
+        std::io::Result::Ok((size > 0).then(|| (bytes::Bytes::from(chunk), (file, offset + size))))
     };
     let chunks = futures_util::stream::try_unfold((tokio::fs::File::from_std(file), start), next);
     chunks.map_err(|error| unavailable(&error)).boxed()

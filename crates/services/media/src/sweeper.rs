@@ -45,15 +45,16 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 }
 
 async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
-    let Some(storage) = shared.used_storage(tenant.zone).await? else { return Ok(()) };
-    let older = |area, age_s| marked(shared, storage, &tenant.id, area, cutoff_ms(age_s));
-    let mut unfinished = older(SCAN_MARKERS, shared.config.sweep_interval_s);
+    let Some(storage) = shared.existing_storage(tenant.zone).await? else { return Ok(()) };
+    let older_than =
+        |area, age_s| marked_files(shared, storage, &tenant.id, area, cutoff_ms(age_s));
+    let mut unfinished = older_than(SCAN_MARKERS, shared.config.sweep_interval_s);
     while let Some(file) = unfinished.try_next().await? {
         pipeline::begin(&file);
     }
-    let due = older(DUE_MARKERS, shared.config.orphan_ttl_s);
+    let due = older_than(DUE_MARKERS, shared.config.orphan_ttl_s);
     due.try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, |file| async move {
-        if let Err(error) = settle(&file).await {
+        if let Err(error) = process_due(&file).await {
             tracing::warn!(%error, media = %file.id, "media review failed, retrying in the next sweep");
         }
         Ok(())
@@ -74,7 +75,7 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
 }
 
 /// Streams the files whose markers were written at or before the cutoff.
-fn marked(
+fn marked_files(
     shared: &Arc<Shared>,
     storage: &Storage,
     tenant: &TenantId,
@@ -93,7 +94,7 @@ fn marked(
 
 /// Processes a file whose marker is due. A posted file needs no marker, because deleting its last
 /// message requests a review.
-async fn settle(file: &File) -> Result<(), Refusal> {
+async fn process_due(file: &File) -> Result<(), Refusal> {
     let posted = file.record().await?.filter(Record::is_posted);
     if let Some(content) = posted.as_ref().and_then(Record::content) {
         let storage = file.storage().await?;
@@ -115,7 +116,7 @@ pub(crate) async fn request_review(file: &File) -> Result<(), Refusal> {
     // A call always runs to completion, so the timeout cannot interrupt a review between deleting
     // the record and releasing the quota.
     let head = CallHead::new("media", "review", file.tenant.clone());
-    let head = CallHead { region: file.folder_region(), path: vec![file.id.to_string()], ..head };
+    let head = CallHead { region: file.storage_region(), path: vec![file.id.to_string()], ..head };
     let reviewed = tokio::time::timeout(REVIEW_TIMEOUT, context.call(head, service::body("")));
     if matches!(reviewed.await, Ok(Ok(_))) {
         return Ok(());
@@ -163,10 +164,10 @@ async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
     Ok(record.content().is_none() || !access::is_owners_avatar(file, &record).await?)
 }
 
-/// Deletes the record if it still equals `judged`. Returns `false` if it has changed, for example
+/// Deletes the record if it still equals `expected`. Returns `false` if it has changed, for example
 /// through a send, or if another node deleted it first.
-async fn delete_record(file: &File, judged: &Record) -> Result<bool, Refusal> {
-    let delete = |current: Option<Record>| match current.as_ref() == Some(judged) {
+async fn delete_record(file: &File, expected: &Record) -> Result<bool, Refusal> {
+    let delete = |current: Option<Record>| match current.as_ref() == Some(expected) {
         true => Ok(None),
         false => Err(Refusal::new(ErrorCode::Conflict, "the record has changed")),
     };
@@ -176,8 +177,8 @@ async fn delete_record(file: &File, judged: &Record) -> Result<bool, Refusal> {
     };
     metrics::counter!("hearth_media_removed_total").increment(1);
     // The quota of a rejected file has already been released.
-    if !matches!(judged.state, State::Rejected(_)) {
-        quota::release(file, judged.declared.bytes).await?;
+    if !matches!(expected.state, State::Rejected(_)) {
+        quota::release(file, expected.declared.bytes).await?;
     }
     Ok(true)
 }

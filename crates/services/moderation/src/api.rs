@@ -88,7 +88,7 @@ impl Handler for Api {
             "audit" => self.audit(call).await,
             // Used by edges themselves. This operation has no public route.
             "poll_suspensions" => suspensions::poll(&self.context, call).await,
-            _ => Err(call.unknown()),
+            _ => Err(call.unsupported()),
         }
     }
 }
@@ -96,7 +96,8 @@ impl Handler for Api {
 impl Api {
     async fn report(&self, mut call: Call) -> Result<Reply, Refusal> {
         let (request, actor) = (call.json().await?, call.actor()?);
-        let id = intake::file(&self.context, &actor, request, self.config.reports_per_day).await?;
+        let id =
+            intake::submit(&self.context, &actor, request, self.config.reports_per_day).await?;
         Ok(Reply::json(201, &ReportCreated { report_id: id.to_string() }))
     }
 
@@ -104,7 +105,7 @@ impl Api {
         call.require(MODERATORS)?;
         let ReportsQuery { state, limit, cursor } = call.parameters()?;
         let (after, limit) = page(cursor, limit)?;
-        let page = Reports::of(&self.context, &call.head.tenant).page(state, after, limit).await?;
+        let page = Reports::new(&self.context, &call.head.tenant).page(state, after, limit).await?;
         Ok(Reply::json(200, &page))
     }
 
@@ -123,7 +124,7 @@ impl Api {
 
     async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
-        let list = Suspensions::of(&self.context, &call.head.tenant).list(unix_ms()).await?;
+        let list = Suspensions::new(&self.context, &call.head.tenant).list(unix_ms()).await?;
         Ok(Reply::json(200, &SuspensionList { suspensions: list }))
     }
 

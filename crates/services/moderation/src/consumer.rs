@@ -40,29 +40,29 @@ impl Consumer for RuleConsumer {
         "moderation"
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let (seen, oldest_ms) = (Instant::now(), unix_ms().saturating_sub(AGE_MS_MAX));
+        let (received_at, oldest_ms) = (Instant::now(), unix_ms().saturating_sub(AGE_MS_MAX));
         let (context, mut started) = (&self.tenants.context, Vec::new());
         for change in &frame.changes {
             let (conversation, ts_ms) = (change.conversation, change.ts_ms);
             let Some(message) = content(change).filter(|_| ts_ms >= oldest_ms) else { continue };
-            let tenant = self.tenants.of(context.tenant_of(change).await?);
-            if tenant.cached_rules(seen).is_some_and(|set| set.rules().is_empty()) {
+            let tenant = self.tenants.get(context.tenant_of(change).await?);
+            if tenant.cached_rules(received_at).is_some_and(|set| set.rules().is_empty()) {
                 continue;
             }
             // Recovered messages do not count towards rates: a salvage appends in a burst what was
             // sent over a long period.
             let earlier_ms = if message.revision.is_none() && !message.recovered {
-                self.sends.note(conversation, &message.sender, ts_ms)
+                self.sends.record(conversation, &message.sender, ts_ms)
             } else {
                 Vec::new()
             };
             let (ver, message) = (change.ver, message.clone());
-            let check = Check { conversation, ver, ts_ms, message, earlier_ms, seen };
+            let check = Check { conversation, ver, ts_ms, message, earlier_ms, received_at };
             started.extend(tenant.checks.start(&context.tasks, check.run(tenant.clone())).await);
         }
         Ok(self.batch.add(started))

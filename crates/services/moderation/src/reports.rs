@@ -139,13 +139,13 @@ pub(crate) struct Reports<'a> {
 }
 
 impl<'a> Reports<'a> {
-    pub(crate) fn of(context: &'a ServiceContext, tenant: &'a TenantId) -> Self {
+    pub(crate) fn new(context: &'a ServiceContext, tenant: &'a TenantId) -> Self {
         let journal = |name| Journal::new(context, tenant, name);
         Self { rows: journal("reports"), evidence: journal("evidence") }
     }
 
     /// Stores a report. Repeating the call with the same time and `name` has no effect.
-    pub(crate) async fn file(
+    pub(crate) async fn insert(
         &self,
         name: &str,
         report: &Report,

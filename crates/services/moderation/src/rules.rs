@@ -96,20 +96,20 @@ pub(crate) struct DatedRule {
 }
 
 /// Adds start times to the rules that replace `old`. An unchanged rule keeps its start time.
-pub(crate) fn dated(rules: &[Rule], old: &[DatedRule], now_ms: u64) -> Vec<DatedRule> {
+pub(crate) fn with_start_times(rules: &[Rule], old: &[DatedRule], now_ms: u64) -> Vec<DatedRule> {
     let date = |rule: &Rule| {
-        let kept = old.iter().find(|old| old.rule == *rule);
-        DatedRule { rule: rule.clone(), since_ms: kept.map_or(now_ms, |old| old.since_ms) }
+        let unchanged = old.iter().find(|old| old.rule == *rule);
+        DatedRule { rule: rule.clone(), since_ms: unchanged.map_or(now_ms, |old| old.since_ms) }
     };
     rules.iter().map(date).collect()
 }
 
 /// A rule is invalid. No state has changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("rules[{index}]: {why}")]
+#[error("rules[{index}]: {reason}")]
 pub(crate) struct RuleError {
     index: usize,
-    why: &'static str,
+    reason: &'static str,
 }
 
 /// The properties of a message or an edit that rules evaluate.
@@ -117,8 +117,8 @@ pub(crate) struct Subject<'a> {
     /// Empty if the message is end-to-end encrypted.
     pub(crate) text: &'a str,
     pub(crate) ts_ms: u64,
-    /// Timestamps of the sender's earlier messages; see [`rates::RecentSends::note`]. Empty for an
-    /// edit.
+    /// Timestamps of the sender's earlier messages; see [`rates::RecentSends::record`]. Empty for
+    /// an edit.
     pub(crate) earlier_ms: &'a [u64],
 }
 
@@ -147,14 +147,21 @@ pub(crate) struct RuleSet {
 impl RuleSet {
     pub(crate) fn compile(rules: Vec<DatedRule>) -> Result<Self, RuleError> {
         if rules.len() > RULES_MAX {
-            return Err(RuleError { index: RULES_MAX, why: "a tenant may have at most 32 rules" });
+            return Err(RuleError {
+                index: RULES_MAX,
+                reason: "a tenant may have at most 32 rules",
+            });
         }
         let is_classifier = |matcher: &Matcher| matches!(matcher, Matcher::Classifier(_));
         let mut matchers = Vec::new();
         for (index, dated) in rules.iter().enumerate() {
-            let matcher = Matcher::of(&dated.rule).map_err(|why| RuleError { index, why })?;
+            let matcher =
+                Matcher::compile(&dated.rule).map_err(|reason| RuleError { index, reason })?;
             if is_classifier(&matcher) && matchers.iter().any(is_classifier) {
-                return Err(RuleError { index, why: "a tenant may have at most one classifier" });
+                return Err(RuleError {
+                    index,
+                    reason: "a tenant may have at most one classifier",
+                });
             }
             matchers.push(matcher);
         }
@@ -166,17 +173,17 @@ impl RuleSet {
     }
 
     /// Returns the strictest rule that the message violates. Does not call the classifier.
-    pub(crate) fn broken_by(&self, subject: &Subject<'_>) -> Option<&Rule> {
+    pub(crate) fn violated_by(&self, subject: &Subject<'_>) -> Option<&Rule> {
         let folded = std::cell::LazyCell::new(|| words::fold(subject.text));
-        let broken = self.in_force(subject.ts_ms).filter(|(_, matcher)| match matcher {
+        let violated = self.in_force(subject.ts_ms).filter(|(_, matcher)| match matcher {
             Matcher::Words(words) => words.occur_in(&folded),
             Matcher::Links(links) => links.forbid(subject.text),
             Matcher::Rate { messages, window_ms } => {
-                rates::within(subject.earlier_ms, subject.ts_ms, *window_ms) >= *messages
+                rates::count_within(subject.earlier_ms, subject.ts_ms, *window_ms) >= *messages
             }
             Matcher::Classifier(_) => false,
         });
-        broken.map(|(rule, _)| rule).max_by_key(|rule| rule.action)
+        violated.map(|(rule, _)| rule).max_by_key(|rule| rule.action)
     }
 
     /// Returns the classifier that applies to a message sent at `ts_ms`.
@@ -195,7 +202,7 @@ impl RuleSet {
 }
 
 impl Matcher {
-    fn of(rule: &Rule) -> Result<Self, &'static str> {
+    fn compile(rule: &Rule) -> Result<Self, &'static str> {
         if !crate::text::is_line(&rule.name, NAME_BYTES) {
             return Err("name: must be a single line of 1 to 64 bytes");
         }
@@ -243,14 +250,14 @@ mod tests {
     }
 
     fn verdict(set: &RuleSet, text: &str, ts_ms: u64, earlier_ms: &[u64]) -> Option<Verdict> {
-        set.broken_by(&Subject { text, ts_ms, earlier_ms }).map(|rule| rule.action)
+        set.violated_by(&Subject { text, ts_ms, earlier_ms }).map(|rule| rule.action)
     }
 
     #[test]
     fn the_strictest_violated_rule_applies() {
         let rate = rule("hold", json!({"kind": "rate", "messages": 2, "window_s": 1}));
         let rules = [word("delete", "scam"), rate, word("flag", "darn")];
-        let set = RuleSet::compile(dated(&rules, &[], 0)).unwrap();
+        let set = RuleSet::compile(with_start_times(&rules, &[], 0)).unwrap();
         assert_eq!(verdict(&set, "fine", 1_000, &[0, 1]), None);
         assert_eq!(verdict(&set, "darn", 1_000, &[]), Some(Verdict::Flag));
         assert_eq!(verdict(&set, "darn", 1_000, &[1, 2]), Some(Verdict::Hold));
@@ -259,8 +266,8 @@ mod tests {
 
     #[test]
     fn a_rule_does_not_apply_to_older_messages() {
-        let first = dated(&[word("flag", "old")], &[], 100);
-        let second = dated(&[word("delete", "new"), word("flag", "old")], &first, 200);
+        let first = with_start_times(&[word("flag", "old")], &[], 100);
+        let second = with_start_times(&[word("delete", "new"), word("flag", "old")], &first, 200);
         let set = RuleSet::compile(second).unwrap();
         let verdicts = [99, 199, 200].map(|ts_ms| verdict(&set, "old new", ts_ms, &[]));
         assert_eq!(verdicts, [None, Some(Verdict::Flag), Some(Verdict::Delete)]);
@@ -280,7 +287,7 @@ mod tests {
             classifier.clone(),
         ] {
             let rules = [rule("flag", classifier.clone()), rule("flag", when.clone())];
-            let error = RuleSet::compile(dated(&rules, &[], 0)).err();
+            let error = RuleSet::compile(with_start_times(&rules, &[], 0)).err();
             assert_eq!(error.map(|error| error.index), Some(1), "{when}");
         }
     }

@@ -31,13 +31,13 @@ pub(crate) async fn suspend(
     user_id: UserId,
     SuspendUser { reason, duration_s }: SuspendUser,
 ) -> Result<Suspension, Refusal> {
-    check_other(moderator, &user_id)?;
+    reject_self(moderator, &user_id)?;
     check_reason(&reason)?;
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
-    Suspensions::of(context, &moderator.tenant).suspend(&suspension).await?;
+    Suspensions::new(context, &moderator.tenant).suspend(&suspension).await?;
     audit::record(context, moderator, "user.suspend", detail).await?;
     Ok(suspension)
 }
@@ -47,14 +47,14 @@ pub(crate) async fn lift(
     moderator: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    check_other(moderator, user)?;
-    Suspensions::of(context, &moderator.tenant).lift(user).await?;
+    reject_self(moderator, user)?;
+    Suspensions::new(context, &moderator.tenant).lift(user).await?;
     audit::record(context, moderator, "user.reinstate", json!({"user_id": user})).await
 }
 
 /// Rejects an action on the moderator's own account. Otherwise, moderators could lift their own
 /// suspension before their edge enforces it.
-fn check_other(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+fn reject_self(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
     if moderator.user == *user {
         return Err(Refusal::new(
             ErrorCode::Forbidden,
@@ -73,7 +73,7 @@ struct Poll {
 /// Handles an edge's poll. Responds with 204 if the edge's list is up to date.
 pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     let Poll { known } = call.parameters()?;
-    let suspensions = Suspensions::of(context, &call.head.tenant);
+    let suspensions = Suspensions::new(context, &call.head.tenant);
     let version = suspensions.version().await?;
     if known == Some(version) {
         return Ok(Reply::empty());

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::json;
-use service::{Chosen, ServiceContext, audit};
+use service::{ServiceContext, UrlSource, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
@@ -27,7 +27,7 @@ const RULES_TTL: Duration = Duration::from_secs(2);
 /// The state of all tenants. Its size is bounded by the number of tenants in the world.
 pub(crate) struct Tenants {
     pub(crate) context: ServiceContext,
-    known: Mutex<HashMap<TenantId, Arc<Tenant>>>,
+    by_id: Mutex<HashMap<TenantId, Arc<Tenant>>>,
 }
 
 pub(crate) struct Tenant {
@@ -43,12 +43,12 @@ pub(crate) struct Tenant {
 
 impl Tenants {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context, known: Mutex::default() }
+        Self { context, by_id: Mutex::default() }
     }
 
-    pub(crate) fn of(&self, id: TenantId) -> Arc<Tenant> {
-        let mut known = self.known.lock();
-        let tenant = known.entry(id).or_insert_with_key(|id| {
+    pub(crate) fn get(&self, id: TenantId) -> Arc<Tenant> {
+        let mut by_id = self.by_id.lock();
+        let tenant = by_id.entry(id).or_insert_with_key(|id| {
             Arc::new(Tenant {
                 id: id.clone(),
                 context: self.context.clone(),
@@ -64,25 +64,29 @@ impl Tenants {
 
 impl Tenant {
     /// Returns the cached rules if they are valid for a message that the consumer received at
-    /// `seen`.
-    pub(crate) fn cached_rules(&self, seen: Instant) -> Option<Arc<RuleSet>> {
-        self.cached.lock().clone().filter(|(_, expires)| seen < *expires).map(|(rules, _)| rules)
+    /// `received_at`.
+    pub(crate) fn cached_rules(&self, received_at: Instant) -> Option<Arc<RuleSet>> {
+        self.cached
+            .lock()
+            .clone()
+            .filter(|(_, expires)| received_at < *expires)
+            .map(|(rules, _)| rules)
     }
 
     /// Like [`Self::cached_rules`], but reads the rules if necessary. While reads fail, the last
     /// known rules stay in effect.
-    pub(crate) async fn rules(&self, seen: Instant) -> Result<Arc<RuleSet>, Refusal> {
-        if let Some(rules) = self.cached_rules(seen) {
+    pub(crate) async fn rules(&self, received_at: Instant) -> Result<Arc<RuleSet>, Refusal> {
+        if let Some(rules) = self.cached_rules(received_at) {
             return Ok(rules);
         }
         let _reading = self.reading.lock().await;
-        if let Some(rules) = self.cached_rules(seen) {
+        if let Some(rules) = self.cached_rules(received_at) {
             return Ok(rules);
         }
-        let (began, last) = (Instant::now(), self.cached.lock().clone().map(|(rules, _)| rules));
+        let (started, last) = (Instant::now(), self.cached.lock().clone().map(|(rules, _)| rules));
         let (rules, as_of) = match (Box::pin(read_rules(&self.context, &self.id)).await, last) {
-            (Ok(stored), Some(last)) if last.rules() == stored => (last, began),
-            (Ok(stored), _) => (Arc::new(compile(stored)?), began),
+            (Ok(stored), Some(last)) if last.rules() == stored => (last, started),
+            (Ok(stored), _) => (Arc::new(compile(stored)?), started),
             (Err(_), Some(last)) => (last, Instant::now()),
             (Err(refusal), None) => return Err(refusal),
         };
@@ -105,14 +109,15 @@ pub(crate) async fn write_rules(
     new: &[Rule],
 ) -> Result<(), Refusal> {
     let now_ms = unix_ms();
-    let compiled = compile(rules::dated(new, &[], now_ms))?;
+    let compiled = compile(rules::with_start_times(new, &[], now_ms))?;
     if let Some((_, classifier)) = compiled.classifier(now_ms)
         && let Some(tenancy) = context.world.tenancy(&admin.tenant)
     {
-        context.egress.check(tenancy.zone, Chosen::ByUser, &classifier.uri).await?;
+        context.egress.check(tenancy.zone, UrlSource::User, &classifier.uri).await?;
     }
-    let replace =
-        |old: Option<Vec<_>>| Ok(Some(rules::dated(new, &old.unwrap_or_default(), now_ms)));
+    let replace = |old: Option<Vec<_>>| {
+        Ok(Some(rules::with_start_times(new, &old.unwrap_or_default(), now_ms)))
+    };
     context.table(&admin.tenant, TABLE).update(RULES_KEY, replace).await?;
     let expired = tokio::time::sleep(RULES_TTL);
     let names: Vec<_> = new.iter().map(|rule| &rule.name).collect();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use service::{Call, Chosen, Handler, Reply, bad_request};
+use service::{Call, Handler, Reply, UrlSource, bad_request};
 use tasks::clock::unix_ms;
 use wire::DeviceId;
 use wire::client::request::truncate_middle;
@@ -28,7 +28,7 @@ impl Handler for Api {
                 let public_key = self.0.webpush(&actor.tenant).await?.public_key();
                 Ok(Reply::json(200, &json!({"public_key": public_key})))
             }
-            _ => Err(call.unknown()),
+            _ => Err(call.unsupported()),
         }
     }
 }
@@ -49,7 +49,7 @@ impl Api {
                 .map_err(|_| bad_request("the endpoint is not a valid URL"))?;
             let zone =
                 context.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
-            context.egress.check(zone.id, Chosen::ByUser, &url).await?;
+            context.egress.check(zone.id, UrlSource::User, &url).await?;
         }
         let table = context.user_table(tenant, user);
         // Update the roster first, so that every user with a device is in it.

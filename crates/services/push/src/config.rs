@@ -12,8 +12,8 @@ section! {
     /// Push notifications. Web Push works with the defaults; FCM and APNs need credentials.
     #[derive(Clone, Debug)]
     pub struct Config: Default {
-        /// How long to wait for a device's `delivered` receipt before sending a push. A receipt takes
-        /// two seconds to reach the log.
+        /// How long to wait for a device's `delivered` receipt before sending a push. A receipt
+        /// takes two seconds to reach the log.
         grace_ms: u32 = default("5000"),
         /// For each zone, the most content that a push may reveal: "none", "sender" or "full".
         zones: BTreeMap<String, PushPreview> = default("{}"),

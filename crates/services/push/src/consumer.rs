@@ -31,7 +31,7 @@ const AGE_MS_MAX: u64 = 60 * 60 * 1000;
 /// Maximum number of conversations in the schedule. When it is full, the consumer waits and falls
 /// behind.
 const PENDING_MAX: usize = 65_536;
-const AUDIENCES_CACHED: usize = 4_096;
+const LISTS_CACHED: usize = 4_096;
 /// Maximum total number of members in a shard's cached member lists.
 const MEMBERS_CACHED: usize = 2 * CHANNEL_MEMBERS;
 
@@ -49,14 +49,14 @@ struct State {
     schedule: Mutex<Schedule<Hold>>,
     /// Origin of the tick clock. The grace period starts when a frame is read, so receipts later in
     /// the log still cancel a push after a takeover, and wall clocks do not matter.
-    began: Instant,
+    started_at: Instant,
 }
 
 impl Notifier {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let grace_ticks = u64::from(shared.config.grace_ms).div_ceil(TICK_MS);
         let schedule = Mutex::new(Schedule::new(grace_ticks));
-        let state = Arc::new(State { shared, schedule, began: Instant::now() });
+        let state = Arc::new(State { shared, schedule, started_at: Instant::now() });
         Self { state, holds: Holds::default(), slot: watch::Sender::default(), is_started: false }
     }
 }
@@ -67,7 +67,7 @@ impl Consumer for Notifier {
         "push"
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
@@ -89,7 +89,7 @@ impl Consumer for Notifier {
             tokio::time::sleep(TICK).await;
         }
         let tick = state.tick();
-        let (hold, done) = self.holds.take(tick, tasks);
+        let (hold, done) = self.holds.acquire(tick, tasks);
         let mut schedule = state.schedule.lock();
         let was_idle = schedule.len() == 0;
         for change in frame.changes.iter().filter(|it| is_relevant(it)) {
@@ -118,14 +118,14 @@ fn is_relevant(change: &Change) -> bool {
 
 impl State {
     fn tick(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX) / TICK_MS
+        u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX) / TICK_MS
     }
 
     async fn run(self: Arc<Self>, context: ConsumerContext, mut last_slot: watch::Receiver<Slot>) {
         let (shared, context) = (&self.shared, &context);
         let mut lists = MemberLists { cached: LruCache::unbounded(), members: 0 };
         let mut running = FuturesUnordered::new();
-        let mut ticks = tokio::time::interval_at(self.began, TICK);
+        let mut ticks = tokio::time::interval_at(self.started_at, TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             let is_busy = self.schedule.lock().len() > 0;
@@ -164,7 +164,7 @@ impl MemberLists {
         let Some(list) = list else { return };
         self.members += list.len();
         self.cached.put(id, list);
-        while (self.members > MEMBERS_CACHED || self.cached.len() > AUDIENCES_CACHED)
+        while (self.members > MEMBERS_CACHED || self.cached.len() > LISTS_CACHED)
             && let Some((_, oldest)) = self.cached.pop_lru()
         {
             self.members -= oldest.len();

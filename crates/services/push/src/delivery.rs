@@ -19,106 +19,108 @@ use crate::user_state::UserState;
 
 /// Notifies the user of one of the missed messages. The cheapest checks run first.
 pub(crate) async fn notify(
-    to: Recipient,
+    recipient: Recipient,
     conversation: ConversationId,
     missed: Vec<Candidate>,
 ) -> Result<(), Refusal> {
-    let mut entries = retrying(|| to.entries()).await?;
+    let mut entries = retrying(|| recipient.entries()).await?;
     entries.devices.0.retain(|_, device| !device.registration.is_quiet(unix_ms()));
     if entries.devices.0.is_empty() {
         return suppressed("no_device");
     }
-    let Some(wanted) = retrying(|| to.choose(conversation, &missed)).await? else {
+    let Some(chosen) = retrying(|| recipient.choose(conversation, &missed)).await? else {
         return suppressed("unwanted");
     };
-    let (message_ref, budget) = ((conversation, wanted.seq), to.shared.config.budget);
+    let (message_ref, budget) = ((conversation, chosen.seq), recipient.shared.config.budget);
     let charge = |state: &mut UserState| state.charge(message_ref, budget, unix_ms());
     if charge(&mut entries.state).is_none() {
         return suppressed("budget");
     }
-    let Some(mut notification) = retrying(|| to.compose(&wanted)).await? else {
+    let Some(mut notification) = retrying(|| recipient.compose(&chosen)).await? else {
         return suppressed("obsolete");
     };
-    let Some(kind) = retrying(|| update_state(&to, charge)).await? else {
+    let Some(kind) = retrying(|| update_state(&recipient, charge)).await? else {
         return suppressed("budget");
     };
     if kind == Kind::Summary {
-        notification = bare(kind, message_ref, notification.badge);
+        notification = without_content(kind, message_ref, notification.badge);
     }
-    send_to_all(&to, &entries, message_ref, &notification).await
+    send_to_all(&recipient, &entries, message_ref, &notification).await
 }
 
 /// Clears the notification for a conversation that the user has read.
 pub(crate) async fn clear(
-    to: Recipient,
+    recipient: Recipient,
     conversation: ConversationId,
     read_seq: u64,
 ) -> Result<(), Refusal> {
-    let (mut entries, message_ref) = (retrying(|| to.entries()).await?, (conversation, read_seq));
-    entries.devices.0.retain(|_, device| device.registration.address.takes_silent_pushes());
-    if entries.devices.0.is_empty() || !entries.state.awaits(message_ref) {
+    let (mut entries, message_ref) =
+        (retrying(|| recipient.entries()).await?, (conversation, read_seq));
+    entries.devices.0.retain(|_, device| device.registration.address.supports_silent());
+    if entries.devices.0.is_empty() || !entries.state.may_clear(message_ref) {
         return Ok(());
     }
-    let (mut inbox, now_ms) = (retrying(|| to.inbox()).await?, unix_ms());
+    let (mut inbox, now_ms) = (retrying(|| recipient.inbox()).await?, unix_ms());
     // The receipt's row may not have reached the region of the user's stream yet.
-    for line in inbox.iter_mut().filter(|line| line.conversation == conversation) {
-        line.read_seq = line.read_seq.max(read_seq);
+    for item in inbox.iter_mut().filter(|item| item.conversation == conversation) {
+        item.read_seq = item.read_seq.max(read_seq);
     }
     let unread_in =
         inbox.iter().rfind(|it| policy::unread(it, now_ms) > 0).map(|it| it.conversation);
-    let read = |state: &mut UserState| state.read(message_ref, unread_in);
+    let read = |state: &mut UserState| state.apply_read(message_ref, unread_in);
     if read(&mut entries.state) {
-        let notification = bare(Kind::Clear, message_ref, policy::badge(&inbox, now_ms));
-        send_to_all(&to, &entries, message_ref, &notification).await?;
+        let notification = without_content(Kind::Clear, message_ref, policy::badge(&inbox, now_ms));
+        send_to_all(&recipient, &entries, message_ref, &notification).await?;
     }
     // Update the state after sending, so that the send is repeated after a crash.
-    retrying(|| update_state(&to, read)).await.map(drop)
+    retrying(|| update_state(&recipient, read)).await.map(drop)
 }
 
 /// Sends the pushes in the retry queue that are due by `until_ms`.
-pub(crate) async fn retry(to: &Recipient, until_ms: u64) -> Result<(), Refusal> {
-    let Entries { devices, queue, .. } = retrying(|| to.entries()).await?;
+pub(crate) async fn retry(recipient: &Recipient, until_ms: u64) -> Result<(), Refusal> {
+    let Entries { devices, queue, .. } = retrying(|| recipient.entries()).await?;
     let mut due = queue.map(|queue| queue.pushes).unwrap_or_default();
     due.retain(|push| push.due_ms <= until_ms);
-    let failed = join_all(due.iter().map(|push| retry_one(to, &devices, push))).await;
-    update_queue(to, &due, &failed).await
+    let failed = join_all(due.iter().map(|push| retry_one(recipient, &devices, push))).await;
+    update_queue(recipient, &due, &failed).await
 }
 
-async fn retry_one(to: &Recipient, devices: &Devices, push: &Push) -> Option<Push> {
+async fn retry_one(recipient: &Recipient, devices: &Devices, push: &Push) -> Option<Push> {
     let registration = &devices.0.get(&push.device)?.registration;
     let is_allowed = match push.kind {
         Kind::Message | Kind::Summary => !registration.is_quiet(unix_ms()),
-        Kind::Clear => registration.address.takes_silent_pushes(),
+        Kind::Clear => registration.address.supports_silent(),
     };
     if !is_allowed {
         return None;
     }
-    match Box::pin(recompose(to, push)).await {
-        Ok(notification) => attempt(to, registration, push, &notification?).await,
+    match Box::pin(recompose(recipient, push)).await {
+        Ok(notification) => attempt(recipient, registration, push, &notification?).await,
         Err(_) => push.retry(None, rand::random(), unix_ms()),
     }
 }
 
 /// Rebuilds the notification for a retry. Returns `None` if a receipt, a deletion, a mute or a
 /// block has cancelled the push since the last attempt.
-async fn recompose(to: &Recipient, push: &Push) -> Result<Option<Notification>, Refusal> {
+async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notification>, Refusal> {
     let Push { kind, conversation, seq, .. } = *push;
     if kind != Kind::Message {
-        let badge = policy::badge(&to.inbox().await?, unix_ms());
-        return Ok(
-            (kind == Kind::Clear || badge > 0).then(|| bare(kind, (conversation, seq), badge))
-        );
+        let badge = policy::badge(&recipient.inbox().await?, unix_ms());
+        return Ok((kind == Kind::Clear || badge > 0)
+            .then(|| without_content(kind, (conversation, seq), badge)));
     }
-    let (message, is_received) =
-        tokio::try_join!(to.message(conversation, seq), to.has_received(conversation, seq))?;
+    let (message, is_received) = tokio::try_join!(
+        recipient.message(conversation, seq),
+        recipient.has_received(conversation, seq)
+    )?;
     let Some(message) = message.filter(|_| !is_received) else { return Ok(None) };
     let missed = [Candidate { seq, sender: message.sender, mentions: message.draft.mentions }];
-    let Some(wanted) = to.choose(conversation, &missed).await? else { return Ok(None) };
-    to.compose(&wanted).await
+    let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
+    recipient.compose(&chosen).await
 }
 
 async fn send_to_all(
-    to: &Recipient,
+    recipient: &Recipient,
     entries: &Entries,
     (conversation, seq): (ConversationId, u64),
     notification: &Notification,
@@ -138,23 +140,23 @@ async fn send_to_all(
         sends.push(async move {
             match entries.queue.as_ref().and_then(|queue| queue.delayed(&push)) {
                 Some(delayed) => Some(delayed),
-                None => attempt(to, &device.registration, &push, notification).await,
+                None => attempt(recipient, &device.registration, &push, notification).await,
             }
         });
     }
-    update_queue(to, &[], &join_all(sends).await).await
+    update_queue(recipient, &[], &join_all(sends).await).await
 }
 
 /// Makes one attempt. Returns the push to retry, if a retry is needed.
 async fn attempt(
-    to: &Recipient,
+    recipient: &Recipient,
     registration: &Registration,
     push: &Push,
     notification: &Notification,
 ) -> Option<Push> {
-    let (tenant, provider, began_ms) =
-        (&to.actor.tenant, registration.address.provider(), unix_ms());
-    let sent = Box::pin(to.shared.send(tenant, registration, notification)).await;
+    let (tenant, provider, started_ms) =
+        (&recipient.actor.tenant, registration.address.provider(), unix_ms());
+    let sent = Box::pin(recipient.shared.send(tenant, registration, notification)).await;
     let outcome = sent.map_or_else(Failure::label, |()| "sent");
     metrics::counter!("hearth_push_attempts_total", "provider" => provider, "outcome" => outcome)
         .increment(1);
@@ -167,7 +169,8 @@ async fn attempt(
             None
         }
         Failure::Gone { since_ms } => {
-            let remove = || remove_dead(to, &registration.address, since_ms.unwrap_or(began_ms));
+            let remove =
+                || remove_dead(recipient, &registration.address, since_ms.unwrap_or(started_ms));
             retrying(remove).await.unwrap_or_else(|refusal| abandon(&refusal));
             return None;
         }
@@ -176,17 +179,21 @@ async fn attempt(
     push.retry(retry_after, rand::random(), unix_ms())
 }
 
-async fn remove_dead(to: &Recipient, address: &Address, dead_ms: u64) -> Result<(), Refusal> {
+async fn remove_dead(
+    recipient: &Recipient,
+    address: &Address,
+    dead_ms: u64,
+) -> Result<(), Refusal> {
     let remove = |devices: Option<Devices>| {
         let mut devices = devices.unwrap_or_default();
         devices.remove_dead(address, dead_ms);
         Ok(devices.into_value())
     };
-    to.table.update(Devices::KEY, remove).await.map(drop)
+    recipient.table.update(Devices::KEY, remove).await.map(drop)
 }
 
 async fn update_state<T: Default>(
-    to: &Recipient,
+    recipient: &Recipient,
     change: impl Fn(&mut UserState) -> T,
 ) -> Result<T, Refusal> {
     let mut result = T::default();
@@ -195,12 +202,12 @@ async fn update_state<T: Default>(
         result = change(&mut state);
         Ok(Some(state))
     };
-    to.table.update(UserState::KEY, update).await?;
+    recipient.table.update(UserState::KEY, update).await?;
     Ok(result)
 }
 
 async fn update_queue(
-    to: &Recipient,
+    recipient: &Recipient,
     tried: &[Push],
     next: &[Option<Push>],
 ) -> Result<(), Refusal> {
@@ -209,17 +216,21 @@ async fn update_queue(
         return Ok(());
     }
     let update = |queue: Option<RetryQueue>| {
-        let mut queue = queue.unwrap_or_else(|| RetryQueue::new(to.actor.user.clone()));
+        let mut queue = queue.unwrap_or_else(|| RetryQueue::new(recipient.actor.user.clone()));
         queue.pushes.retain(|push| !tried.contains(push));
         next.iter().flatten().for_each(|push| queue.add(push.clone()));
         Ok((!queue.pushes.is_empty()).then_some(queue))
     };
-    retrying(|| to.table.update(RetryQueue::KEY, update)).await?;
+    retrying(|| recipient.table.update(RetryQueue::KEY, update)).await?;
     metrics::counter!("hearth_push_deferred_total").increment(added as u64);
     Ok(())
 }
 
-fn bare(kind: Kind, (conversation, seq): (ConversationId, u64), badge: u32) -> Notification {
+fn without_content(
+    kind: Kind,
+    (conversation, seq): (ConversationId, u64),
+    badge: u32,
+) -> Notification {
     Notification::new(kind, conversation, seq, badge, Content::default())
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct Holds {
 impl Holds {
     /// Returns a hold for the current frame and the frame's result for the runner. Frames in the
     /// same tick share a hold.
-    pub(crate) fn take(&mut self, tick: u64, tasks: &Tasks) -> (Hold, Done) {
+    pub(crate) fn acquire(&mut self, tick: u64, tasks: &Tasks) -> (Hold, Done) {
         while self.open.front().is_some_and(|link| link.strong_count() == 0) {
             self.open.pop_front();
         }
@@ -89,13 +89,13 @@ mod tests {
     #[test]
     fn stuck_work_blocks_the_cursor_but_never_fills_the_window() {
         let (mut holds, tasks) = (Holds::default(), Tasks::new("test"));
-        let (stuck, first) = holds.take(0, &tasks);
+        let (stuck, first) = holds.acquire(0, &tasks);
         let mut open = vec![first];
-        open.extend((0..50_000).map(|frame| holds.take(frame / 50, &tasks).1));
+        open.extend((0..50_000).map(|frame| holds.acquire(frame / 50, &tasks).1));
         open.retain_mut(|done| !is_done(done));
         assert_eq!(open.len(), OPEN_MAX);
 
-        let (_late, _) = holds.take(2_000, &tasks);
+        let (_late, _) = holds.acquire(2_000, &tasks);
         drop(stuck);
         open.retain_mut(|done| !is_done(done));
         assert_eq!(open.len(), 1, "the shared hold still covers the late frame");
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn work_dropped_at_shutdown_is_not_reported_as_done() {
         let tasks = Tasks::new("test");
-        let (hold, mut done) = Holds::default().take(0, &tasks);
+        let (hold, mut done) = Holds::default().acquire(0, &tasks);
         tasks.begin_stop();
         drop(hold);
         assert!(!is_done(&mut done));

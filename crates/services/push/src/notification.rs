@@ -54,11 +54,11 @@ pub(crate) struct Content {
 impl Content {
     /// Builds the visible content. For an encrypted message, even the names are omitted.
     pub(crate) fn new(group: Option<&str>, sender: &str, body: &Body) -> Self {
-        let cut = |text: &str, chars| text.chars().take(chars).collect::<String>();
+        let truncate = |text: &str, chars| text.chars().take(chars).collect::<String>();
         body.text().map_or_else(Self::default, |text| Self {
-            title: group.map(|name| cut(name, NAME_CHARS_MAX)),
-            sender: Some(cut(sender, NAME_CHARS_MAX)),
-            body: (!text.is_empty()).then(|| cut(text, BODY_CHARS_MAX)),
+            title: group.map(|name| truncate(name, NAME_CHARS_MAX)),
+            sender: Some(truncate(sender, NAME_CHARS_MAX)),
+            body: (!text.is_empty()).then(|| truncate(text, BODY_CHARS_MAX)),
         })
     }
 }
@@ -105,8 +105,8 @@ impl Notification {
 }
 
 /// Returns a tag of 32 base64url characters, a format that all three providers accept.
-fn tag(of: &str) -> String {
-    BASE64URL_NOPAD.encode(&digest(&SHA256, of.as_bytes()).as_ref()[..24])
+fn tag(subject: &str) -> String {
+    BASE64URL_NOPAD.encode(&digest(&SHA256, subject.as_bytes()).as_ref()[..24])
 }
 
 #[cfg(test)]

@@ -27,17 +27,17 @@ pub(crate) fn choose<'a>(
 }
 
 /// Counts the unread messages that the user's notification settings include.
-pub(crate) fn unread(line: &InboxItem, now_ms: u64) -> u64 {
-    let all = line.head_seq.saturating_sub(line.read_seq);
-    match level(line.settings, now_ms) {
+pub(crate) fn unread(item: &InboxItem, now_ms: u64) -> u64 {
+    let all = item.head_seq.saturating_sub(item.read_seq);
+    match level(item.settings, now_ms) {
         Notify::All => all,
-        Notify::Mentions => all.min(line.preview.mentions.into()),
+        Notify::Mentions => all.min(item.preview.mentions.into()),
         Notify::None => 0,
     }
 }
 
-pub(crate) fn badge(lines: &[InboxItem], now_ms: u64) -> u32 {
-    let sum: u64 = lines.iter().map(|line| unread(line, now_ms)).sum();
+pub(crate) fn badge(items: &[InboxItem], now_ms: u64) -> u32 {
+    let sum: u64 = items.iter().map(|item| unread(item, now_ms)).sum();
     // Android expects a signed integer.
     i32::try_from(sum).unwrap_or(i32::MAX).unsigned_abs()
 }

@@ -19,7 +19,7 @@ use crate::policy;
 use crate::registration::Devices;
 use crate::retry_queue::RetryQueue;
 use crate::schedule::Candidate;
-use crate::shared::{Shared, unavailable, unreadable};
+use crate::shared::{Shared, decode_error, unavailable};
 use crate::user_state::UserState;
 
 pub(crate) struct Recipient {
@@ -69,7 +69,7 @@ impl Recipient {
             return Ok(None);
         }
         let (person, settings) = tokio::try_join!(self.person(user), self.settings(conversation))?;
-        let private = person.private.ok_or_else(unreadable)?;
+        let private = person.private.ok_or_else(decode_error)?;
         let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());
         Ok(chosen.map(|it| ChosenMessage {
             conversation,
@@ -105,7 +105,7 @@ impl Recipient {
     pub(crate) async fn inbox(&self) -> Result<Vec<InboxItem>, Refusal> {
         let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX };
         let answer = self.query_user_stream(&self.actor.user, query).await?;
-        if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(unreadable()) }
+        if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(decode_error()) }
     }
 
     pub(crate) async fn message(
@@ -123,7 +123,7 @@ impl Recipient {
                 }
                 answer => answer?,
             };
-        let Answer::History { messages, .. } = answer else { return Err(unreadable()) };
+        let Answer::History { messages, .. } = answer else { return Err(decode_error()) };
         Ok(messages
             .first()
             .and_then(|it| it.event.message())
@@ -150,7 +150,7 @@ impl Recipient {
         let after = before.map(|it| ConversationId { unique: it.to_be_bytes(), ..conversation });
         let answer =
             self.query_user_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
-        let Answer::Inbox { lines, .. } = answer else { return Err(unreadable()) };
+        let Answer::Inbox { lines, .. } = answer else { return Err(decode_error()) };
         let item = lines.iter().find(|item| item.conversation == conversation);
         Ok(item.map(|item| item.settings).unwrap_or_default())
     }
@@ -168,7 +168,7 @@ impl Recipient {
 
     async fn person(&self, user: &UserId) -> Result<Box<PersonView>, Refusal> {
         let answer = self.query_user_stream(user, Query::Person { user: user.clone() }).await?;
-        if let Answer::Person(person) = answer { Ok(person) } else { Err(unreadable()) }
+        if let Answer::Person(person) = answer { Ok(person) } else { Err(decode_error()) }
     }
 
     async fn query_user_stream(&self, user: &UserId, query: Query) -> Result<Answer, Refusal> {
@@ -180,5 +180,5 @@ impl Recipient {
 }
 
 fn decode<T: DeserializeOwned>(value: Option<Value>) -> Result<Option<T>, Refusal> {
-    value.map(serde_json::from_value).transpose().map_err(|_| unreadable())
+    value.map(serde_json::from_value).transpose().map_err(|_| decode_error())
 }

@@ -82,7 +82,7 @@ pub(crate) struct Devices(pub(crate) BTreeMap<DeviceId, Device>);
 impl Registration {
     /// Validates the registration. The error is a message for the client.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let require = |holds: bool, error| if holds { Ok(()) } else { Err(error) };
+        let require = |condition: bool, error| if condition { Ok(()) } else { Err(error) };
         let has_hours = self.quiet_hours.as_ref().is_none_or(|hours| hours.parse().is_some());
         require(has_hours, "quiet hours require two times as HH:MM and an IANA time zone")?;
         match &self.address {
@@ -103,13 +103,13 @@ impl Registration {
     }
 
     pub(crate) fn is_quiet(&self, now_ms: u64) -> bool {
-        self.quiet_hours.as_ref().and_then(|hours| hours.contain(now_ms)).unwrap_or(false)
+        self.quiet_hours.as_ref().and_then(|hours| hours.contains(now_ms)).unwrap_or(false)
     }
 }
 
-fn is_word(text: &str, signs: &[u8]) -> bool {
+fn is_word(text: &str, symbols: &[u8]) -> bool {
     (1..=ADDRESS_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || symbols.contains(&byte))
 }
 
 impl Address {
@@ -123,7 +123,7 @@ impl Address {
 
     /// Returns `false` for Web Push, because Safari revokes a subscription after three pushes that
     /// display nothing.
-    pub(crate) fn takes_silent_pushes(&self) -> bool {
+    pub(crate) fn supports_silent(&self) -> bool {
         !matches!(self, Self::WebPush { .. })
     }
 }
@@ -148,7 +148,7 @@ impl QuietHours {
         Some((time(&self.from)?, time(&self.to)?, TimeZone::get(&self.time_zone).ok()?))
     }
 
-    fn contain(&self, now_ms: u64) -> Option<bool> {
+    fn contains(&self, now_ms: u64) -> Option<bool> {
         let (from, to, zone) = self.parse()?;
         let now = Timestamp::from_millisecond(i64::try_from(now_ms).ok()?).ok()?;
         let now = zone.to_datetime(now).time();
@@ -163,9 +163,9 @@ impl Devices {
         // A reinstalled app may register the same address under a new device id. It must be
         // notified only once.
         let address = &device.registration.address;
-        self.0.retain(|other, known| *other != id && known.registration.address != *address);
+        self.0.retain(|other, existing| *other != id && existing.registration.address != *address);
         if self.0.len() >= DEVICES_MAX {
-            let oldest = self.0.iter().min_by_key(|(_, known)| known.registered_ms);
+            let oldest = self.0.iter().min_by_key(|(_, existing)| existing.registered_ms);
             if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
                 self.0.remove(&oldest);
             }
@@ -209,7 +209,7 @@ mod tests {
             ("2026-07-11T05:00:00Z", false),
         ] {
             let now_ms = utc.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs();
-            assert_eq!(hours.contain(now_ms), Some(is_quiet), "{utc}");
+            assert_eq!(hours.contains(now_ms), Some(is_quiet), "{utc}");
         }
     }
 

@@ -62,22 +62,22 @@ impl Consumer for Retrier {
         "push-retries"
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let (tasks, mut held) = (&self.shared.context.tasks, None);
+        let (tasks, mut frame_hold) = (&self.shared.context.tasks, None);
         for change in &frame.changes {
             let Event::Stored(stored) = &change.event else { continue };
             if stored.key != RetryQueue::KEY || !stored.table.is_empty() {
                 continue;
             }
             let (hold, _) =
-                held.get_or_insert_with(|| self.holds.take(frame.ts_ms / HOLD_MS, tasks));
+                frame_hold.get_or_insert_with(|| self.holds.acquire(frame.ts_ms / HOLD_MS, tasks));
             let writes = self.writes.get_or_insert_with(|| {
-                let (writes, written) = mpsc::channel(WRITES_MAX);
-                tasks.spawn_until_stop("push retries", run(self.shared.clone(), written));
+                let (writes, receiver) = mpsc::channel(WRITES_MAX);
+                tasks.spawn_until_stop("push retries", run(self.shared.clone(), receiver));
                 writes
             });
             let write = (change.conversation, Timer::new(stored, hold));
@@ -85,7 +85,7 @@ impl Consumer for Retrier {
                 return Err(ConsumerError::Failed("the retry task panicked".into()));
             }
         }
-        Ok(held.map_or(Done::Now, |(_, done)| done))
+        Ok(frame_hold.map_or(Done::Now, |(_, done)| done))
     }
 }
 
@@ -100,8 +100,8 @@ impl Timer {
     /// Sends the due retries. The retry queue is read again, so a stale timer is harmless.
     async fn fire(self, shared: Arc<Shared>, stream: ConversationId) -> ConversationId {
         let _permit = shared.permits(&self.actor.tenant).retries.acquire_owned().await;
-        let to = Recipient::new(shared, self.actor.clone());
-        let retried = Box::pin(delivery::retry(&to, self.due_ms.max(unix_ms()))).await;
+        let recipient = Recipient::new(shared, self.actor.clone());
+        let retried = Box::pin(delivery::retry(&recipient, self.due_ms.max(unix_ms()))).await;
         retried.unwrap_or_else(|refusal| abandon(&refusal));
         stream
     }

@@ -18,7 +18,7 @@ use crate::hold::Hold;
 use crate::member_list::MemberList;
 use crate::recipient::Recipient;
 use crate::schedule::{Candidate, Round};
-use crate::shared::{Shared, abandon, retrying, unavailable, unreadable};
+use crate::shared::{Shared, abandon, decode_error, retrying, unavailable};
 
 /// Maximum time for which a round waits for its tasks. Waiting keeps a conversation's pushes in
 /// order. After the timeout, the tasks continue in the background, so that one slow member does not
@@ -64,10 +64,10 @@ impl RoundRunner<'_> {
             return Ok(());
         }
         // Badges and channel members are read from projected rows, so wait for the projection.
-        self.context.projected(self.slot).await;
+        self.context.wait_projected(self.slot).await;
         let readers = round.reads.iter().filter(|(user, _)| roster.contains(user));
         let readers: Vec<_> = readers.map(|(user, seq)| (user.clone(), *seq)).collect();
-        self.for_each(tenant, readers, |to, seq| delivery::clear(to, id, seq)).await;
+        self.for_each(tenant, readers, |recipient, seq| delivery::clear(recipient, id, seq)).await;
         if round.candidates.is_empty() {
             return Ok(());
         }
@@ -76,8 +76,9 @@ impl RoundRunner<'_> {
             None => list.insert(retrying(|| self.load_list()).await?),
         };
         let selected = list.select(round, |user| roster.contains(user), unix_ms());
-        let ring = |to, missed: &[Candidate]| delivery::notify(to, id, missed.to_vec());
-        self.for_each(tenant, selected, ring).await;
+        let notify =
+            |recipient, missed: &[Candidate]| delivery::notify(recipient, id, missed.to_vec());
+        self.for_each(tenant, selected, notify).await;
         Ok(())
     }
 
@@ -119,7 +120,7 @@ impl RoundRunner<'_> {
         let (mut members, mut members_after) = (Vec::new(), None);
         loop {
             let answer = context.query(self.id, None, Query::View { members_after }).await?;
-            let Answer::View { view, .. } = answer else { return Err(unreadable()) };
+            let Answer::View { view, .. } = answer else { return Err(decode_error()) };
             members.extend(view.members.into_iter().map(|it| (it.user_id, it.joined_seq)));
             members_after = view.members_next;
             if members_after.is_none() {

@@ -121,20 +121,22 @@ impl<H: Clone> Pending<H> {
     }
 
     pub(crate) fn receipt(&mut self, receipt: &Receipt) {
-        raise(&mut self.next.delivered, &receipt.user, receipt.seq);
+        advance(&mut self.next.delivered, &receipt.user, receipt.seq);
         if receipt.read {
-            raise(&mut self.next.reads, &receipt.user, receipt.seq);
+            advance(&mut self.next.reads, &receipt.user, receipt.seq);
         }
     }
 
     fn message(&mut self, candidate: Candidate) {
-        raise(&mut self.next.delivered, &candidate.sender, candidate.seq);
-        let is_spare = |at: &usize| {
-            let (tick, older) = &self.candidates[*at];
+        advance(&mut self.next.delivered, &candidate.sender, candidate.seq);
+        let is_evictable = |index: &usize| {
+            let (tick, older) = &self.candidates[*index];
             *tick == self.tick && older.mentions.is_empty()
         };
-        if let Some(at) = self.candidates.len().checked_sub(CANDIDATES_PER_TICK).filter(is_spare) {
-            self.candidates.remove(at);
+        if let Some(index) =
+            self.candidates.len().checked_sub(CANDIDATES_PER_TICK).filter(is_evictable)
+        {
+            self.candidates.remove(index);
         }
         self.candidates.truncate(CANDIDATES_MAX - 1);
         self.candidates.push_back((self.tick, candidate));
@@ -154,7 +156,7 @@ impl<H: Clone> Pending<H> {
         }
         let mut round = take(&mut self.next);
         for (_, candidate) in self.candidates.drain(..due) {
-            raise(&mut round.reads, &candidate.sender, candidate.seq);
+            advance(&mut round.reads, &candidate.sender, candidate.seq);
             round.candidates.push(candidate);
         }
         if let Some((_, waiting)) = self.candidates.front() {
@@ -166,7 +168,7 @@ impl<H: Clone> Pending<H> {
     }
 }
 
-fn raise(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
+fn advance(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
     let cursor = cursors.entry(user.clone()).or_default();
     *cursor = seq.max(*cursor);
 }

@@ -45,8 +45,8 @@ pub(crate) struct Shared {
     pub(crate) names: Cache<(TenantId, UserId), String>,
     suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
     warm_hosts: Cache<String, ()>,
-    apps: Apps,
-    tenant_apps: HashMap<TenantId, Apps>,
+    providers: Providers,
+    tenant_providers: HashMap<TenantId, Providers>,
     configured_vapid: Option<Arc<WebPush>>,
     generated_vapid: Cache<TenantId, Arc<WebPush>>,
     permits: Mutex<HashMap<TenantId, Permits>>,
@@ -58,12 +58,12 @@ pub(crate) struct Permits {
     pub(crate) retries: Arc<Semaphore>,
 }
 
-struct Apps {
+struct Providers {
     fcm: Option<Fcm>,
     apns: Option<Apns>,
 }
 
-impl Apps {
+impl Providers {
     fn load(
         fcm: Option<&FcmConfig>,
         apns: Option<&ApnsConfig>,
@@ -92,10 +92,12 @@ impl Shared {
         {
             return Err("the Web Push subject must begin with mailto: or https:".into());
         }
-        let mut tenant_apps = HashMap::new();
-        for (tenant, own) in &config.tenants {
-            tenant_apps
-                .insert(tenant.clone(), Apps::load(own.fcm.as_ref(), own.apns.as_ref(), dir)?);
+        let mut tenant_providers = HashMap::new();
+        for (tenant, overrides) in &config.tenants {
+            tenant_providers.insert(
+                tenant.clone(),
+                Providers::load(overrides.fcm.as_ref(), overrides.apns.as_ref(), dir)?,
+            );
         }
         let vapid = config
             .webpush
@@ -105,8 +107,8 @@ impl Shared {
         Ok(Self {
             rosters: Rosters::new(context.clone()),
             names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
-            apps: Apps::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
-            tenant_apps,
+            providers: Providers::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
+            tenant_providers,
             suspended: Cache::new(CACHED_MAX, Duration::from_secs(3)),
             warm_hosts: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             configured_vapid: vapid.transpose()?.map(Arc::new),
@@ -125,7 +127,7 @@ impl Shared {
         let load = async {
             // Fail open, as edges do: if the list is unreachable, no user counts as suspended.
             let list =
-                Suspensions::of(&self.context, tenant).list(unix_ms()).await.unwrap_or_default();
+                Suspensions::new(&self.context, tenant).list(unix_ms()).await.unwrap_or_default();
             Ok(Arc::new(list.into_iter().map(|it| it.user_id).collect()))
         };
         Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.contains(user))
@@ -151,7 +153,7 @@ impl Shared {
             let subject = self.config.webpush.subject.clone();
             key.and_then(|key| WebPush::from_stored(&key, subject))
                 .map(Arc::new)
-                .ok_or_else(unreadable)
+                .ok_or_else(decode_error)
         };
         self.generated_vapid.get(tenant.clone(), Box::pin(load)).await
     }
@@ -161,20 +163,20 @@ impl Shared {
     pub(crate) async fn send(
         &self,
         tenant: &TenantId,
-        to: &Registration,
+        registration: &Registration,
         notification: &Notification,
     ) -> Outcome {
         let (zone, preview) = self.preview(tenant).ok_or(Failure::Forbidden)?;
-        let notification = &notification.limited_to(stricter(preview, to.preview));
+        let notification = &notification.limited_to(stricter(preview, registration.preview));
         let client = Client { egress: &self.context.egress, zone, warm: &self.warm_hosts };
-        let own = self.tenant_apps.get(tenant).unwrap_or(&self.apps);
-        match &to.address {
+        let overrides = self.tenant_providers.get(tenant).unwrap_or(&self.providers);
+        match &registration.address {
             Address::Fcm { token } => {
-                let fcm = own.fcm.as_ref().or(self.apps.fcm.as_ref());
+                let fcm = overrides.fcm.as_ref().or(self.providers.fcm.as_ref());
                 fcm.ok_or(Failure::Unconfigured)?.send(client, token, notification).await
             }
             Address::Apns { token, topic, environment } => {
-                let apns = own.apns.as_ref().or(self.apps.apns.as_ref());
+                let apns = overrides.apns.as_ref().or(self.providers.apns.as_ref());
                 apns.ok_or(Failure::Unconfigured)?
                     .send(client, (token, topic, *environment), notification)
                     .await
@@ -190,9 +192,11 @@ impl Shared {
     fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
         let (world, config) = (&self.context.world, &self.config);
         let zone = world.zone_of(tenant)?;
-        let of_zone = config.zones.get(&zone.name).copied().unwrap_or(default_preview(world, zone));
-        let of_tenant = config.tenants.get(tenant).map_or(PushPreview::Full, |own| own.preview);
-        Some((zone.id, stricter(of_zone, of_tenant)))
+        let zone_limit =
+            config.zones.get(&zone.name).copied().unwrap_or(default_preview(world, zone));
+        let tenant_limit =
+            config.tenants.get(tenant).map_or(PushPreview::Full, |overrides| overrides.preview);
+        Some((zone.id, stricter(zone_limit, tenant_limit)))
     }
 }
 
@@ -212,7 +216,7 @@ pub(crate) fn abandon(refusal: &Refusal) {
     tracing::warn!(%refusal, "a lookup or write failed permanently, dropping its pushes");
 }
 
-pub(crate) fn unreadable() -> Refusal {
+pub(crate) fn decode_error() -> Refusal {
     Refusal::new(ErrorCode::Internal, "failed to decode a response")
 }
 

@@ -66,7 +66,7 @@ impl UserState {
     }
 
     /// Returns whether this read cursor might clear a notification or the badge.
-    pub(crate) fn awaits(&self, (conversation, read_seq): MessageRef) -> bool {
+    pub(crate) fn may_clear(&self, (conversation, read_seq): MessageRef) -> bool {
         self.unread_in == Some(conversation)
             || self.shown.iter().any(|(shown, seq)| *shown == conversation && *seq <= read_seq)
     }
@@ -74,7 +74,7 @@ impl UserState {
     /// Applies a read cursor. `unread_in` is a conversation that is still unread. Returns whether
     /// the devices need a silent push. Providers throttle silent pushes, so none is sent for a
     /// badge that merely decreases.
-    pub(crate) fn read(
+    pub(crate) fn apply_read(
         &mut self,
         (conversation, read_seq): MessageRef,
         unread_in: Option<ConversationId>,
@@ -114,12 +114,12 @@ mod tests {
     fn a_read_clears_its_notification_once_and_the_last_read_clears_the_badge() {
         let (mut state, id, other) = (UserState::default(), conversation(1), conversation(2));
         state.charge((id, 5), Budget::default(), 0);
-        assert!(!state.awaits((other, 1)));
-        assert!(!state.read((id, 4), Some(id)));
-        assert!(state.read((id, 5), Some(other)));
-        assert!(!state.awaits((id, 6)) && state.awaits((other, 1)));
-        assert!(!state.read((other, 1), Some(other)));
-        assert!(state.read((other, 2), None));
-        assert!(!state.awaits((other, 3)));
+        assert!(!state.may_clear((other, 1)));
+        assert!(!state.apply_read((id, 4), Some(id)));
+        assert!(state.apply_read((id, 5), Some(other)));
+        assert!(!state.may_clear((id, 6)) && state.may_clear((other, 1)));
+        assert!(!state.apply_read((other, 1), Some(other)));
+        assert!(state.apply_read((other, 2), None));
+        assert!(!state.may_clear((other, 3)));
     }
 }

@@ -44,7 +44,7 @@ impl Handler for Api {
             "search" => self.search(zone, call).await,
             "status" => self.status(zone, call).await,
             "rebuild" => self.rebuild(call).await,
-            _ => Err(call.unknown()),
+            _ => Err(call.unsupported()),
         }
     }
 }
@@ -57,7 +57,8 @@ impl Api {
             parameters.conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let only = only.transpose()?;
         let index = zone.index().await?;
-        let (rights, is_current) = tokio::join!(Rights::of(&self.context, &actor), index.refresh());
+        let (rights, is_current) =
+            tokio::join!(Rights::load(&self.context, &actor), index.refresh());
         let rights = rights?;
         request.blocked = rights.blocked;
         for Readable { conversation, from_seq } in rights.conversations {
@@ -90,7 +91,7 @@ impl Api {
     async fn rebuild(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(&["tenant_admin"])?;
         let (table, now_ms) = (self.context.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
-        let order = |last_ms: Option<u64>| {
+        let request = |last_ms: Option<u64>| {
             // An identical timestamp is this same write, whose response was lost.
             let earlier_ms = last_ms.filter(|last_ms| *last_ms != now_ms);
             let retry_after_ms =
@@ -102,7 +103,7 @@ impl Api {
                 Refusal::new(ErrorCode::RateLimited, "at most one rebuild per hour is allowed");
             Err(Refusal { retry_after_ms, ..refusal })
         };
-        table.update("ordered_ms", order).await?;
+        table.update("ordered_ms", request).await?;
         Ok(Reply::json(202, &json!({"ordered_ms": now_ms})))
     }
 }

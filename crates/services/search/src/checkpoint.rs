@@ -37,15 +37,15 @@ impl Checkpoint {
         }
     }
 
-    pub(crate) fn require(&mut self, fingerprint: &str) {
+    pub(crate) fn check_fingerprint(&mut self, fingerprint: &str) {
         if self.fingerprint != fingerprint {
             self.request_rebuild(self.begun_ms + 1);
         }
     }
 
-    pub(crate) fn request_rebuild(&mut self, ordered_ms: u64) {
-        if ordered_ms > self.begun_ms {
-            self.successor.get_or_insert(ordered_ms);
+    pub(crate) fn request_rebuild(&mut self, requested_ms: u64) {
+        if requested_ms > self.begun_ms {
+            self.successor.get_or_insert(requested_ms);
         }
     }
 }
@@ -74,9 +74,9 @@ mod tests {
         // This node's clock is behind the timestamp of the rebuild request.
         let mut checkpoint = Checkpoint::new(500, "english".into(), 100);
         checkpoint.request_rebuild(500);
-        checkpoint.require("english");
+        checkpoint.check_fingerprint("english");
         assert_eq!(checkpoint.successor, None);
-        checkpoint.require("german");
+        checkpoint.check_fingerprint("german");
         assert_eq!(checkpoint.successor, Some(501));
     }
 }

@@ -30,8 +30,8 @@ config::section! {
 }
 
 config::section! {
-    /// The OpenSearch cluster of the zone NAME, which must run inside that zone. Other zones use the
-    /// embedded engine.
+    /// The OpenSearch cluster of the zone NAME, which must run inside that zone. Other zones use
+    /// the embedded engine.
     #[derive(Clone, Debug)]
     pub struct Cluster: Default {
         /// Base URL of the cluster.

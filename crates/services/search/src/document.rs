@@ -28,7 +28,7 @@ pub struct Document {
 impl Document {
     /// Returns the document for a change, or `None` unless the change is a plaintext message, an
     /// edit or a deletion.
-    pub(crate) fn of(change: &Change, language: Language) -> Option<Self> {
+    pub(crate) fn from_change(change: &Change, language: Language) -> Option<Self> {
         let (message, ts_ms) = if let Event::Revised(revised) = &change.event {
             (&revised.message, revised.sent_ts_ms)
         } else {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use self::folder::Folder;
+use self::folder::IndexDir;
 use crate::engine::{Engine, EngineError, Opened, blocking, unavailable};
 
 pub struct Embedded {
@@ -53,9 +53,9 @@ impl Engine for Embedded {
 
     async fn open(&self, generation: u64) -> Result<Opened, EngineError> {
         let path = self.dir.join(generation.to_string());
-        let (folder, checkpoint) = blocking(move || Folder::check(path)).await?;
-        let writer = Box::new(writer::FolderWriter::new(folder.clone()));
-        Ok(Opened { reader: Arc::new(folder), writer, checkpoint })
+        let (dir, checkpoint) = blocking(move || IndexDir::check(path)).await?;
+        let writer = Box::new(writer::DirWriter::new(dir.clone()));
+        Ok(Opened { reader: Arc::new(dir), writer, checkpoint })
     }
 
     async fn remove(&self, generation: u64) -> Result<(), EngineError> {

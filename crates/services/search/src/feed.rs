@@ -79,7 +79,7 @@ impl Feed {
     /// disk must not use up the store's reserved space.
     pub(crate) fn disk_fault(&self) -> Option<String> {
         let local = self.shards.iter().find(|shard| shard.durability == Durability::Region)?;
-        self.context.store.refuses(*local)
+        self.context.store.rejects_writes(*local)
     }
 
     async fn step(&self, shard: ShardId, frame: &LogFrame, cursor: Position) -> Step {
@@ -88,7 +88,9 @@ impl Feed {
             revises |= matches!(change.event, Event::Revised(_));
             requests_rebuild |=
                 matches!(&change.event, Event::Stored(it) if it.table == REBUILD_TABLE);
-            let Some(mut document) = Document::of(change, self.config.language) else { continue };
+            let Some(mut document) = Document::from_change(change, self.config.language) else {
+                continue;
+            };
             if !self.config.languages.is_empty() {
                 document.language = self.language_of(change).await;
             }

@@ -61,7 +61,7 @@ impl Index {
     /// date.
     pub(crate) async fn refresh(&self) -> bool {
         let current = async {
-            self.until(|progress| progress.has_caught_up).await && self.flush(STALE_AFTER).await
+            self.wait_for(|progress| progress.has_caught_up).await && self.flush(STALE_AFTER).await
         };
         timeout(REFRESH_TIMEOUT, current).await == Ok(true)
             && self.progress.borrow().behind_until.is_none_or(|until| until < Instant::now())
@@ -71,12 +71,13 @@ impl Index {
     pub(crate) async fn flush(&self, age: Duration) -> bool {
         let now = Instant::now();
         self.commit_requested.notify_one();
-        self.until(|progress| progress.pending_since.is_none_or(|since| since + age > now)).await
+        self.wait_for(|progress| progress.pending_since.is_none_or(|since| since + age > now)).await
     }
 
     /// Waits until the condition holds. Returns `false` if the indexer has ended.
-    pub(crate) async fn until(&self, holds: impl FnMut(&Progress) -> bool) -> bool {
-        self.progress.has_changed().is_ok() && self.progress.clone().wait_for(holds).await.is_ok()
+    pub(crate) async fn wait_for(&self, condition: impl FnMut(&Progress) -> bool) -> bool {
+        self.progress.has_changed().is_ok()
+            && self.progress.clone().wait_for(condition).await.is_ok()
     }
 
     pub(crate) async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, Refusal> {

@@ -55,7 +55,7 @@ pub(crate) async fn open(
             .map_err(|_| EngineError::Damaged("its checkpoint is unreadable".into()))?,
         None => Checkpoint::new(generation, fingerprint.clone(), unix_ms()),
     };
-    checkpoint.require(&fingerprint);
+    checkpoint.check_fingerprint(&fingerprint);
     let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));
     let (followed, successor) = (followed.collect(), checkpoint.successor);
     let progress = Progress { followed, pending_since, successor, ..Progress::default() };
@@ -182,8 +182,8 @@ impl Indexer {
     }
 
     async fn commit(&mut self) -> Result<(), EngineError> {
-        if let Some(why) = self.feed.disk_fault().filter(|_| self.is_local) {
-            return Err(unavailable(why));
+        if let Some(reason) = self.feed.disk_fault().filter(|_| self.is_local) {
+            return Err(unavailable(reason));
         }
         let Batch { documents, bytes, lag, .. } = std::mem::take(&mut self.batch);
         let count = documents.len() as u64;
@@ -248,7 +248,7 @@ async fn catch_up(
 /// Waits until the index has read everything that this region currently knows to be committed. A
 /// fork may lower that mark during the wait.
 async fn wait_for_log_end(feed: &Feed, index: &Index, shard: ShardId) {
-    let (store, mut end) = (feed.context.store.here(), Slot(u64::MAX));
+    let (store, mut end) = (feed.context.store.local(), Slot(u64::MAX));
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     loop {
         if let Ok(mark) = store.mark(shard, &Mark::Committed).await {

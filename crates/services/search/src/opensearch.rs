@@ -106,26 +106,27 @@ impl Index {
 
     async fn read_alias(&self) -> Result<(), EngineError> {
         let path = format!("{}/_alias", self.name);
-        let found = self.client.send(Method::GET, &path, "").await?.ok_or_else(gone)?;
+        let found = self.client.send(Method::GET, &path, "").await?.ok_or_else(index_missing)?;
         let mut aliases = found[&self.name]["aliases"].as_object().into_iter().flatten();
-        let (alias, _) = aliases.find(|it| it.0.starts_with(&self.name)).ok_or_else(gone)?;
+        let (alias, _) =
+            aliases.find(|it| it.0.starts_with(&self.name)).ok_or_else(index_missing)?;
         self.alias.get_or_init(|| alias.clone());
         Ok(())
     }
 
     async fn post(&self, path: &str, body: String) -> Result<Value, EngineError> {
-        let path = format!("{}/{path}", self.alias.get().ok_or_else(gone)?);
-        self.client.send(Method::POST, &path, body).await?.ok_or_else(gone)
+        let path = format!("{}/{path}", self.alias.get().ok_or_else(index_missing)?);
+        self.client.send(Method::POST, &path, body).await?.ok_or_else(index_missing)
     }
 
     async fn bulk(&self, body: String) -> Result<(), EngineError> {
         let path = "_bulk?require_alias=true&filter_path=error.type,items.index.status";
-        let answer = self.post(path, body).await?;
-        for item in answer["items"].as_array().ok_or_else(unreadable)? {
-            match item["index"]["status"].as_u64().ok_or_else(unreadable)? {
+        let response = self.post(path, body).await?;
+        for item in response["items"].as_array().ok_or_else(bad_response)? {
+            match item["index"]["status"].as_u64().ok_or_else(bad_response)? {
                 // 409 means that the index already has this version or a later one.
                 200 | 201 | 409 => {}
-                404 => return Err(gone()),
+                404 => return Err(index_missing()),
                 status => {
                     return Err(unavailable(format!(
                         "a document was rejected with status {status}"
@@ -144,15 +145,15 @@ impl Reader for Index {
             return Ok(Vec::new());
         }
         let body = bodies::search(&request).to_string();
-        let answer = self.post("_search?allow_partial_search_results=false", body).await?;
+        let response = self.post("_search?allow_partial_search_results=false", body).await?;
         // Scores are returned as floats.
         let number = |value: &Value| value.as_u64().or_else(|| Some(value.as_f64()? as u64));
         let rank = |hit: &Value| {
             let values: Option<Vec<u64>> = hit["sort"].as_array()?.iter().map(number).collect();
             Rank::from_values(&values?, request.order)
         };
-        let hits = answer["hits"]["hits"].as_array().ok_or_else(unreadable)?;
-        hits.iter().map(|hit| rank(hit).ok_or_else(unreadable)).collect()
+        let hits = response["hits"]["hits"].as_array().ok_or_else(bad_response)?;
+        hits.iter().map(|hit| rank(hit).ok_or_else(bad_response)).collect()
     }
 }
 
@@ -166,7 +167,7 @@ impl Writer for Index {
         if self.alias.get().is_none() {
             self.create().await?;
         }
-        let bulk = |some: &[Document]| some.iter().map(bodies::bulk).collect::<String>();
+        let bulk = |chunk: &[Document]| chunk.iter().map(bodies::bulk).collect::<String>();
         let bulks =
             blocking(move || Ok(batch.chunks(BULK_DOCUMENTS).map(bulk).collect::<Vec<_>>()));
         for body in bulks.await? {
@@ -192,10 +193,10 @@ impl Writer for Index {
     }
 }
 
-fn gone() -> EngineError {
+fn index_missing() -> EngineError {
     EngineError::Damaged("the index does not exist in OpenSearch".into())
 }
 
-fn unreadable() -> EngineError {
+fn bad_response() -> EngineError {
     unavailable("unexpected response format from OpenSearch")
 }

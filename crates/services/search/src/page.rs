@@ -59,26 +59,27 @@ impl Page {
         mut request: Request,
     ) -> Result<Self, Refusal> {
         let mut page = Self { hits: Vec::new(), next: None, complete: true };
-        let (limit, begun) = (request.limit, Instant::now());
+        let (limit, started) = (request.limit, Instant::now());
         // Fetch one extra hit to find out whether there is a next page.
         request.limit += 1;
         let mut request = Arc::new(request);
-        for _ in (0..ROUNDS_MAX).take_while(|_| begun.elapsed() < OWNER_TIMEOUT * 2) {
+        for _ in (0..ROUNDS_MAX).take_while(|_| started.elapsed() < OWNER_TIMEOUT * 2) {
             if request.scope.is_empty() || request.query.clauses.is_empty() {
                 return Ok(page);
             }
             let ranks = index.search(Arc::clone(&request)).await?;
             let is_last = ranks.len() < request.limit;
-            let (messages, refused) = read(context, actor, &request, &ranks).await;
-            for (tag, code) in refused {
+            let (messages, failed) = read(context, actor, &request, &ranks).await;
+            for (tag, code) in failed {
                 page.complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
                 Arc::make_mut(&mut request).scope.remove(&tag);
             }
-            let wanted = Arc::clone(&request);
-            let verified = tokio::task::spawn_blocking(move || verify(&wanted, &ranks, &messages));
+            let snapshot = Arc::clone(&request);
+            let verified =
+                tokio::task::spawn_blocking(move || verify(&snapshot, &ranks, &messages));
             for (rank, hit) in verified.await.map_err(|_| search_unavailable())? {
                 if hit.is_some() && page.hits.len() == limit {
-                    return Ok(page.continued(&request));
+                    return Ok(page.with_cursor(&request));
                 }
                 page.hits.extend(hit);
                 Arc::make_mut(&mut request).after = Some(rank);
@@ -87,10 +88,10 @@ impl Page {
                 return Ok(page);
             }
         }
-        Ok(page.continued(&request))
+        Ok(page.with_cursor(&request))
     }
 
-    fn continued(mut self, request: &Request) -> Self {
+    fn with_cursor(mut self, request: &Request) -> Self {
         self.next = request.after.map(|after| after.cursor(request.order));
         // Without a cursor the page is incomplete: access was denied for every rank so far, so
         // there is no position to continue from.
@@ -121,16 +122,16 @@ async fn read(
             timeout(OWNER_TIMEOUT, context.query(conversation, Some(actor.clone()), query));
         (tag, answer.await.unwrap_or_else(|_| Err(search_unavailable())))
     });
-    let (mut found, mut refused) = (Messages::new(), Vec::new());
+    let (mut found, mut failed) = (Messages::new(), Vec::new());
     for (tag, answer) in join_all(reads).await {
         if let Ok(Answer::History { messages, .. }) = answer {
             let keyed = |change: Recorded| Some(((tag, change.event.message()?.seq), change));
             found.extend(messages.into_iter().filter_map(keyed));
         } else {
-            refused.push((tag, answer.err().map_or(ErrorCode::Internal, |refusal| refusal.code)));
+            failed.push((tag, answer.err().map_or(ErrorCode::Internal, |refusal| refusal.code)));
         }
     }
-    (found, refused)
+    (found, failed)
 }
 
 /// Verifies the ranks. Ranks in inaccessible conversations are omitted, because even a cursor would
@@ -144,11 +145,11 @@ fn verify(request: &Request, ranks: &[Rank], messages: &Messages) -> Vec<(Rank, 
 fn hit(request: &Request, rank: Rank, messages: &Messages) -> Option<Hit> {
     let change = messages.get(&(rank.tag, rank.seq))?;
     let message = change.event.message().filter(|message| !message.is_deleted())?;
-    let is_wanted = message.seq >= request.scope.get(&rank.tag)?.from_seq
+    let is_match = message.seq >= request.scope.get(&rank.tag)?.from_seq
         && request.sent_ms.contains(&change.ts_ms)
         && request.sender.as_ref().is_none_or(|sender| *sender == message.sender)
         && !request.blocked.contains(&message.sender);
-    let text = message.draft.body.text().filter(|_| is_wanted)?;
+    let text = message.draft.body.text().filter(|_| is_match)?;
     Some(Hit {
         conversation_id: change.conversation,
         seq: message.seq,

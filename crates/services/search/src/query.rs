@@ -37,13 +37,13 @@ impl Query {
     /// # Errors
     /// `bad_request` if the text is empty or too long.
     pub fn parse(text: &str, language: Language) -> Result<Self, Refusal> {
-        let refused = || {
-            let why =
+        let invalid = || {
+            let message =
                 format!("q must have 1 to {CHARS_MAX} characters and at most {CLAUSES_MAX} words");
-            Refusal::new(ErrorCode::BadRequest, why)
+            Refusal::new(ErrorCode::BadRequest, message)
         };
         if text.trim().is_empty() || text.chars().count() > CHARS_MAX {
-            return Err(refused());
+            return Err(invalid());
         }
         let mut clauses = Vec::new();
         // Phone keyboards produce curly quotes.
@@ -54,7 +54,7 @@ impl Query {
                 clauses.extend(part.split_whitespace().flat_map(|it| unquoted(it, language)));
             }
         }
-        if clauses.len() > CLAUSES_MAX { Err(refused()) } else { Ok(Self { clauses, language }) }
+        if clauses.len() > CLAUSES_MAX { Err(invalid()) } else { Ok(Self { clauses, language }) }
     }
 
     /// Returns the phrases that each add one to a message's score: every word exactly as typed, and
@@ -87,10 +87,10 @@ impl Query {
             }
         }
         found.sort_by_key(|bytes| bytes.start);
-        found.dedup_by(|next, kept| {
-            let overlaps = next.start <= kept.end;
+        found.dedup_by(|next, prev| {
+            let overlaps = next.start <= prev.end;
             if overlaps {
-                kept.end = kept.end.max(next.end);
+                prev.end = prev.end.max(next.end);
             }
             overlaps
         });

@@ -24,7 +24,7 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
-    pub(crate) async fn of(context: &ServiceContext, actor: &Actor) -> Result<Self, Refusal> {
+    pub(crate) async fn load(context: &ServiceContext, actor: &Actor) -> Result<Self, Refusal> {
         let stream = context
             .world
             .user_stream_id(&actor.tenant, &actor.user)
@@ -36,7 +36,7 @@ impl Rights {
             return Ok(Self { conversations, blocked, are_current: true });
         }
         let rows =
-            context.store.here().conversation(stream).await.map_err(|_| search_unavailable())?;
+            context.store.local().conversation(stream).await.map_err(|_| search_unavailable())?;
         let rows = rows.unwrap_or_default();
         let joined = rows.inbox.iter().filter(|row| !row.left);
         let conversations =
@@ -58,8 +58,8 @@ async fn joined(
         let Answer::Inbox { lines, next, .. } = answer.await? else {
             return Err(search_unavailable());
         };
-        for line in lines {
-            all.push(Readable { conversation: line.conversation, from_seq: line.joined_seq });
+        for item in lines {
+            all.push(Readable { conversation: item.conversation, from_seq: item.joined_seq });
         }
         if next.is_none() {
             return Ok(all);

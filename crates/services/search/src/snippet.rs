@@ -22,7 +22,7 @@ impl Snippet {
     /// Creates the snippet. `matches` are byte ranges of `text` in ascending order.
     pub(crate) fn new(text: &str, matches: &[Range<usize>]) -> Self {
         let back = |from: usize, chars: usize| {
-            text[..from].char_indices().nth_back(chars - 1).map_or(0, |(at, _)| at)
+            text[..from].char_indices().nth_back(chars - 1).map_or(0, |(offset, _)| offset)
         };
         let first = matches.first().map_or(0, |first| first.start);
         let mut start = back(first, LEAD_CHARS).min(back(text.len(), CHARS_MAX));
@@ -45,7 +45,8 @@ mod tests {
     fn highlights_count_utf16_units_of_the_snippet_wherever_the_match_is() {
         for (before, after) in [(0, 0), (30, 0), (0, 500), (500, 0), (500, 500)] {
             let text = format!("{}lamp{} lamp", "😀é ".repeat(before), " 語".repeat(after));
-            let matches: Vec<_> = text.match_indices("lamp").map(|(at, _)| at..at + 4).collect();
+            let matches: Vec<_> =
+                text.match_indices("lamp").map(|(offset, _)| offset..offset + 4).collect();
             let Snippet { snippet, highlights } = Snippet::new(&text, &matches);
             assert_eq!(snippet == text, before + after < 100);
             assert!(snippet.chars().count() <= CHARS_MAX);

@@ -63,10 +63,13 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
         (!text.is_empty()).then_some(Word { text, stem, bytes })
     };
     let word_ranges = if text.is_ascii() {
-        word_ranges(text.char_indices().map(|(at, c)| (at..at + 1, c)))
+        word_ranges(text.char_indices().map(|(offset, c)| (offset..offset + 1, c)))
     } else {
         let graphemes = text.grapheme_indices(true);
-        word_ranges(graphemes.filter_map(|(at, it)| Some((at..at + it.len(), it.chars().next()?))))
+        word_ranges(
+            graphemes
+                .filter_map(|(offset, it)| Some((offset..offset + it.len(), it.chars().next()?))),
+        )
     };
     word_ranges.into_iter().filter_map(word).collect()
 }
@@ -80,7 +83,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn of(text: &str, language: Language) -> Self {
+    pub(crate) fn new(text: &str, language: Language) -> Self {
         let all = split(text, language);
         let words: Vec<&str> = all.iter().map(|word| word.text.as_str()).collect();
         let stems: Vec<&str> = all.iter().filter_map(|word| word.stem.as_deref()).collect();
@@ -139,8 +142,8 @@ fn fold(word: String) -> String {
     let is_dropped = |c: char| {
         c.is_whitespace() || matches!(u32::from(c), 0x300..=0x36f | 0x64b..=0x652 | 0xfe00..=0xfe0f)
     };
-    let kept: String = word.nfd().filter(|c| !is_dropped(*c)).nfc().collect();
-    kept.replace('ß', "ss").replace('ς', "σ")
+    let stripped: String = word.nfd().filter(|c| !is_dropped(*c)).nfc().collect();
+    stripped.replace('ß', "ss").replace('ς', "σ")
 }
 
 #[cfg(test)]
@@ -148,7 +151,7 @@ mod tests {
     use super::*;
 
     fn terms(text: &str, language: &str) -> Terms {
-        Terms::of(text, serde_json::from_value(language.into()).unwrap())
+        Terms::new(text, serde_json::from_value(language.into()).unwrap())
     }
 
     #[test]

@@ -43,12 +43,12 @@ impl Zone {
     async fn supervise(self: Arc<Self>) {
         let mut backoff = Backoff::new(RESTART_MIN, RESTART_MAX);
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let Err(error) = self.serve().await;
             let zone = self.feed.zone_name.to_string();
             tracing::warn!(%error, zone, "search indexer failed, restarting from its checkpoint");
             metrics::counter!("hearth_search_failures_total", "zone" => zone).increment(1);
-            if begun.elapsed() > RESTART_MAX {
+            if started.elapsed() > RESTART_MAX {
                 backoff.reset();
             }
             backoff.pause().await;
@@ -70,7 +70,7 @@ impl Zone {
             let successor = async {
                 self.remove_before(index.generation).await?;
                 if unfinished.is_none() {
-                    index.until(|progress| progress.successor.is_some()).await;
+                    index.wait_for(|progress| progress.successor.is_some()).await;
                 }
                 let generation = unfinished.take().or(index.progress.borrow().successor);
                 self.build(generation.ok_or_else(|| unavailable("the indexer has stopped"))?).await
@@ -98,7 +98,7 @@ impl Zone {
         let (index, mut indexing) = self.open(generation).await?;
         tokio::select! {
             error = &mut indexing => return Err(error),
-            true = index.until(|progress| progress.has_caught_up) => {}
+            true = index.wait_for(|progress| progress.has_caught_up) => {}
         }
         tracing::info!(zone, generation, "search index rebuilt");
         Ok((index, indexing))

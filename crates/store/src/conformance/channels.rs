@@ -26,8 +26,8 @@ async fn each_channel_member_is_in_one_segment_of_any_size(fixture: &Fixture<'_>
     assert_eq!((loaded.members, loaded.roles), (vec![], vec![]));
     for n in 0..CHANNEL_SEGMENTS {
         let segment = store.segment(id, n).await.expect("readable");
-        let wanted = names.iter().copied().filter(|name| segment_of(&user(name)) == n);
-        assert!(segment.members.iter().map(|row| row.user.as_str()).eq(wanted.clone()), "{n}");
-        assert!(segment.roles.iter().map(|row| row.user.as_str()).eq(wanted), "{n}");
+        let expected = names.iter().copied().filter(|name| segment_of(&user(name)) == n);
+        assert!(segment.members.iter().map(|row| row.user.as_str()).eq(expected.clone()), "{n}");
+        assert!(segment.roles.iter().map(|row| row.user.as_str()).eq(expected), "{n}");
     }
 }

@@ -125,10 +125,14 @@ async fn only_the_current_claim_can_be_sealed_and_only_once(fixture: &Fixture<'_
 
 async fn the_fence_only_rises_and_every_region_sees_it(fixture: &Fixture<'_>) {
     for shard in fixture.shards() {
-        for (write, then) in [(3, 3), (2, 3), (3, 3), (7, 7), (1, 7)] {
+        for (write, expected) in [(3, 3), (2, 3), (3, 3), (7, 7), (1, 7)] {
             fixture.store(2).write_fence(shard, Epoch(write)).await.expect("written");
             for region in REGIONS {
-                assert_eq!(fixture.store(region.0).fence(shard).await, Ok(Epoch(then)), "{shard}");
+                assert_eq!(
+                    fixture.store(region.0).fence(shard).await,
+                    Ok(Epoch(expected)),
+                    "{shard}"
+                );
             }
         }
     }

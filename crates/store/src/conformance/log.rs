@@ -56,7 +56,7 @@ async fn rows_of_all_epochs_are_ordered_by_slot_and_epoch(fixture: &Fixture<'_>)
             fixture.store(1).append(shard, at(epoch, slot), frame(text)).await.expect("appended");
         }
         let read = fixture.store(3).read_log(shard, Slot(0), 100).await.expect("read");
-        let want = vec![
+        let expected = vec![
             row(1, 0, "a"),
             row(2, 0, "b"),
             row(1, 1, "c"),
@@ -64,7 +64,7 @@ async fn rows_of_all_epochs_are_ordered_by_slot_and_epoch(fixture: &Fixture<'_>)
             row(3, 1, "e"),
             row(1, 300, "f"),
         ];
-        assert_eq!(read, want);
+        assert_eq!(read, expected);
     }
 }
 
@@ -134,18 +134,18 @@ async fn a_trim_is_permanent_and_reaches_every_region(fixture: &Fixture<'_>) {
         if store.trimmed(shard).await.expect("read").is_none() {
             return store.trim_log(shard, Slot(9)).await.expect("trimming is a no-op");
         }
-        for (before, then) in [(10, 10), (4, 10), (12, 12)] {
+        for (before, expected) in [(10, 10), (4, 10), (12, 12)] {
             store.trim_log(shard, Slot(before)).await.expect("trimmed");
-            assert_eq!(fixture.store(2).trimmed(shard).await, Ok(Some(Slot(then))));
+            assert_eq!(fixture.store(2).trimmed(shard).await, Ok(Some(Slot(expected))));
         }
         // Simulates a late write, or a row from a replica that was offline.
         store.append(shard, at(1, 5), frame("old")).await.expect("accepted and discarded");
-        let kept: Vec<_> = (12..20).map(|slot| row(1, slot, "old")).collect();
+        let retained: Vec<_> = (12..20).map(|slot| row(1, slot, "old")).collect();
         for region in REGIONS {
             // Read the region's own replica, which may receive the trim later.
-            let own = fixture.subject.store(region);
+            let local = fixture.subject.store(region);
             let trimmed = async {
-                while own.read_log(shard, Slot(0), 100).await.expect("read") != kept {
+                while local.read_log(shard, Slot(0), 100).await.expect("read") != retained {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
@@ -172,11 +172,11 @@ async fn marks_grow_by_epoch_first(fixture: &Fixture<'_>) {
                 (at(1, 50), at(2, 3)),
                 (at(2, 9), at(2, 9)),
             ];
-            for (write, then) in steps {
+            for (write, expected) in steps {
                 fixture.store(1).write_mark(shard, &mark, write).await.expect("written");
                 assert_eq!(
                     fixture.store(1).mark(shard, &mark).await,
-                    Ok(Some(then)),
+                    Ok(Some(expected)),
                     "{mark:?} after {write:?}"
                 );
             }
@@ -209,9 +209,9 @@ async fn freshness_is_the_latest_time_written(fixture: &Fixture<'_>) {
         let store = fixture.store(1);
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(None));
         // A realistic Unix time in milliseconds.
-        for (write, then) in [(1_790_000_000_500, 1_790_000_000_500), (7, 1_790_000_000_500)] {
+        for (write, expected) in [(1_790_000_000_500, 1_790_000_000_500), (7, 1_790_000_000_500)] {
             store.write_fresh_as_of(shard, near, write).await.expect("written");
-            assert_eq!(fixture.store(2).fresh_as_of(shard, near).await, Ok(Some(then)));
+            assert_eq!(fixture.store(2).fresh_as_of(shard, near).await, Ok(Some(expected)));
         }
         store.write_fresh_as_of(shard, near, 1_790_000_000_501).await.expect("written");
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(Some(1_790_000_000_501)));

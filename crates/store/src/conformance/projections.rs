@@ -289,9 +289,9 @@ async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>
         let left = Event::Left(Left { conversation: a, at_ver: 4 });
         put(&*store, shard, 1, 2, vec![change(stream, 4, left)]).await;
         let inbox = fixture.store(2).inbox(stream).await.expect("readable");
-        let lines: Vec<_> =
+        let items: Vec<_> =
             inbox.iter().map(|row| (row.conversation, row.at_ver, row.left)).collect();
-        assert_eq!(lines, vec![(a, 4, true), (b, 1, false)]);
+        assert_eq!(items, vec![(a, 4, true), (b, 1, false)]);
         let loaded =
             fixture.store(2).conversation(stream).await.expect("readable").expect("exists");
         assert_eq!(loaded.inbox, inbox);
@@ -379,21 +379,21 @@ async fn replies_of_a_thread_are_found_among_other_messages(fixture: &Fixture<'_
 
 /// The conversation moves from a shard with a high epoch and slot to a shard with low ones.
 async fn rows_from_two_shards_are_ordered_by_conversation_epoch(fixture: &Fixture<'_>) {
-    let born = fixture.shard(Durability::MultiRegion);
-    let here = Home { generation: 1, shard: ShardId { n: born.n + 1, ..born } };
-    let id = conversation(born, 1, ConversationKind::Group);
-    let seen = |ver, epoch, event| {
-        let seen = change(id, ver, event).into_change();
-        Recorded::from(Change { epoch: Epoch(epoch), ..seen })
+    let origin = fixture.shard(Durability::MultiRegion);
+    let target = Home { generation: 1, shard: ShardId { n: origin.n + 1, ..origin } };
+    let id = conversation(origin, 1, ConversationKind::Group);
+    let in_epoch = |ver, epoch, event| {
+        let in_epoch = change(id, ver, event).into_change();
+        Recorded::from(Change { epoch: Epoch(epoch), ..in_epoch })
     };
-    let out = MovedOut { to: here, head_seq: 0, tenures: vec![] };
-    let moved = MovedIn { here, from: born, epoch_base: Epoch(7), tenures: vec![] };
+    let out = MovedOut { to: target, head_seq: 0, tenures: vec![] };
+    let moved = MovedIn { here: target, from: origin, epoch_base: Epoch(7), tenures: vec![] };
     put(
         &*fixture.store(1),
-        born,
+        origin,
         7,
         900,
-        vec![seen(1, 7, created(&["ann"])), seen(2, 7, Event::MovedOut(out))],
+        vec![in_epoch(1, 7, created(&["ann"])), in_epoch(2, 7, Event::MovedOut(out))],
     )
     .await;
     let left = fixture
@@ -404,9 +404,10 @@ async fn rows_from_two_shards_are_ordered_by_conversation_epoch(fixture: &Fixtur
         .expect("exists")
         .placement
         .expect("placed");
-    assert_eq!((left.location.placement, left.location.arrived), (here, false));
-    let there = vec![seen(3, 8, Event::MovedIn(moved)), seen(4, 8, message(1, "ann", "hello"))];
-    put(&*fixture.store(2), here.shard, 1, 3, there).await;
+    assert_eq!((left.location.placement, left.location.arrived), (target, false));
+    let at_target =
+        vec![in_epoch(3, 8, Event::MovedIn(moved)), in_epoch(4, 8, message(1, "ann", "hello"))];
+    put(&*fixture.store(2), target.shard, 1, 3, at_target).await;
     let loaded = fixture.store(1).conversation(id).await.expect("readable").expect("exists");
     let location = loaded.placement.expect("placed").location;
     assert!(location.arrived && location.epoch_base == Epoch(7), "{location:?}");
@@ -416,7 +417,7 @@ async fn rows_from_two_shards_are_ordered_by_conversation_epoch(fixture: &Fixtur
 
 async fn a_scan_finds_native_and_moved_conversations(fixture: &Fixture<'_>) {
     // More than one page.
-    const BORN: u16 = 1_100;
+    const NATIVE: u16 = 1_100;
     for shard in fixture.shards() {
         let other = fixture.shard(shard.durability);
         let numbered = |n: u16| {
@@ -426,7 +427,7 @@ async fn a_scan_finds_native_and_moved_conversations(fixture: &Fixture<'_>) {
             ConversationId { kind: ConversationKind::Group, shard, unique }
         };
         let store = fixture.store(1);
-        for chunk in (0..BORN).collect::<Vec<_>>().chunks(100) {
+        for chunk in (0..NATIVE).collect::<Vec<_>>().chunks(100) {
             let changes =
                 chunk.iter().map(|&n| change(numbered(n), 1, created(&["ann"]))).collect();
             put(&*store, shard, 1, 4, changes).await;
@@ -434,47 +435,51 @@ async fn a_scan_finds_native_and_moved_conversations(fixture: &Fixture<'_>) {
         let stream = conversation(shard, 9, ConversationKind::User);
         put(&*store, shard, 1, 5, vec![change(stream, 1, created(&["ann"]))]).await;
         // Two conversations in another shard: one stays there, and one moves to a third shard.
-        let [tenures, leaves] = [1, 2].map(|n| conversation(other, n, ConversationKind::Group));
+        let [stays, leaves] = [1, 2].map(|n| conversation(other, n, ConversationKind::Group));
         let to = Home { generation: 1, shard: ShardId { n: 999, ..other } };
         let out = Event::MovedOut(MovedOut { to, head_seq: 0, tenures: vec![] });
         let changes = [
-            change(tenures, 1, created(&["ann"])),
+            change(stays, 1, created(&["ann"])),
             change(leaves, 1, created(&["ann"])),
             change(leaves, 2, out),
         ];
         put(&*store, other, 1, 0, changes.to_vec()).await;
 
-        let mut met = Vec::new();
+        let mut scanned = Vec::new();
         let mut after = None;
         loop {
             let page = fixture.store(2).conversations(shard, after).await.expect("readable");
-            met.extend(page.met);
+            scanned.extend(page.found);
             match page.next {
                 Some(next) => after = Some(next),
                 None => break,
             }
         }
         assert!(
-            met.iter().all(|met| met.moved || met.head.conversation.shard == shard),
+            scanned.iter().all(|scanned| scanned.moved || scanned.head.conversation.shard == shard),
             "no unrelated conversations"
         );
         let find = |id| {
-            met.iter()
-                .find(|met| met.head.conversation == id)
-                .map(|met| (met.head.head_ver, met.moved))
+            scanned
+                .iter()
+                .find(|scanned| scanned.head.conversation == id)
+                .map(|scanned| (scanned.head.head_ver, scanned.moved))
         };
-        let born = (0..BORN).map(numbered).chain([stream]);
-        for id in born {
+        let native = (0..NATIVE).map(numbered).chain([stream]);
+        for id in native {
             assert_eq!(find(id), Some((1, false)), "{id}");
         }
-        assert_eq!((find(leaves), find(tenures)), (Some((2, true)), None));
-        let mut ids: Vec<_> = met.iter().map(|met| met.head.conversation.to_bytes()).collect();
+        assert_eq!((find(leaves), find(stays)), (Some((2, true)), None));
+        let mut ids: Vec<_> =
+            scanned.iter().map(|scanned| scanned.head.conversation.to_bytes()).collect();
         let all = ids.len();
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), all, "each conversation appears once");
         assert!(
-            met.iter().all(|met| met.head.conversation != stream || met.head.at == at(1, 5)),
+            scanned
+                .iter()
+                .all(|scanned| scanned.head.conversation != stream || scanned.head.at == at(1, 5)),
             "the head has its log position"
         );
     }

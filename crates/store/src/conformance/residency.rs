@@ -7,7 +7,7 @@ use wire::{
     ConversationKind, Durability, Epoch, NodeId, RegionId, ShardId, Slot, TenantId, UserId, ZoneId,
 };
 
-use super::{Fixture, NARROW, REGIONS, at, conversation};
+use super::{Fixture, NARROW_ZONE, REGIONS, at, conversation};
 use crate::contract::{Mark, StoreError};
 
 pub(super) async fn cases(fixture: &Fixture<'_>) {
@@ -16,7 +16,7 @@ pub(super) async fn cases(fixture: &Fixture<'_>) {
 }
 
 fn narrow(durability: Durability, n: u16) -> ShardId {
-    ShardId { zone: NARROW, home: RegionId(1), durability, n }
+    ShardId { zone: NARROW_ZONE, home: RegionId(1), durability, n }
 }
 
 async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
@@ -45,8 +45,13 @@ async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
     }
     for needle in [LOGGED, PROJECTED.as_bytes(), b"only-for-region-one"] {
         for region in REGIONS {
-            let may = region == RegionId(1);
-            assert_eq!(fixture.subject.holds(region, needle).await, may, "region {}", region.0);
+            let allowed = region == RegionId(1);
+            assert_eq!(
+                fixture.subject.contains_bytes(region, needle).await,
+                allowed,
+                "region {}",
+                region.0
+            );
         }
     }
 }
@@ -54,14 +59,14 @@ async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
 async fn a_handle_outside_a_zone_cannot_read_or_write(fixture: &Fixture<'_>) {
     let shard = narrow(Durability::MultiRegion, 902);
     let outside = fixture.store(2);
-    let refused = StoreError::NotInZone { region: RegionId(2), zone: NARROW };
+    let not_in_zone = StoreError::NotInZone { region: RegionId(2), zone: NARROW_ZONE };
     assert_eq!(
         outside.append(shard, at(1, 0), Bytes::from_static(b"x")).await,
-        Err(refused.clone())
+        Err(not_in_zone.clone())
     );
-    assert_eq!(outside.read_log(shard, Slot(0), 1).await, Err(refused.clone()));
-    assert_eq!(outside.lease(shard).await, Err(refused.clone()));
-    assert_eq!(outside.fence(shard).await, Err(refused));
+    assert_eq!(outside.read_log(shard, Slot(0), 1).await, Err(not_in_zone.clone()));
+    assert_eq!(outside.lease(shard).await, Err(not_in_zone.clone()));
+    assert_eq!(outside.fence(shard).await, Err(not_in_zone));
     let nowhere = ShardId { zone: ZoneId(77), ..shard };
     let unknown = StoreError::NotInZone { region: RegionId(1), zone: ZoneId(77) };
     assert_eq!(fixture.store(1).fence(nowhere).await, Err(unknown));

@@ -82,7 +82,7 @@ pub trait Leases: Send + Sync {
     ) -> Result<Vec<CoreLease>, StoreError>;
 
     /// Reads one timed lease serially.
-    async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError>;
+    async fn core_lease(&self, key: CoreKey) -> Result<Option<CoreLease>, StoreError>;
 
     /// Creates a timed lease if it does not exist yet ([`CoreLease::registered`]).
     async fn register_core(
@@ -102,8 +102,8 @@ pub trait Leases: Send + Sync {
         beat: Beat,
     ) -> Result<Cas, StoreError>;
 
-    /// Permanently breaks (revokes) a timed lease, if it is at `beat` ([`CoreLease::broken_at`]).
-    async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError>;
+    /// Permanently breaks (revokes) a timed lease, if it is at `beat` ([`CoreLease::revoked_at`]).
+    async fn break_core(&self, key: CoreKey, beat: Beat) -> Result<Cas, StoreError>;
 
     /// Serially reads the regions of a zone that are failed over, meaning that other regions serve
     /// their single-region shards or are about to.

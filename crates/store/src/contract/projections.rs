@@ -47,7 +47,7 @@ pub struct ConversationRef {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
     /// The conversations found, in a store-specific order.
-    pub met: Vec<ConversationRef>,
+    pub found: Vec<ConversationRef>,
     /// The scan continues after this conversation. `None` on the last page.
     pub next: Option<ConversationId>,
 }
@@ -150,8 +150,8 @@ pub trait Projections: Send + Sync {
     }
 
     /// Looks up the result of an earlier send with this sender and `client_msg_id`. The caller must
-    /// check [`DedupeEntry::at`] against the lease's `starts`, because the row may belong to a voided
-    /// frame.
+    /// check [`DedupeEntry::at`] against the lease's `starts`, because the row may belong to a
+    /// voided frame.
     async fn dedupe(
         &self,
         id: ConversationId,
@@ -206,7 +206,7 @@ pub trait Projections: Send + Sync {
     async fn inbox_previews(
         &self,
         user: &UserId,
-        of: &[Unread],
+        unread: &[Unread],
     ) -> Result<Vec<InboxPreview>, StoreError>;
 
     /// Returns a user's read cursors for these conversations, in the given order. The user's own

@@ -56,7 +56,7 @@ pub(super) struct Loss {
     pub(super) from: u64,
     /// The file that should contain the commits.
     pub(super) file: PathBuf,
-    pub(super) what: String,
+    pub(super) detail: String,
     pub(super) scope: LossScope,
 }
 
@@ -68,16 +68,16 @@ pub(super) enum LossScope {
     /// Unknown, so all zones of the region.
     AllZones,
     /// An explicit set.
-    These(BTreeSet<(ZoneId, Durability)>),
+    Explicit(BTreeSet<(ZoneId, Durability)>),
 }
 
 impl Loss {
-    pub(super) fn of_everything(file: PathBuf, what: impl Into<String>) -> Self {
-        Self { from: 0, file, what: what.into(), scope: LossScope::ByNumber }
+    pub(super) fn total(file: PathBuf, detail: impl Into<String>) -> Self {
+        Self { from: 0, file, detail: detail.into(), scope: LossScope::ByNumber }
     }
 
     /// Returns the zones and durabilities that may have lost data.
-    pub(super) fn touched(
+    pub(super) fn affected(
         &self,
         high_water: &HighWaterMark,
         zones: &[ZoneId],
@@ -86,14 +86,14 @@ impl Loss {
             LossScope::ByNumber => high_water
                 .last
                 .iter()
-                .filter(|&(_, &at)| at >= self.from)
+                .filter(|&(_, &number)| number >= self.from)
                 .map(|(&key, _)| key)
                 .collect(),
             LossScope::AllZones => {
                 let classes = [Durability::Region, Durability::MultiRegion];
                 zones.iter().flat_map(|&zone| classes.map(|class| (zone, class))).collect()
             }
-            LossScope::These(these) => these.clone(),
+            LossScope::Explicit(set) => set.clone(),
         }
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     let is_new = !store.try_exists()?;
     let (high_water, unreadable) = match HighWaterFile::read(&files.highwater())? {
         HighWaterRead::Mark(high_water) => (high_water, false),
-        HighWaterRead::Nothing => (HighWaterMark::default(), !is_new),
+        HighWaterRead::Missing => (HighWaterMark::default(), !is_new),
         HighWaterRead::Unreadable => (HighWaterMark::default(), true),
     };
     let mut findings = Vec::new();
@@ -114,14 +114,14 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
         findings.push(Finding::HighWaterUnreadable { file: files.highwater() });
     }
     if is_new {
-        let what = if high_water.synced > 0 {
+        let detail = if high_water.synced > 0 {
             Some("the database is missing")
         } else if high_water.incomplete {
             Some(UNFINISHED_REPAIR)
         } else {
             None
         };
-        let loss = what.map(|what| Loss::of_everything(store, what));
+        let loss = detail.map(|detail| Loss::total(store, detail));
         return Ok(Assessment {
             is_new,
             high_water,
@@ -133,19 +133,18 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     }
     let journals = journal::read_all(&store)?;
     let mut checked_bytes = 0;
-    let mut loss =
-        high_water.incomplete.then(|| Loss::of_everything(store.clone(), UNFINISHED_REPAIR));
+    let mut loss = high_water.incomplete.then(|| Loss::total(store.clone(), UNFINISHED_REPAIR));
     if tables && loss.is_none() {
         match tables::check(&store)? {
             TableCheck::Intact(bytes) => checked_bytes = bytes,
-            TableCheck::Damaged(file, what) => loss = Some(Loss::of_everything(file, what)),
+            TableCheck::Damaged(file, detail) => loss = Some(Loss::total(file, detail)),
         }
     }
     let loss = loss.or_else(|| missing_commits(&journals, &high_water, unreadable));
     if loss.is_none() {
-        let torn = journals.iter().filter(|journal| journal.broken.is_some());
+        let torn = journals.iter().filter(|journal| journal.damage.is_some());
         findings.extend(
-            torn.map(|j| Finding::TornTail { file: j.path.clone(), bytes: j.broken_bytes }),
+            torn.map(|j| Finding::TornTail { file: j.path.clone(), bytes: j.damaged_bytes }),
         );
     }
     Ok(Assessment { is_new, high_water, journals, checked_bytes, findings, loss })
@@ -161,7 +160,7 @@ fn missing_commits(
     // The highest commit that any commit record marks as synced.
     let recorded = journals
         .iter()
-        .flat_map(|j| j.commits.iter().chain(&j.later))
+        .flat_map(|j| j.commits.iter().chain(&j.after_damage))
         .map(|commit| commit.synced_before)
         .max();
     let proven = recorded.unwrap_or(0).max(high_water.synced);
@@ -170,52 +169,52 @@ fn missing_commits(
     } else {
         LossScope::ByNumber
     };
-    let loss = |journal: &Journal, from: u64, what: &str| Loss {
+    let loss = |journal: &Journal, from: u64, detail: &str| Loss {
         from,
         file: journal.path.clone(),
-        what: format!(
-            "{what} at byte {}; acknowledged commits from number {from} onward are lost",
+        detail: format!(
+            "{detail} at byte {}; acknowledged commits from number {from} onward are lost",
             journal.valid_end
         ),
         scope: scope.clone(),
     };
-    let mut before: Option<(&Journal, u64)> = None;
+    let mut prev: Option<(&Journal, u64)> = None;
     // Every journal but the last must contain commits.
     let mut emptied: Option<&Journal> = None;
     for (index, journal) in journals.iter().enumerate() {
         for commit in &journal.commits {
-            let vouched_for = commit.number <= high_water.floor + 1;
-            if let Some(emptied) = emptied.take().filter(|_| !vouched_for) {
-                let from = before.map_or(0, |(_, number)| number + 1);
-                return Some(loss(emptied, from, emptied.broken.unwrap_or("the journal is empty")));
+            let is_repaired = commit.number <= high_water.floor + 1;
+            if let Some(emptied) = emptied.take().filter(|_| !is_repaired) {
+                let from = prev.map_or(0, |(_, number)| number + 1);
+                return Some(loss(emptied, from, emptied.damage.unwrap_or("the journal is empty")));
             }
-            if let Some((at, number)) = before
+            if let Some((prev_journal, number)) = prev
                 && commit.number != number + 1
-                && !vouched_for
+                && !is_repaired
             {
                 return Some(loss(
-                    at,
+                    prev_journal,
                     number + 1,
-                    at.broken.unwrap_or("the journal ends too early"),
+                    prev_journal.damage.unwrap_or("the journal ends too early"),
                 ));
             }
-            before = Some((journal, commit.number));
+            prev = Some((journal, commit.number));
         }
         if journal.commits.is_empty() && index + 1 < journals.len() {
             emptied = Some(journal);
         }
     }
-    match before {
+    match prev {
         Some((journal, number)) if number < proven => {
-            Some(loss(journal, number + 1, journal.broken.unwrap_or("the journal ends too early")))
+            Some(loss(journal, number + 1, journal.damage.unwrap_or("the journal ends too early")))
         }
         Some(_) => None,
         // No journal holds a commit, so fjall's tables must hold them all, which is checked after
         // opening. The exception is a broken first batch that is followed by intact ones.
         None => journals
             .iter()
-            .find(|j| !j.later.is_empty() && proven > 0)
-            .map(|j| loss(j, 0, j.broken.unwrap_or(""))),
+            .find(|j| !j.after_damage.is_empty() && proven > 0)
+            .map(|j| loss(j, 0, j.damage.unwrap_or(""))),
     }
 }
 
@@ -230,9 +229,9 @@ mod tests {
             path: "0.jnl".into(),
             commits: numbers.map(commit).collect(),
             valid_end: 1000,
-            broken: broken.then_some("missing batch trailer"),
-            broken_bytes: 10,
-            later: later.iter().copied().map(commit).collect(),
+            damage: broken.then_some("missing batch trailer"),
+            damaged_bytes: 10,
+            after_damage: later.iter().copied().map(commit).collect(),
         }
     }
 
@@ -302,7 +301,7 @@ mod tests {
         HighWaterFile::open(&files.highwater(), unfinished).unwrap();
         let found = assess(&files, true).unwrap();
         let loss = found.loss.unwrap();
-        assert_eq!((loss.from, loss.touched(&found.high_water, &[ZoneId(1)])), (0, [zone].into()));
+        assert_eq!((loss.from, loss.affected(&found.high_water, &[ZoneId(1)])), (0, [zone].into()));
     }
 
     #[test]
@@ -310,6 +309,6 @@ mod tests {
         let [early, late] = [ZoneId(1), ZoneId(2)].map(|zone| (zone, Durability::Region));
         let high_water = HighWaterMark { last: [(early, 4), (late, 9)].into(), ..high_water(9) };
         let loss = missing_commits(&[journal(1..6, true, &[])], &high_water, false).unwrap();
-        assert_eq!(loss.touched(&high_water, &[ZoneId(1), ZoneId(2)]), [late].into());
+        assert_eq!(loss.affected(&high_water, &[ZoneId(1), ZoneId(2)]), [late].into());
     }
 }

@@ -22,7 +22,7 @@ use super::engine::Engine;
 use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
 use super::merge;
-use super::queue::{Completion, End, Pending, Queue};
+use super::queue::{Completion, Pending, Queue, Shutdown};
 use crate::quorum::{ReplicaError, Sync, Write};
 
 /// Handle for submitting writes to a replica's commit thread. Dropping it closes the queue.
@@ -42,8 +42,8 @@ struct Shared {
 }
 
 impl Committer {
-    /// Starts the commit thread. The thread exits and releases the engine after [`Committer::die`]
-    /// or when the handle is dropped.
+    /// Starts the commit thread. The thread exits and releases the engine after
+    /// [`Committer::abort`] or when the handle is dropped.
     pub(super) fn start(
         region: RegionId,
         engine: Arc<Engine>,
@@ -77,8 +77,8 @@ impl Committer {
     }
 
     /// Stops the thread immediately, even in the middle of a write, and discards the queued writes.
-    pub(super) fn die(&self) {
-        self.shared.queue.end(End::Dead);
+    pub(super) fn abort(&self) {
+        self.shared.queue.shut_down(Shutdown::Aborted);
     }
 
     /// Stops the thread after it has written all submitted writes.
@@ -114,7 +114,7 @@ impl FinalMark {
 
 impl Drop for Committer {
     fn drop(&mut self) {
-        self.shared.queue.end(End::Closed);
+        self.shared.queue.shut_down(Shutdown::Closed);
     }
 }
 
@@ -132,7 +132,7 @@ impl Drop for Thread {
     fn drop(&mut self) {
         let final_mark = self.highwater.mark().clone();
         *self.shared.final_mark.lock() = Some(final_mark);
-        self.shared.queue.end(End::Dead);
+        self.shared.queue.shut_down(Shutdown::Aborted);
     }
 }
 
@@ -140,7 +140,7 @@ impl Thread {
     fn run(mut self) {
         let mut batch = Vec::new();
         while self.shared.queue.wait() {
-            if let Err(what) = self.turn(&mut batch) {
+            if let Err(what) = self.run_once(&mut batch) {
                 tracing::error!(
                     region = self.shared.region.0,
                     what,
@@ -151,7 +151,7 @@ impl Thread {
                 return;
             }
         }
-        if self.shared.queue.is_dead() {
+        if self.shared.queue.is_aborted() {
             return;
         }
         let clean = self.shared.clean.load(Ordering::Acquire);
@@ -160,12 +160,12 @@ impl Thread {
     }
 
     /// Commits the urgent writes, then one batch of background writes.
-    fn turn(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
+    fn run_once(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
         self.collect_urgent(batch);
         if !batch.is_empty() {
-            let (begun, waited) = (Instant::now(), batch.len());
+            let (started, waiters) = (Instant::now(), batch.len());
             self.commit(batch)?;
-            self.linger.learn(begun.elapsed(), waited);
+            self.linger.record(started.elapsed(), waiters);
         }
         self.shared.queue.take_background(batch);
         if batch.is_empty() { Ok(()) } else { self.commit(batch) }
@@ -173,22 +173,24 @@ impl Thread {
 
     fn collect_urgent(&self, batch: &mut Vec<Pending>) {
         let queue = &self.shared.queue;
-        let (begun, mut bytes) = (Instant::now(), 0);
+        let (started, mut bytes) = (Instant::now(), 0);
         while queue.take_urgent(batch, &mut bytes)
             && !batch.is_empty()
-            && self.linger.until(begun, batch.len()).is_some_and(|until| queue.wait_urgent(until))
-        {
-        }
+            && self
+                .linger
+                .deadline(started, batch.len())
+                .is_some_and(|deadline| queue.wait_urgent(deadline))
+        {}
     }
 
     /// Writes a batch, syncs it if any of its writes requires that, and notifies the waiters.
     fn commit(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
-        let held: BTreeSet<(ZoneId, Durability)> =
-            batch.iter().filter_map(|pending| held(&pending.write)).collect();
-        let to_disk = !held.is_empty();
+        let synced_keys: BTreeSet<(ZoneId, Durability)> =
+            batch.iter().filter_map(|pending| sync_key(&pending.write)).collect();
+        let to_disk = !synced_keys.is_empty();
         let commit =
             Commit { number: self.number + 1, synced_before: self.highwater.mark().synced };
-        if self.shared.queue.is_dead() {
+        if self.shared.queue.is_aborted() {
             batch.clear();
             return Ok(());
         }
@@ -200,15 +202,15 @@ impl Thread {
         self.number = commit.number;
         if to_disk {
             self.highwater
-                .raise(self.number, held.into_iter())
+                .raise(self.number, synced_keys.into_iter())
                 .map_err(|error| error.to_string())?;
         }
-        let dead = self.shared.queue.is_dead();
+        let dead = self.shared.queue.is_aborted();
         for pending in batch.drain(..) {
             match pending.done {
                 Completion::Notify(waiter) if !dead => _ = waiter.send(Ok(())),
                 Completion::Notify(_) => {}
-                Completion::Drop(thing) => drop(thing),
+                Completion::Drop(guard) => drop(guard),
             }
         }
         Ok(())
@@ -226,12 +228,12 @@ fn broken_disk(_region: RegionId) -> Option<String> {
 
 fn error_text(error: ReplicaError) -> String {
     match error {
-        ReplicaError::Damaged(what) => what,
-        ReplicaError::Gone | ReplicaError::Overloaded => format!("{error:?}"),
+        ReplicaError::Damaged(detail) => detail,
+        ReplicaError::Unreachable | ReplicaError::Overloaded => format!("{error:?}"),
     }
 }
 
-fn held(write: &Write) -> Option<(ZoneId, Durability)> {
+fn sync_key(write: &Write) -> Option<(ZoneId, Durability)> {
     match write.sync {
         Sync::Disk(class) => Some((write.zone, class)),
         Sync::Memory => None,

@@ -57,21 +57,21 @@ impl Closed {
         while self.waiting.changed().await.is_ok() {}
     }
 
-    /// Blocks for at most `longest`. Returns whether the database has been closed.
-    pub(super) fn wait_blocking(&self, longest: Duration) -> bool {
+    /// Blocks for at most `timeout`. Returns whether the database has been closed.
+    pub(super) fn wait_blocking(&self, timeout: Duration) -> bool {
         let blocking = self.blocking.lock();
-        blocking.recv_timeout(longest) == Err(mpsc::RecvTimeoutError::Disconnected)
+        blocking.recv_timeout(timeout) == Err(mpsc::RecvTimeoutError::Disconnected)
     }
 
     /// Returns a signal that has already fired, for a database that was never opened.
-    pub(super) fn already() -> Self {
+    pub(super) fn fired() -> Self {
         Self::pair().1
     }
 
     fn pair() -> ((watch::Sender<()>, mpsc::SyncSender<()>), Self) {
         let (open, waiting) = watch::channel(());
-        let (open_too, blocking) = mpsc::sync_channel(0);
-        ((open, open_too), Self { waiting, blocking: Arc::new(Mutex::new(blocking)) })
+        let (blocking_tx, blocking) = mpsc::sync_channel(0);
+        ((open, blocking_tx), Self { waiting, blocking: Arc::new(Mutex::new(blocking)) })
     }
 }
 
@@ -79,19 +79,19 @@ impl Engine {
     /// Creates an empty database under a temporary name and renames it to `path`. If the process is
     /// killed before that, `path` does not exist.
     pub(super) fn create(path: &Path, sizes: Sizes) -> fjall::Result<()> {
-        let draft = path.with_extension("new");
-        match fs::remove_dir_all(&draft) {
+        let temp = path.with_extension("new");
+        match fs::remove_dir_all(&temp) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             removed => removed?,
         }
-        let (engine, closed) = Self::open(&draft, sizes)?;
+        let (engine, closed) = Self::open(&temp, sizes)?;
         engine.db.persist(PersistMode::SyncAll)?;
         drop(engine);
         if !closed.wait_blocking(CLOSE_WAIT) {
             return Err(io::Error::other("timed out closing the new database").into());
         }
-        fs::rename(&draft, path)?;
-        Ok(path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?)
+        fs::rename(&temp, path)?;
+        Ok(path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())?)
     }
 
     /// Opens the database, creating it if it does not exist.
@@ -123,7 +123,7 @@ impl Engine {
     }
 
     /// Returns the table with this fjall keyspace id, as recorded in the journal.
-    pub(super) fn table_numbered(&self, keyspace: u64) -> Option<Table> {
+    pub(super) fn table_by_id(&self, keyspace: u64) -> Option<Table> {
         Table::ALL.into_iter().find(|&table| self.table(table).id() == keyspace)
     }
 
@@ -153,7 +153,7 @@ impl Engine {
         table: Table,
         key: &[u8],
     ) -> Result<Option<fjall::Slice>, ReplicaError> {
-        if !versions::are_kept(table, key) {
+        if !versions::is_versioned(table, key) {
             return self.table(table).get(key).map_err(damaged);
         }
         let [first, last] = versions::bounds(key);
@@ -176,8 +176,9 @@ impl Engine {
         if scan.from >= scan.to {
             return Ok(Vec::new());
         }
-        let kept = (scan.table == Table::Log).then(|| self.trims.known().first_key(&scan.from));
-        let from = kept.flatten().unwrap_or_else(|| scan.from.clone());
+        let first_live =
+            (scan.table == Table::Log).then(|| self.trims.known().first_key(&scan.from));
+        let from = first_live.flatten().unwrap_or_else(|| scan.from.clone());
         if from >= scan.to {
             return Ok(Vec::new());
         }
@@ -204,7 +205,7 @@ impl Engine {
                 Ok(row) => row,
                 Err(error) => return Some(Err(damaged(error))),
             };
-            while versions::are_kept(table, &found)
+            while versions::is_versioned(table, &found)
                 && let Some(Ok(newer)) = rows.next_if(|row| {
                     row.as_ref().is_ok_and(|(key, _)| {
                         versions::cell_key(table, key) == versions::cell_key(table, &found)
@@ -317,9 +318,9 @@ mod tests {
             }
             table.rotate_memtable_and_wait().unwrap();
         }
-        let begun = tokio::time::Instant::now();
+        let started = tokio::time::Instant::now();
         while table.table_count() >= FILES as usize {
-            assert!(begun.elapsed() < Duration::from_secs(300), "the files are never compacted");
+            assert!(started.elapsed() < Duration::from_secs(300), "the files are never compacted");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let before = bytes_read_by_this_thread();

@@ -10,21 +10,21 @@ use std::io::{self, Write};
 use std::path::Path;
 
 pub(super) const FORMAT: u32 = 2;
-const BEFORE_NUMBERS: u32 = 1;
+const UNVERSIONED: u32 = 1;
 
 /// Checks that the directory has the current format, and writes the format file if the directory
 /// has no data yet. Returns the version found if it differs.
-pub(super) fn check(folder: &Path, has_data: bool) -> io::Result<Option<u32>> {
-    let path = folder.join("format");
+pub(super) fn check(dir: &Path, has_data: bool) -> io::Result<Option<u32>> {
+    let path = dir.join("format");
     let found = match fs::read_to_string(&path) {
         Ok(text) => {
             let unreadable =
                 || io::Error::other(format!("{} does not contain a number", path.display()));
             text.trim().parse().map_err(|_| unreadable())?
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound && has_data => BEFORE_NUMBERS,
+        Err(error) if error.kind() == io::ErrorKind::NotFound && has_data => UNVERSIONED,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            write(folder, &path)?;
+            write(dir, &path)?;
             FORMAT
         }
         Err(error) => return Err(error),
@@ -33,13 +33,13 @@ pub(super) fn check(folder: &Path, has_data: bool) -> io::Result<Option<u32>> {
 }
 
 /// Writes the format file via a temporary name, because a truncated file would be unreadable.
-fn write(folder: &Path, path: &Path) -> io::Result<()> {
+fn write(dir: &Path, path: &Path) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
     writeln!(file, "{FORMAT}")?;
     file.sync_all()?;
     fs::rename(&new, path)?;
-    File::open(folder)?.sync_all()
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 //! still the one that was opened, and whether a failed replica can be reopened.
 //!
 //! **Free space.** Below the reserve, a replica signals that new writes should be rejected
-//! ([`Disk::is_short`], [`Store::refuses`](crate::Store::refuses)). The engine then still has space
-//! for the tables, leases and marks that it must write. New writes are accepted again when the free
-//! space exceeds the reserve by one eighth.
+//! ([`Disk::is_low`], [`Store::rejects_writes`](crate::Store::rejects_writes)). The engine then
+//! still has space for the tables, leases and marks that it must write. New writes are accepted
+//! again when the free space exceeds the reserve by one eighth.
 //!
 //! **Recovery.** A replica that failed to write still holds everything it confirmed. Once a probe
 //! file can be written and synced, the replica is closed and reopened as after a crash, and catches
@@ -32,8 +32,8 @@ use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
 
 /// Initial delay between attempts to reopen a replica. It doubles after each failure.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
-const TRY_AGAIN_MAX: Duration = Duration::from_secs(30);
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Size of the probe file in bytes.
 const PROBE_BYTES: usize = 64 * 1024;
 
@@ -63,7 +63,7 @@ pub struct Health {
     /// New writes are rejected when the free space is below this.
     pub reserve_bytes: u64,
     /// Human-readable reason why new writes are rejected, if they are.
-    pub trouble: Option<String>,
+    pub rejection: Option<String>,
 }
 
 /// The latest free-space measurement of a replica's disk.
@@ -71,7 +71,7 @@ pub struct Health {
 pub(super) struct Disk {
     free: AtomicU64,
     reserve: AtomicU64,
-    short: AtomicBool,
+    low: AtomicBool,
 }
 
 const UNKNOWN: u64 = u64::MAX;
@@ -79,7 +79,7 @@ const UNKNOWN: u64 = u64::MAX;
 impl Disk {
     pub(super) fn new() -> Self {
         let [free, reserve] = [UNKNOWN, 0].map(AtomicU64::new);
-        Self { free, reserve, short: AtomicBool::new(false) }
+        Self { free, reserve, low: AtomicBool::new(false) }
     }
 
     fn measure(&self, dir: &Path, reserve: Reserve) {
@@ -89,19 +89,19 @@ impl Disk {
         let unit = disk.fragment_size();
         let free = disk.blocks_available().saturating_mul(unit);
         let size = disk.blocks().saturating_mul(unit);
-        self.learn(free, reserve.bytes.min(size / 100 * reserve.percent));
+        self.update(free, reserve.bytes.min(size / 100 * reserve.percent));
     }
 
-    fn learn(&self, free: u64, reserve: u64) {
+    fn update(&self, free: u64, reserve: u64) {
         self.free.store(free, Ordering::Release);
         self.reserve.store(reserve, Ordering::Release);
-        let enough = if self.is_short() { reserve + reserve / 8 } else { reserve };
-        self.short.store(free < enough, Ordering::Release);
+        let enough = if self.is_low() { reserve + reserve / 8 } else { reserve };
+        self.low.store(free < enough, Ordering::Release);
     }
 
     /// Returns whether the free space has fallen below the reserve.
-    pub(super) fn is_short(&self) -> bool {
-        self.short.load(Ordering::Acquire)
+    pub(super) fn is_low(&self) -> bool {
+        self.low.load(Ordering::Acquire)
     }
 
     /// Returns the free space in bytes, or `None` if unknown.
@@ -123,7 +123,7 @@ pub(super) struct Retry {
 
 impl Default for Retry {
     fn default() -> Self {
-        Self { next: Instant::now(), wait: TRY_AGAIN }
+        Self { next: Instant::now(), wait: RETRY_MIN }
     }
 }
 
@@ -137,16 +137,16 @@ pub(super) struct ConfirmedState {
 
 impl RegionReplica {
     /// Returns the reason why new writes are rejected, if they are.
-    pub(super) fn refuses(&self) -> Option<String> {
-        if !self.disk.is_short() && !self.has_failed() {
+    pub(super) fn rejects_writes(&self) -> Option<String> {
+        if !self.disk.is_low() && !self.has_failed() {
             return None;
         }
         let name = &self.name;
-        if let RegionState::Failed(why) = self.state() {
-            return Some(format!("the replica in {name} cannot be written: {why}"));
+        if let RegionState::Failed(reason) = self.state() {
+            return Some(format!("the replica in {name} cannot be written: {reason}"));
         }
         let (free, reserve) = (self.disk.free().unwrap_or(0), self.disk.reserve());
-        self.disk.is_short().then(|| {
+        self.disk.is_low().then(|| {
             format!(
                 "the disk of the replica in {name} is full: {} MiB are free, and {} MiB are \
                  reserved",
@@ -161,13 +161,13 @@ impl RegionReplica {
             state: self.state(),
             free_bytes: self.disk.free(),
             reserve_bytes: self.disk.reserve(),
-            trouble: self.refuses(),
+            rejection: self.rejects_writes(),
         }
     }
 
     /// Returns whether the open files have been removed from the replica's directory or replaced.
     /// Writes to such files would not fail.
-    fn is_gone(&self) -> bool {
+    fn is_replaced(&self) -> bool {
         let Some(open) = self.file() else { return false };
         let found = fs::metadata(self.dir.join("commits"));
         found.is_err() || found.is_ok_and(|found| (found.dev(), found.ino()) != open)
@@ -189,43 +189,43 @@ impl RegionReplica {
 impl Shared {
     /// Checks every replica once.
     pub(super) fn check_health(&self) {
-        for site in self.sites() {
-            site.disk.measure(&site.dir, self.reserve());
-            match site.state() {
-                RegionState::Open | RegionState::Failed(_) if site.is_unmounted() => {
+        for replica in self.replicas() {
+            replica.disk.measure(&replica.dir, self.reserve());
+            match replica.state() {
+                RegionState::Open | RegionState::Failed(_) if replica.is_unmounted() => {
                     let why = "its disk is not mounted".to_owned();
-                    if site.file().is_some() {
+                    if replica.file().is_some() {
                         tracing::error!(
-                            region = site.region.0,
+                            region = replica.region.0,
                             why,
                             "replica stopped, waiting for its disk to be mounted"
                         );
                     }
-                    site.kill(RegionState::Failed(why));
+                    replica.kill(RegionState::Failed(why));
                 }
-                RegionState::Open if site.is_gone() => {
+                RegionState::Open if replica.is_replaced() => {
                     let why = "its directory was removed or replaced".to_owned();
                     tracing::error!(
-                        region = site.region.0,
+                        region = replica.region.0,
                         why,
                         "replica stopped, refilling it from the other regions"
                     );
-                    site.kill(RegionState::Failed(why));
+                    replica.kill(RegionState::Failed(why));
                 }
-                RegionState::Failed(why) => self.try_again(site, why),
+                RegionState::Failed(why) => self.retry_open(replica, why),
                 RegionState::Open | RegionState::Killed | RegionState::Closed => {}
             }
         }
     }
 
-    fn try_again(&self, site: &RegionReplica, why: String) {
-        let mut retry = site.retry.lock();
-        if Instant::now() < retry.next || site.disk.is_short() || site.probe().is_err() {
+    fn retry_open(&self, replica: &RegionReplica, why: String) {
+        let mut retry = replica.retry.lock();
+        if Instant::now() < retry.next || replica.disk.is_low() || replica.probe().is_err() {
             return;
         }
-        site.kill(RegionState::Failed(why));
-        let opened = if site.wait_until_closed_blocking() {
-            self.reopen(site, |state| matches!(state, RegionState::Failed(_)))
+        replica.kill(RegionState::Failed(why));
+        let opened = if replica.wait_until_closed_blocking() {
+            self.reopen(replica, |state| matches!(state, RegionState::Failed(_)))
                 .map_err(|error| error.to_string())
         } else {
             Err("its files are still in use".to_owned())
@@ -233,81 +233,86 @@ impl Shared {
         match opened {
             Ok(()) => {
                 *retry = Retry::default();
-                site.behind.store(true, Ordering::Release);
-                tracing::info!(region = site.region.0, "replica recovered");
+                replica.behind.store(true, Ordering::Release);
+                tracing::info!(region = replica.region.0, "replica recovered");
             }
             Err(why) => {
                 tracing::warn!(
-                    region = site.region.0,
+                    region = replica.region.0,
                     why,
                     again_s = retry.wait.as_secs(),
                     "failed to reopen the replica, retrying"
                 );
-                site.kill(RegionState::Failed(why));
+                replica.kill(RegionState::Failed(why));
                 retry.next = Instant::now() + retry.wait;
-                retry.wait = (retry.wait * 2).min(TRY_AGAIN_MAX);
+                retry.wait = (retry.wait * 2).min(RETRY_MAX);
             }
         }
     }
 
-    /// Reopens a stopped replica, unless its state no longer satisfies `seen`.
+    /// Reopens a stopped replica, unless its state no longer satisfies `expected`.
     pub(super) fn reopen(
         &self,
-        site: &RegionReplica,
-        seen: fn(&RegionState) -> bool,
+        replica: &RegionReplica,
+        expected: fn(&RegionState) -> bool,
     ) -> Result<(), OpenError> {
-        let _one = site.opening.lock();
-        if !seen(&site.state()) {
+        let _guard = replica.opening.lock();
+        if !expected(&replica.state()) {
             return Ok(());
         }
-        let recover = self.recovery_of(site);
+        let recover = self.recovery_of(replica);
         let mut assessment = recover.assess()?;
-        if let Some(held) = site.held() {
-            if is_same(site, &held, &assessment.high_water) {
+        if let Some(confirmed) = replica.confirmed() {
+            if is_same_file(replica, &confirmed, &assessment.high_water) {
                 // The high-water file may have been up to a second stale when the disk failed.
                 let synced = &mut assessment.high_water.synced;
-                *synced = held.mark.synced.max(*synced);
+                *synced = confirmed.mark.synced.max(*synced);
             } else {
-                assessment.high_water = held.mark;
-                let what = "its directory was replaced while it was open";
-                assessment.loss = Some(Loss::of_everything(site.dir.join("store"), what));
+                assessment.high_water = confirmed.mark;
+                let detail = "its directory was replaced while it was open";
+                assessment.loss = Some(Loss::total(replica.dir.join("store"), detail));
             }
         }
         let others: Vec<(RegionId, Arc<Engine>)> = self
-            .sites()
-            .filter(|other| other.region != site.region)
+            .replicas()
+            .filter(|other| other.region != replica.region)
             .filter_map(|other| Some((other.region, other.engine().ok()?)))
             .collect();
-        let mut opened = match recover.open_whole(assessment)? {
+        let mut opened = match recover.open_intact(assessment)? {
             OpenAttempt::Intact(opened) => opened,
             OpenAttempt::Lost(assessment, loss) => heal(&recover, &assessment, &loss, &others)?,
         };
-        let io = |source| OpenError::Io { name: site.name.clone(), what: "starting", source };
+        let io = |source| OpenError::Io { name: replica.name.clone(), detail: "starting", source };
         opened.highwater.rewrite(|high_water| high_water.clean = false).map_err(io)?;
-        site.start(opened, self.linger, seen).map_err(io)
+        replica.start(opened, self.linger, expected).map_err(io)
     }
 }
 
 /// Returns whether the high-water file is the one that the replica last used. A remounted disk may
 /// have a different device number.
-fn is_same(site: &RegionReplica, held: &ConfirmedState, found: &HighWaterMark) -> bool {
-    let file = fs::metadata(site.dir.join("commits"));
+fn is_same_file(
+    replica: &RegionReplica,
+    confirmed: &ConfirmedState,
+    found: &HighWaterMark,
+) -> bool {
+    let file = fs::metadata(replica.dir.join("commits"));
     file.is_ok_and(|file| {
-        let now = (file.dev(), file.ino());
-        now == held.file || (now.1 == held.file.1 && found.boot == held.mark.boot)
+        let identity = (file.dev(), file.ino());
+        identity == confirmed.file
+            || (identity.1 == confirmed.file.1 && found.boot == confirmed.mark.boot)
     })
 }
 
 fn heal(
-    site: &recover::Recovery<'_>,
+    replica: &recover::Recovery<'_>,
     assessment: &Assessment,
     loss: &Loss,
     others: &[(RegionId, Arc<Engine>)],
 ) -> Result<Opened, OpenError> {
-    let whole: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
-    match site.refusal(&assessment.high_water, loss, &whole) {
+    let intact: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
+    match replica.check_repairable(&assessment.high_water, loss, &intact) {
         Some(refusal) => Err(refusal),
-        None => site.heal(assessment, loss, others),
+        None => replica.heal(assessment, loss, others),
     }
 }
 
@@ -318,10 +323,10 @@ mod tests {
     #[test]
     fn a_full_disk_accepts_writes_again_only_well_above_the_reserve() {
         let disk = Disk::new();
-        assert!(!disk.is_short(), "not measured yet");
-        for (free, short) in [(100, false), (99, true), (110, true), (112, false), (100, false)] {
-            disk.learn(free, 100);
-            assert_eq!(disk.is_short(), short, "{free}");
+        assert!(!disk.is_low(), "not measured yet");
+        for (free, low) in [(100, false), (99, true), (110, true), (112, false), (100, false)] {
+            disk.update(free, 100);
+            assert_eq!(disk.is_low(), low, "{free}");
         }
     }
 }

@@ -65,7 +65,7 @@ pub(super) struct HighWaterFile {
 #[derive(Debug)]
 pub(super) enum HighWaterRead {
     /// The file does not exist.
-    Nothing,
+    Missing,
     /// The file exists, but neither copy is intact.
     Unreadable,
     /// The newest intact copy.
@@ -78,7 +78,7 @@ impl HighWaterFile {
         let bytes = match std::fs::read(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(HighWaterRead::Nothing);
+                return Ok(HighWaterRead::Missing);
             }
             Err(error) => return Err(error),
         };
@@ -94,8 +94,8 @@ impl HighWaterFile {
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut this = Self { file, mark, synced_at: Instant::now(), dirty: false };
         this.rewrite(|_| {})?;
-        if let Some(folder) = path.parent() {
-            File::open(folder)?.sync_all()?;
+        if let Some(dir) = path.parent() {
+            File::open(dir)?.sync_all()?;
         }
         Ok(this)
     }
@@ -113,10 +113,10 @@ impl HighWaterFile {
     pub(super) fn raise(
         &mut self,
         synced: u64,
-        held: impl Iterator<Item = (ZoneId, Durability)>,
+        keys: impl Iterator<Item = (ZoneId, Durability)>,
     ) -> io::Result<()> {
         self.mark.synced = synced;
-        for key in held {
+        for key in keys {
             self.mark.last.insert(key, synced);
         }
         self.write()?;
@@ -161,8 +161,8 @@ pub(super) fn parse(copy: &[u8]) -> Option<HighWaterMark> {
     let (length, rest) = rest.split_first_chunk::<4>()?;
     let (body, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     let sum = rest.first_chunk::<8>()?;
-    let whole = u64::from_be_bytes(*magic) == MAGIC && u64::from_be_bytes(*sum) == xxh3_64(body);
-    if whole { postcard::from_bytes(body).ok() } else { None }
+    let intact = u64::from_be_bytes(*magic) == MAGIC && u64::from_be_bytes(*sum) == xxh3_64(body);
+    if intact { postcard::from_bytes(body).ok() } else { None }
 }
 
 #[cfg(test)]
@@ -180,7 +180,7 @@ mod tests {
     fn the_mark_is_read_back_and_one_corrupt_copy_loses_one_write() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("commits");
-        assert!(matches!(HighWaterFile::read(&path).unwrap(), HighWaterRead::Nothing));
+        assert!(matches!(HighWaterFile::read(&path).unwrap(), HighWaterRead::Missing));
         let mut file = HighWaterFile::open(&path, HighWaterMark::default()).unwrap();
         let zone = (ZoneId(4), Durability::Region);
         file.raise(6, [zone].into_iter()).unwrap();

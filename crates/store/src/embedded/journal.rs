@@ -42,11 +42,11 @@ pub(super) struct Journal {
     /// Byte offset at which the last of those batches ends.
     pub(super) valid_end: u64,
     /// Description of the damage at `valid_end`, or `None` if only zeros follow.
-    pub(super) broken: Option<&'static str>,
+    pub(super) damage: Option<&'static str>,
     /// Number of bytes from `valid_end` to the last non-zero byte.
-    pub(super) broken_bytes: u64,
+    pub(super) damaged_bytes: u64,
     /// The commits of the intact batches after the damage.
-    pub(super) later: Vec<Commit>,
+    pub(super) after_damage: Vec<Commit>,
 }
 
 /// Reads all journals of a database, oldest first.
@@ -74,60 +74,62 @@ fn read(path: PathBuf) -> io::Result<Journal> {
 pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
     let bytes = without_zeros(bytes);
     let mut commits = Vec::new();
-    let mut at = 0;
+    let mut offset = 0;
     let mut seqno = None;
-    let broken = loop {
-        if at >= bytes.len() {
+    let damage = loop {
+        if offset >= bytes.len() {
             break None;
         }
-        match batch(bytes, at) {
+        match batch(bytes, offset) {
             Ok(batch) if seqno.is_some_and(|before| batch.seqno <= before) => {
                 break Some("out-of-order batch");
             }
             Ok(batch) => {
                 seqno = Some(batch.seqno);
                 commits.push(batch.commit);
-                at = batch.end;
+                offset = batch.end;
             }
-            Err(why) => break Some(why),
+            Err(reason) => break Some(reason),
         }
     };
-    let later = if broken.is_some() {
-        intact_batches_from(bytes, at).map(|batch| batch.commit).collect()
+    let after_damage = if damage.is_some() {
+        intact_batches_from(bytes, offset).map(|batch| batch.commit).collect()
     } else {
         Vec::new()
     };
-    let broken_bytes = (bytes.len() - at.min(bytes.len())) as u64;
-    Journal { path, commits, valid_end: at as u64, broken, broken_bytes, later }
+    let damaged_bytes = (bytes.len() - offset.min(bytes.len())) as u64;
+    Journal { path, commits, valid_end: offset as u64, damage, damaged_bytes, after_damage }
 }
 
-/// Returns the items after `valid_end` that pass the `whole` check on their own checksum, whether
-/// their batch is intact or not.
+/// Returns the items after `valid_end` that pass the `is_valid` check on their own checksum,
+/// whether their batch is intact or not.
 pub(super) fn salvage(
     path: &Path,
     valid_end: u64,
-    whole: impl Fn(&[u8], &[u8]) -> bool,
+    is_valid: impl Fn(&[u8], &[u8]) -> bool,
 ) -> io::Result<Vec<Item>> {
-    Ok(salvaged(&fs::read(path)?, valid_end, whole))
+    Ok(salvage_bytes(&fs::read(path)?, valid_end, is_valid))
 }
 
 /// Like [`salvage`], but takes the content of the file.
-pub(super) fn salvaged(
+pub(super) fn salvage_bytes(
     bytes: &[u8],
     valid_end: u64,
-    whole: impl Fn(&[u8], &[u8]) -> bool,
+    is_valid: impl Fn(&[u8], &[u8]) -> bool,
 ) -> Vec<Item> {
     let bytes = without_zeros(bytes);
     let mut items = Vec::new();
-    let mut at = usize::try_from(valid_end).unwrap_or(usize::MAX);
-    while at < bytes.len() {
-        match item(bytes, at) {
-            Ok((found, end)) if whole(&bytes[found.key.clone()], &bytes[found.value.clone()]) => {
+    let mut offset = usize::try_from(valid_end).unwrap_or(usize::MAX);
+    while offset < bytes.len() {
+        match item(bytes, offset) {
+            Ok((found, end))
+                if is_valid(&bytes[found.key.clone()], &bytes[found.value.clone()]) =>
+            {
                 items.push(found.to_item(bytes));
-                at = end;
+                offset = end;
             }
             // A batch header, a batch trailer or damage. An item may start at the next byte.
-            _ => at += 1,
+            _ => offset += 1,
         }
     }
     items
@@ -160,19 +162,19 @@ impl ItemRanges {
     }
 }
 
-fn batch(bytes: &[u8], at: usize) -> Result<Batch, &'static str> {
-    let head = bytes.get(at..at + BATCH_HEAD).ok_or("truncated batch header")?;
+fn batch(bytes: &[u8], offset: usize) -> Result<Batch, &'static str> {
+    let head = bytes.get(offset..offset + BATCH_HEAD).ok_or("truncated batch header")?;
     if head[0] != 1 {
         return Err("invalid batch header");
     }
     let count = u32_at(head, 1);
     let seqno = u64_at(head, 5);
-    let first = at + BATCH_HEAD;
+    let first = offset + BATCH_HEAD;
     let mut end = first;
     let mut last = None;
     for _ in 0..count {
-        let (place, after) = item(bytes, end)?;
-        last = Some(place);
+        let (ranges, after) = item(bytes, end)?;
+        last = Some(ranges);
         end = after;
     }
     let tail = bytes.get(end..end + BATCH_END).ok_or("missing batch trailer")?;
@@ -190,9 +192,9 @@ fn batch(bytes: &[u8], at: usize) -> Result<Batch, &'static str> {
     Ok(Batch { seqno, commit, end: end + BATCH_END })
 }
 
-fn item(bytes: &[u8], at: usize) -> Result<(ItemRanges, usize), &'static str> {
-    const CUT: &str = "truncated item";
-    let head = bytes.get(at..at + ITEM_HEAD).ok_or(CUT)?;
+fn item(bytes: &[u8], offset: usize) -> Result<(ItemRanges, usize), &'static str> {
+    const TRUNCATED: &str = "truncated item";
+    let head = bytes.get(offset..offset + ITEM_HEAD).ok_or(TRUNCATED)?;
     if head[0] != 2 || head[1] > 4 || head[2] != 0 {
         return Err("invalid item header");
     }
@@ -200,10 +202,10 @@ fn item(bytes: &[u8], at: usize) -> Result<(ItemRanges, usize), &'static str> {
     if value != on_disk {
         return Err("item with inconsistent lengths");
     }
-    let key = at + ITEM_HEAD..at + ITEM_HEAD + key;
+    let key = offset + ITEM_HEAD..offset + ITEM_HEAD + key;
     let value = key.end..key.end + value as usize;
     if value.end > bytes.len() {
-        return Err(CUT);
+        return Err(TRUNCATED);
     }
     let end = value.end;
     Ok((ItemRanges { keyspace: u64_at(head, 3), key, value }, end))
@@ -211,31 +213,31 @@ fn item(bytes: &[u8], at: usize) -> Result<(ItemRanges, usize), &'static str> {
 
 /// Returns the intact batches at or after offset `from`.
 fn intact_batches_from(bytes: &[u8], from: usize) -> impl Iterator<Item = Batch> + '_ {
-    let mut at = from;
+    let mut offset = from;
     std::iter::from_fn(move || {
         loop {
-            let start = at + bytes.get(at..)?.iter().position(|&b| b == 1)?;
+            let start = offset + bytes.get(offset..)?.iter().position(|&b| b == 1)?;
             match batch(bytes, start) {
                 Ok(batch) => {
-                    at = batch.end;
+                    offset = batch.end;
                     return Some(batch);
                 }
-                Err(_) => at = start + 1,
+                Err(_) => offset = start + 1,
             }
         }
     })
 }
 
-fn u16_at(bytes: &[u8], at: usize) -> u16 {
-    u16::from_le_bytes(bytes[at..at + 2].try_into().expect("two bytes"))
+fn u16_at(bytes: &[u8], offset: usize) -> u16 {
+    u16::from_le_bytes(bytes[offset..offset + 2].try_into().expect("two bytes"))
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+fn u32_at(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_le_bytes(bytes[offset..offset + 4].try_into().expect("four bytes"))
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
+fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"))
 }
 
 #[cfg(test)]
@@ -261,7 +263,7 @@ mod tests {
 
     /// Writes twelve commits of two rows each, closes the database, and returns the path of its
     /// journal.
-    fn written(dir: &Path) -> PathBuf {
+    fn write_journal(dir: &Path) -> PathBuf {
         let sizes = Sizes { cache_bytes: 1 << 20, memtable_bytes: 1 << 20 };
         let (engine, closed) = Engine::open(dir, sizes).unwrap();
         for number in 1..=COMMITS {
@@ -280,43 +282,43 @@ mod tests {
         commits.iter().map(|commit| commit.number).collect()
     }
 
-    fn whole(key: &[u8], value: &[u8]) -> bool {
+    fn is_valid(key: &[u8], value: &[u8]) -> bool {
         cell::peek(key, value).is_ok()
     }
 
     #[test]
     fn a_fjall_journal_is_parsed_with_all_commit_numbers() {
         let dir = tempfile::tempdir().unwrap();
-        written(dir.path());
+        write_journal(dir.path());
         let journals = read_all(dir.path()).unwrap();
         let [journal] = &journals[..] else { panic!("{journals:?}") };
         assert_eq!(numbers(&journal.commits), (1..=COMMITS).collect::<Vec<_>>());
-        assert_eq!((journal.broken, journal.later.len()), (None, 0));
-        assert_eq!(salvage(&journal.path, 0, whole).unwrap().len(), 2 * COMMITS as usize);
+        assert_eq!((journal.damage, journal.after_damage.len()), (None, 0));
+        assert_eq!(salvage(&journal.path, 0, is_valid).unwrap().len(), 2 * COMMITS as usize);
     }
 
     #[test]
     fn commits_before_and_after_a_flipped_bit_are_found() {
         let dir = tempfile::tempdir().unwrap();
-        let path = written(dir.path());
+        let path = write_journal(dir.path());
         let original = std::fs::read(&path).unwrap();
         let used = without_zeros(&original).to_vec();
         let copy = dir.path().join("damaged");
         // Cover every offset of one batch, and thus every kind of field in fjall's format.
         let batch_bytes = used.len() / COMMITS as usize;
-        for place in 3 * batch_bytes..4 * batch_bytes {
+        for offset in 3 * batch_bytes..4 * batch_bytes {
             let mut bytes = used.clone();
-            bytes[place] ^= 0x10;
+            bytes[offset] ^= 0x10;
             std::fs::write(&copy, &bytes).unwrap();
             let journal = read(copy.clone()).unwrap();
-            let found = [numbers(&journal.commits), numbers(&journal.later)].concat();
-            assert!(journal.commits.len() >= 3 && found.is_sorted(), "byte {place}: {journal:?}");
+            let found = [numbers(&journal.commits), numbers(&journal.after_damage)].concat();
+            assert!(journal.commits.len() >= 3 && found.is_sorted(), "byte {offset}: {journal:?}");
             // A flipped bit in a sequence number either breaks the order or is harmless.
-            assert!(found.len() >= COMMITS as usize - 1, "byte {place}: {found:?}");
-            if journal.broken.is_some() {
-                let saved = salvage(&copy, journal.valid_end, whole).unwrap().len();
-                let behind = 2 * (COMMITS as usize - journal.commits.len());
-                assert!(saved + 1 >= behind, "byte {place}: {saved} of {behind}");
+            assert!(found.len() >= COMMITS as usize - 1, "byte {offset}: {found:?}");
+            if journal.damage.is_some() {
+                let saved = salvage(&copy, journal.valid_end, is_valid).unwrap().len();
+                let remaining = 2 * (COMMITS as usize - journal.commits.len());
+                assert!(saved + 1 >= remaining, "byte {offset}: {saved} of {remaining}");
             }
         }
     }
@@ -326,9 +328,10 @@ mod tests {
     #[test]
     fn fjall_silently_drops_the_commits_after_a_flipped_bit() {
         let dir = tempfile::tempdir().unwrap();
-        let path = written(dir.path());
+        let path = write_journal(dir.path());
         let mut bytes = std::fs::read(&path).unwrap();
-        let start_of_the_fourth = (0..3).fold(0, |at, _| batch(&bytes, at).ok().unwrap().end);
+        let start_of_the_fourth =
+            (0..3).fold(0, |offset, _| batch(&bytes, offset).ok().unwrap().end);
         bytes[start_of_the_fourth] ^= 0x10;
         std::fs::write(&path, &bytes).unwrap();
         let sizes = Sizes { cache_bytes: 1 << 20, memtable_bytes: 1 << 20 };
@@ -344,8 +347,8 @@ mod tests {
             let path = dir.path().join("0.jnl");
             std::fs::write(&path, &bytes).unwrap();
             let journal = read(path.clone()).unwrap();
-            prop_assert!(journal.commits.is_empty() && journal.later.is_empty());
-            prop_assert!(salvage(&path, 0, whole).unwrap().is_empty());
+            prop_assert!(journal.commits.is_empty() && journal.after_damage.is_empty());
+            prop_assert!(salvage(&path, 0, is_valid).unwrap().is_empty());
         }
     }
 }

@@ -27,14 +27,14 @@ impl Linger {
 
     /// Returns the deadline for a batch that began at `started` and holds `waiting` writes, or
     /// `None` to commit now.
-    pub(super) fn until(&self, started: Instant, waiting: usize) -> Option<Instant> {
+    pub(super) fn deadline(&self, started: Instant, waiting: usize) -> Option<Instant> {
         let budget = self.wait_max.min(self.sync_average / 4);
         (waiting < self.woken && budget >= WAIT_MIN).then(|| started + budget)
     }
 
     /// Records the duration of a synced commit and the number of waiters it woke.
-    pub(super) fn learn(&mut self, took: Duration, woken: usize) {
-        self.sync_average = (self.sync_average * 7 + took) / 8;
+    pub(super) fn record(&mut self, elapsed: Duration, woken: usize) {
+        self.sync_average = (self.sync_average * 7 + elapsed) / 8;
         self.woken = woken;
     }
 }
@@ -47,23 +47,23 @@ mod tests {
     fn a_single_appender_never_waits_and_many_wait_at_most_a_quarter_of_a_sync() {
         let now = Instant::now();
         let mut linger = Linger::new(Duration::from_micros(300));
-        assert_eq!(linger.until(now, 1), None);
+        assert_eq!(linger.deadline(now, 1), None);
         for _ in 0..100 {
-            linger.learn(Duration::from_millis(1), 1);
+            linger.record(Duration::from_millis(1), 1);
         }
-        assert_eq!(linger.until(now, 1), None);
-        linger.learn(Duration::from_millis(1), 60);
-        let until = linger.until(now, 3).unwrap();
-        assert!(until - now <= Duration::from_micros(250));
-        assert_eq!(linger.until(now, 60), None);
+        assert_eq!(linger.deadline(now, 1), None);
+        linger.record(Duration::from_millis(1), 60);
+        let deadline = linger.deadline(now, 3).unwrap();
+        assert!(deadline - now <= Duration::from_micros(250));
+        assert_eq!(linger.deadline(now, 60), None);
     }
 
     #[test]
     fn a_fast_disk_disables_the_wait() {
         let mut linger = Linger::new(Duration::from_micros(300));
         for _ in 0..100 {
-            linger.learn(Duration::from_micros(90), 60);
+            linger.record(Duration::from_micros(90), 60);
         }
-        assert_eq!(linger.until(Instant::now(), 1), None);
+        assert_eq!(linger.deadline(Instant::now(), 1), None);
     }
 }

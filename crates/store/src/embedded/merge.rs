@@ -21,12 +21,12 @@ pub(super) fn write<'a>(
     let mut batch = engine.batch(cells.len() + 1);
     for same in cells.chunk_by(|a, b| sort_key(a) == sort_key(b)) {
         let new = best(same)?;
-        if is_inserted_unseen(new) || beats_present(engine, new)? {
+        if is_blind_write(new) || beats_stored(engine, new)? {
             batch.insert(new);
         }
     }
     batch.commit(commit, to_disk).map_err(engine::damaged)?;
-    engine.trims.learn(&cells);
+    engine.trims.update(&cells);
     Ok(())
 }
 
@@ -48,19 +48,19 @@ fn best<'a>(same: &[&'a Cell]) -> Result<&'a Cell, ReplicaError> {
 
 /// Returns whether the cell can be inserted without reading the stored value, because that value is
 /// either identical or kept as a separate version.
-fn is_inserted_unseen(new: &Cell) -> bool {
-    new.table.is_write_once() || versions::are_kept(new.table, &new.key)
+fn is_blind_write(new: &Cell) -> bool {
+    new.table.is_write_once() || versions::is_versioned(new.table, &new.key)
 }
 
-fn beats_present(engine: &Engine, new: &Cell) -> Result<bool, ReplicaError> {
+fn beats_stored(engine: &Engine, new: &Cell) -> Result<bool, ReplicaError> {
     match engine.raw(new.table, &new.key)? {
-        Some(present) => beats(&new.key, &new.value, &present),
+        Some(stored) => beats(&new.key, &new.value, &stored),
         None => Ok(true),
     }
 }
 
-/// Returns whether `new` wins against `present`. A corrupt stored value always loses.
-fn beats(key: &[u8], new: &[u8], present: &[u8]) -> Result<bool, ReplicaError> {
+/// Returns whether `new` wins against `stored`. A corrupt stored value always loses.
+fn beats(key: &[u8], new: &[u8], stored: &[u8]) -> Result<bool, ReplicaError> {
     let new = cell::peek(key, new).map_err(|e| ReplicaError::Damaged(e.to_string()))?;
-    Ok(cell::peek(key, present).map_or(true, |present| cell::beats(new, present)))
+    Ok(cell::peek(key, stored).map_or(true, |stored| cell::beats(new, stored)))
 }

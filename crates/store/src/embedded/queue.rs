@@ -57,18 +57,18 @@ pub(super) struct Queue {
 struct Lanes {
     urgent: Lane,
     background: Lane,
-    end: Option<End>,
+    shutdown: Option<Shutdown>,
     /// True while the commit thread waits on the condition variable.
-    sleeps: bool,
+    is_waiting: bool,
 }
 
 /// The shutdown mode of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum Shutdown {
     /// Queued writes are written first.
     Closed,
     /// Queued writes are discarded.
-    Dead,
+    Aborted,
 }
 
 #[derive(Default)]
@@ -82,8 +82,8 @@ impl Queue {
     /// Queues a write for the commit thread.
     pub(super) fn push(&self, pending: Pending) -> Result<(), ReplicaError> {
         let mut lanes = self.lock();
-        if lanes.end.is_some() {
-            return Err(ReplicaError::Gone);
+        if lanes.shutdown.is_some() {
+            return Err(ReplicaError::Unreachable);
         }
         let lane =
             if is_urgent(&pending.write) { &mut lanes.urgent } else { &mut lanes.background };
@@ -97,21 +97,21 @@ impl Queue {
         Ok(())
     }
 
-    /// Stops accepting writes. [`End::Dead`] overrides an earlier [`End::Closed`], but not the
-    /// reverse.
-    pub(super) fn end(&self, end: End) {
+    /// Stops accepting writes. [`Shutdown::Aborted`] overrides an earlier [`Shutdown::Closed`], but
+    /// not the reverse.
+    pub(super) fn shut_down(&self, mode: Shutdown) {
         let mut lanes = self.lock();
-        if lanes.end != Some(End::Dead) {
-            lanes.end = Some(end);
+        if lanes.shutdown != Some(Shutdown::Aborted) {
+            lanes.shutdown = Some(mode);
         }
-        let forgotten: Option<(Lane, Lane)> = (end == End::Dead)
+        let discarded: Option<(Lane, Lane)> = (mode == Shutdown::Aborted)
             .then(|| (std::mem::take(&mut lanes.urgent), std::mem::take(&mut lanes.background)));
         self.wake(lanes);
-        drop(forgotten);
+        drop(discarded);
     }
 
-    pub(super) fn is_dead(&self) -> bool {
-        self.lock().end == Some(End::Dead)
+    pub(super) fn is_aborted(&self) -> bool {
+        self.lock().shutdown == Some(Shutdown::Aborted)
     }
 
     /// Blocks until a write is queued. Returns false if the queue is empty and has been shut down.
@@ -121,10 +121,10 @@ impl Queue {
             if !lanes.urgent.waiting.is_empty() || !lanes.background.waiting.is_empty() {
                 return true;
             }
-            if lanes.end.is_some() {
+            if lanes.shutdown.is_some() {
                 return false;
             }
-            lanes.sleeps = true;
+            lanes.is_waiting = true;
             lanes = self.wakeup.wait(lanes).unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -143,18 +143,22 @@ impl Queue {
 
     /// Blocks until an urgent write is queued or the deadline passes. Returns false if none
     /// arrived.
-    pub(super) fn wait_urgent(&self, until: Instant) -> bool {
+    pub(super) fn wait_urgent(&self, deadline: Instant) -> bool {
         let mut lanes = self.lock();
         loop {
             if !lanes.urgent.waiting.is_empty() {
                 return true;
             }
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() || lanes.end.is_some() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() || lanes.shutdown.is_some() {
                 return false;
             }
-            lanes.sleeps = true;
-            lanes = self.wakeup.wait_timeout(lanes, left).unwrap_or_else(PoisonError::into_inner).0;
+            lanes.is_waiting = true;
+            lanes = self
+                .wakeup
+                .wait_timeout(lanes, remaining)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
     }
 
@@ -177,9 +181,9 @@ impl Queue {
     }
 
     fn wake(&self, mut lanes: MutexGuard<'_, Lanes>) {
-        let sleeps = std::mem::take(&mut lanes.sleeps);
+        let is_waiting = std::mem::take(&mut lanes.is_waiting);
         drop(lanes);
-        if sleeps {
+        if is_waiting {
             self.wakeup.notify_one();
         }
     }
@@ -266,8 +270,8 @@ mod tests {
         for _ in 0..LANE_WRITES {
             queue.push(pending(Table::Projection, Sync::Memory, 1)).unwrap();
         }
-        let refused = queue.push(pending(Table::Projection, Sync::Memory, 1));
-        assert_eq!(refused, Err(ReplicaError::Overloaded));
+        let result = queue.push(pending(Table::Projection, Sync::Memory, 1));
+        assert_eq!(result, Err(ReplicaError::Overloaded));
         queue.push(pending(Table::Log, DISK, 1)).unwrap();
     }
 
@@ -275,12 +279,12 @@ mod tests {
     fn a_closed_queue_drains_its_writes_and_a_dead_queue_discards_them() {
         let queue = Queue::default();
         queue.push(pending(Table::Log, DISK, 1)).unwrap();
-        queue.end(End::Closed);
-        assert_eq!(queue.push(pending(Table::Log, DISK, 2)), Err(ReplicaError::Gone));
-        assert!(queue.wait() && !queue.is_dead());
-        queue.end(End::Dead);
-        assert!(!queue.wait() && queue.is_dead());
-        queue.end(End::Closed);
-        assert!(queue.is_dead());
+        queue.shut_down(Shutdown::Closed);
+        assert_eq!(queue.push(pending(Table::Log, DISK, 2)), Err(ReplicaError::Unreachable));
+        assert!(queue.wait() && !queue.is_aborted());
+        queue.shut_down(Shutdown::Aborted);
+        assert!(!queue.wait() && queue.is_aborted());
+        queue.shut_down(Shutdown::Closed);
+        assert!(queue.is_aborted());
     }
 }

@@ -57,16 +57,16 @@ pub(super) enum OpenAttempt {
 }
 
 impl Recovery<'_> {
-    fn io(&self, what: &'static str) -> impl FnOnce(io::Error) -> OpenError {
+    fn io(&self, detail: &'static str) -> impl FnOnce(io::Error) -> OpenError {
         let name = self.name.to_owned();
-        move |source| OpenError::Io { name, what, source }
+        move |source| OpenError::Io { name, detail, source }
     }
 
     /// Assesses the replica's files without modifying existing data.
     pub(super) fn assess(&self) -> Result<Assessment, OpenError> {
         let create = || {
             if !self.files.dir.try_exists()? {
-                private_folder(&self.files.dir)?;
+                create_private_dir(&self.files.dir)?;
                 if let Some(parent) = self.files.dir.parent() {
                     std::fs::File::open(parent)?.sync_all()?;
                 }
@@ -79,24 +79,24 @@ impl Recovery<'_> {
         let other = has_data().and_then(|has_data| format::check(&self.files.dir, has_data));
         if let Some(found) = other.map_err(self.io("reading the format version"))? {
             let (name, dir) = (self.name.to_owned(), self.files.dir.clone());
-            return Err(OpenError::OtherFormat { name, dir, found, read: format::FORMAT });
+            return Err(OpenError::OtherFormat { name, dir, found, supported: format::FORMAT });
         }
         assess(&self.files, self.verify).map_err(self.io("reading the files"))
     }
 
     /// Opens the replica if it has lost no data.
-    pub(super) fn open_whole(&self, mut assessment: Assessment) -> Result<OpenAttempt, OpenError> {
+    pub(super) fn open_intact(&self, mut assessment: Assessment) -> Result<OpenAttempt, OpenError> {
         if let Some(loss) = assessment.loss.clone() {
             return Ok(OpenAttempt::Lost(assessment, loss));
         }
-        for journal in assessment.journals.iter().filter(|journal| journal.broken.is_some()) {
+        for journal in assessment.journals.iter().filter(|journal| journal.damage.is_some()) {
             // fjall rejects some kinds of torn tail, so truncate it first. The data in it was never
             // acknowledged.
-            let surely_void = journal
+            let is_unacked = journal
                 .commits
                 .last()
                 .is_some_and(|last| last.number >= assessment.high_water.synced);
-            self.cut(journal, !surely_void).map_err(self.io("truncating a torn journal"))?;
+            self.truncate(journal, !is_unacked).map_err(self.io("truncating a torn journal"))?;
         }
         if assessment.is_new {
             // Create the high-water file first, so that a database without that file is known to
@@ -107,21 +107,18 @@ impl Recovery<'_> {
         }
         let (engine, closed) = match self.engine()? {
             Ok(opened) => opened,
-            Err(what) => {
-                return Ok(OpenAttempt::Lost(
-                    assessment,
-                    Loss::of_everything(self.files.store(), what),
-                ));
+            Err(detail) => {
+                return Ok(OpenAttempt::Lost(assessment, Loss::total(self.files.store(), detail)));
             }
         };
         let last = match engine.last_commit() {
             Ok(last) if last.number < assessment.high_water.synced => {
-                let what = format!(
+                let detail = format!(
                     "the database ends at commit {}, but commit {} was acknowledged",
                     last.number, assessment.high_water.synced
                 );
                 let loss =
-                    Loss { from: last.number + 1, ..Loss::of_everything(self.files.store(), what) };
+                    Loss { from: last.number + 1, ..Loss::total(self.files.store(), detail) };
                 return Ok(OpenAttempt::Lost(assessment, loss));
             }
             Ok(last) => last,
@@ -150,11 +147,11 @@ impl Recovery<'_> {
     }
 
     fn unreadable(&self, error: &ReplicaError) -> Loss {
-        let what = match error {
-            ReplicaError::Damaged(what) => what.clone(),
+        let detail = match error {
+            ReplicaError::Damaged(detail) => detail.clone(),
             other => format!("{other:?}"),
         };
-        Loss::of_everything(self.files.store(), what)
+        Loss::total(self.files.store(), detail)
     }
 
     /// Creates an empty database.
@@ -184,7 +181,7 @@ impl Recovery<'_> {
             }
             // A full or read-only disk does not mean that its data is lost.
             Ok(Err(error)) => match engine::io_error(&error) {
-                Some(io) if !is_about_content(io) => {
+                Some(io) if !is_corruption(io) => {
                     Err(self.io("opening the database")(io::Error::new(io.kind(), io.to_string())))
                 }
                 Some(_) | None => Ok(Err(engine::error_text(&error))),
@@ -193,24 +190,24 @@ impl Recovery<'_> {
         }
     }
 
-    /// Returns an error if the replicas in `whole` are not guaranteed to hold the lost data.
-    pub(super) fn refusal(
+    /// Returns an error if the replicas in `intact` are not guaranteed to hold the lost data.
+    pub(super) fn check_repairable(
         &self,
         high_water: &HighWaterMark,
         loss: &Loss,
-        whole: &[RegionId],
+        intact: &[RegionId],
     ) -> Option<OpenError> {
         if self.accept_loss {
             return None;
         }
         let zones: Vec<ZoneId> = self.zones.iter().map(|&(zone, _)| zone).collect();
-        for (zone, class) in loss.touched(high_water, &zones) {
+        for (zone, class) in loss.affected(high_water, &zones) {
             let Some((_, regions)) = self.zones.iter().find(|(z, _)| *z == zone) else { continue };
             let others =
-                regions.iter().filter(|&&r| r != self.region && whole.contains(&r)).count();
+                regions.iter().filter(|&&r| r != self.region && intact.contains(&r)).count();
             let majority = regions.len() / 2 + 1;
             let needed = regions.len() - majority + 1;
-            let why = match class {
+            let reason = match class {
                 Durability::Region => {
                     format!(
                         "Records of the single-region shards of zone {} are acknowledged by \
@@ -228,8 +225,8 @@ impl Recovery<'_> {
             return Some(OpenError::Destroyed {
                 name: self.name.to_owned(),
                 file: loss.file.clone(),
-                what: loss.what.clone(),
-                why,
+                detail: loss.detail.clone(),
+                reason,
                 dir: self.files.dir.clone(),
             });
         }
@@ -245,8 +242,8 @@ impl Recovery<'_> {
     ) -> Result<Opened, OpenError> {
         let mut high_water = HighWaterMark { incomplete: true, ..assessment.high_water.clone() };
         let zones: Vec<ZoneId> = self.zones.iter().map(|&(zone, _)| zone).collect();
-        let touched = loss.touched(&high_water, &zones);
-        for &key in &touched {
+        let affected = loss.affected(&high_water, &zones);
+        for &key in &affected {
             // Record the affected zones, so that an interrupted repair still requires the same
             // replicas next time.
             high_water.last.entry(key).or_insert(high_water.synced);
@@ -261,20 +258,20 @@ impl Recovery<'_> {
                     self.salvage(journal).map_err(self.io("salvaging rows from a journal"))?,
                 );
             }
-            for journal in assessment.journals.iter().filter(|journal| journal.broken.is_some()) {
-                self.cut(journal, true).map_err(self.io("truncating a damaged journal"))?;
+            for journal in assessment.journals.iter().filter(|journal| journal.damage.is_some()) {
+                self.truncate(journal, true).map_err(self.io("truncating a damaged journal"))?;
             }
         }
-        let sound = if only_journals { self.sound_engine()? } else { None };
-        let (engine, closed) = match sound {
+        let usable = if only_journals { self.usable_engine()? } else { None };
+        let (engine, closed) = match usable {
             Some(opened) => opened,
             None => {
                 self.set_aside().map_err(self.io("moving the damaged database aside"))?;
                 self.create()?;
-                self.engine()?.map_err(|what| OpenError::Io {
+                self.engine()?.map_err(|detail| OpenError::Io {
                     name: self.name.to_owned(),
-                    what: "creating a new database",
-                    source: io::Error::other(what),
+                    detail: "creating a new database",
+                    source: io::Error::other(detail),
                 })?
             }
         };
@@ -284,7 +281,7 @@ impl Recovery<'_> {
         };
         let failed = |error| OpenError::Io {
             name: self.name.to_owned(),
-            what: "repairing",
+            detail: "repairing",
             source: io::Error::other(format!("{error:?}")),
         };
         let saved: Vec<Cell> =
@@ -299,16 +296,16 @@ impl Recovery<'_> {
                 high_water.incomplete = false;
                 high_water.synced = last.number;
                 high_water.floor = last.number;
-                for key in high_water.last.keys().copied().chain(touched).collect::<Vec<_>>() {
+                for key in high_water.last.keys().copied().chain(affected).collect::<Vec<_>>() {
                     high_water.last.insert(key, last.number);
                 }
             })
             .map_err(self.io("writing the high-water file"))?;
-        let (file, what) = (loss.file.clone(), loss.what.clone());
+        let (file, detail) = (loss.file.clone(), loss.detail.clone());
         let finding = if self.accept_loss {
-            Finding::LossAccepted { file, what }
+            Finding::LossAccepted { file, detail }
         } else {
-            Finding::Healed { file, what, kept: self.files.damaged(), fetched, salvaged }
+            Finding::Healed { file, detail, saved_in: self.files.damaged(), fetched, salvaged }
         };
         let findings = [assessment.findings.clone(), vec![finding]].concat();
         Ok(Opened {
@@ -323,7 +320,7 @@ impl Recovery<'_> {
     }
 
     /// Returns the database if it opens and its last commit is readable.
-    fn sound_engine(&self) -> Result<Option<(Engine, Closed)>, OpenError> {
+    fn usable_engine(&self) -> Result<Option<(Engine, Closed)>, OpenError> {
         Ok(self.engine()?.ok().filter(|(engine, _)| engine.last_commit().is_ok()))
     }
 
@@ -335,9 +332,10 @@ impl Recovery<'_> {
         let mut fetched = 0;
         let engine = writer.engine;
         for (zone, regions) in &self.zones {
-            for (_, theirs) in others.iter().filter(|(region, _)| regions.contains(region)) {
-                fetched +=
-                    repair::missing(engine, theirs, *zone, |cells| writer.write(&cells, false))?;
+            for (_, remote) in others.iter().filter(|(region, _)| regions.contains(region)) {
+                fetched += repair::copy_missing(engine, remote, *zone, |cells| {
+                    writer.write(&cells, false)
+                })?;
             }
         }
         Ok(fetched)
@@ -345,49 +343,49 @@ impl Recovery<'_> {
 
     fn salvage(&self, journal: &journal::Journal) -> io::Result<Vec<journal::Item>> {
         let zones: BTreeSet<ZoneId> = self.zones.iter().map(|&(zone, _)| zone).collect();
-        let ours = |key: &[u8], value: &[u8]| {
+        let is_valid = |key: &[u8], value: &[u8]| {
             cell::zone_of(key).is_some_and(|zone| zones.contains(&zone))
                 && (cell::peek(key, value).is_ok()
                     || cell::peek(versions::cell_key(Table::Projection, key), value).is_ok())
         };
-        if journal.broken.is_some() {
-            journal::salvage(&journal.path, journal.valid_end, ours)
+        if journal.damage.is_some() {
+            journal::salvage(&journal.path, journal.valid_end, is_valid)
         } else {
             Ok(Vec::new())
         }
     }
 
     /// Truncates a journal after its last intact batch.
-    fn cut(&self, journal: &journal::Journal, keep_the_rest: bool) -> io::Result<()> {
-        if keep_the_rest {
+    fn truncate(&self, journal: &journal::Journal, save_tail: bool) -> io::Result<()> {
+        if save_tail {
             let bytes = std::fs::read(&journal.path)?;
             let from = usize::try_from(journal.valid_end).unwrap_or(usize::MAX).min(bytes.len());
             let to =
-                from + usize::try_from(journal.broken_bytes).unwrap_or(0).min(bytes.len() - from);
-            self.keep(&journal.path, &bytes[from..to])?;
+                from + usize::try_from(journal.damaged_bytes).unwrap_or(0).min(bytes.len() - from);
+            self.save_copy(&journal.path, &bytes[from..to])?;
         }
         let file = std::fs::OpenOptions::new().write(true).open(&journal.path)?;
         file.set_len(journal.valid_end)?;
         file.sync_all()
     }
 
-    fn keep(&self, of: &Path, bytes: &[u8]) -> io::Result<()> {
-        private_folder(&self.files.damaged())?;
-        let name = of.file_name().and_then(|name| name.to_str()).unwrap_or("journal");
-        std::fs::write(self.free_name(name), bytes)
+    fn save_copy(&self, source: &Path, bytes: &[u8]) -> io::Result<()> {
+        create_private_dir(&self.files.damaged())?;
+        let name = source.file_name().and_then(|name| name.to_str()).unwrap_or("journal");
+        std::fs::write(self.unused_path(name), bytes)
     }
 
     fn set_aside(&self) -> io::Result<()> {
-        private_folder(&self.files.damaged())?;
+        create_private_dir(&self.files.damaged())?;
         if self.files.store().try_exists()? {
-            std::fs::rename(self.files.store(), self.free_name("store"))?;
+            std::fs::rename(self.files.store(), self.unused_path("store"))?;
         }
         Ok(())
     }
 
-    fn free_name(&self, name: &str) -> std::path::PathBuf {
-        let folder = self.files.damaged();
-        let path = |n: u32| folder.join(format!("{n}-{name}"));
+    fn unused_path(&self, name: &str) -> std::path::PathBuf {
+        let dir = self.files.damaged();
+        let path = |n: u32| dir.join(format!("{n}-{name}"));
         (0..)
             .map(path)
             .find(|path| !path.exists())
@@ -396,40 +394,40 @@ impl Recovery<'_> {
 }
 
 /// Returns whether the error indicates damaged file contents rather than a problem with the disk.
-fn is_about_content(error: &io::Error) -> bool {
+fn is_corruption(error: &io::Error) -> bool {
     use io::ErrorKind::{AlreadyExists, InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
     let content = [AlreadyExists, InvalidData, InvalidInput, NotFound, Other, UnexpectedEof];
     content.contains(&error.kind())
 }
 
 /// Creates a directory that only its owner can access.
-fn private_folder(folder: &Path) -> io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+fn create_private_dir(dir: &Path) -> io::Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Returns a loss for a new replica if other replicas already hold data of its zones. The new
 /// replica must not count towards a quorum until it has all of that data.
 pub(super) fn loss_of_new_replica(
-    site: &Recovery<'_>,
+    replica: &Recovery<'_>,
     all: &[(RegionId, &Assessment)],
 ) -> Option<Loss> {
-    let mut these = BTreeSet::new();
-    for (zone, regions) in &site.zones {
+    let mut affected = BTreeSet::new();
+    for (zone, regions) in &replica.zones {
         let others = all.iter().filter(|(region, other)| {
-            *region != site.region && regions.contains(region) && !other.is_new
+            *region != replica.region && regions.contains(region) && !other.is_new
         });
         for (_, other) in others {
             let unknown =
                 other.findings.iter().any(|f| matches!(f, Finding::HighWaterUnreadable { .. }));
             if unknown || other.high_water.last.contains_key(&(*zone, Durability::MultiRegion)) {
-                these.insert((*zone, Durability::MultiRegion));
+                affected.insert((*zone, Durability::MultiRegion));
             }
         }
     }
-    let what = "the database is missing, but other regions of its zones have data";
-    (!these.is_empty()).then(|| Loss {
-        scope: LossScope::These(these),
-        ..Loss::of_everything(site.files.store(), what)
+    let detail = "the database is missing, but other regions of its zones have data";
+    (!affected.is_empty()).then(|| Loss {
+        scope: LossScope::Explicit(affected),
+        ..Loss::total(replica.files.store(), detail)
     })
 }
 
@@ -448,7 +446,7 @@ impl DirectWriter<'_> {
 }
 
 fn as_cell(engine: &Engine, item: journal::Item) -> Option<Cell> {
-    let table = engine.table_numbered(item.keyspace)?;
+    let table = engine.table_by_id(item.keyspace)?;
     let key = versions::cell_key(table, &item.key).to_vec();
     Some(Cell { table, key: key.into(), value: item.value.into() })
 }

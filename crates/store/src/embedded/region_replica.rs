@@ -27,7 +27,7 @@ use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
 /// Maximum number of asynchronously replicated writes queued for one region. Further writes are
 /// skipped and left to repair.
-const LATER_WRITES: usize = 8192;
+const ASYNC_WRITES_MAX: usize = 8192;
 /// Scans of more rows than this run on a blocking thread.
 const SHORT_SCAN_ROWS: usize = 64;
 
@@ -49,16 +49,16 @@ pub(super) struct RegionReplica {
     pub(super) retry: Mutex<Retry>,
     /// The final high-water mark and the identity of the high-water file, from when the replica
     /// last stopped.
-    held: Mutex<Option<(FinalMark, (u64, u64))>>,
+    confirmed: Mutex<Option<(FinalMark, (u64, u64))>>,
     /// Number of asynchronously replicated writes in flight to this replica.
-    later: Arc<AtomicUsize>,
+    async_writes: Arc<AtomicUsize>,
     /// True if the replica has missed a write and needs a repair.
     pub(super) behind: AtomicBool,
 }
 
 enum State {
     Open(Replica),
-    Shut(RegionState, Closed),
+    Stopped(RegionState, Closed),
 }
 
 struct Replica {
@@ -80,19 +80,19 @@ impl RegionReplica {
             disk: Disk::new(),
             opening: Mutex::default(),
             retry: Mutex::default(),
-            held: Mutex::default(),
-            state: RwLock::new(State::Shut(RegionState::Closed, Closed::already())),
-            later: Arc::default(),
+            confirmed: Mutex::default(),
+            state: RwLock::new(State::Stopped(RegionState::Closed, Closed::fired())),
+            async_writes: Arc::default(),
             behind: AtomicBool::new(false),
         }
     }
 
-    /// Starts serving, unless the replica's state no longer satisfies `seen`.
+    /// Starts serving, unless the replica's state no longer satisfies `expected`.
     pub(super) fn start(
         &self,
         opened: Opened,
         linger: Duration,
-        seen: fn(&RegionState) -> bool,
+        expected: fn(&RegionState) -> bool,
     ) -> io::Result<()> {
         let Opened { engine, closed, highwater, last, .. } = opened;
         let file = highwater.identity()?;
@@ -101,7 +101,7 @@ impl RegionReplica {
             Committer::start(self.region, Arc::clone(&engine), highwater, last, linger)?;
         let thread = Mutex::new(Some(thread));
         let mut state = self.state.write();
-        if matches!(&*state, State::Shut(now, _) if seen(now)) {
+        if matches!(&*state, State::Stopped(current, _) if expected(current)) {
             *state = State::Open(Replica { engine, committer, file, thread, closed });
         }
         Ok(())
@@ -109,11 +109,11 @@ impl RegionReplica {
 
     fn with<T>(
         &self,
-        then: impl FnOnce(&Replica) -> Result<T, ReplicaError>,
+        f: impl FnOnce(&Replica) -> Result<T, ReplicaError>,
     ) -> Result<T, ReplicaError> {
         match &*self.state.read() {
-            State::Open(replica) => then(replica),
-            State::Shut(..) => Err(ReplicaError::Gone),
+            State::Open(replica) => f(replica),
+            State::Stopped(..) => Err(ReplicaError::Unreachable),
         }
     }
 
@@ -126,21 +126,21 @@ impl RegionReplica {
             State::Open(replica) => {
                 replica.committer.failure().map_or(RegionState::Open, RegionState::Failed)
             }
-            State::Shut(state, _) => state.clone(),
+            State::Stopped(state, _) => state.clone(),
         }
     }
 
     /// Stops the replica immediately, even in the middle of a write.
-    pub(super) fn kill(&self, why: RegionState) {
-        if let Some(replica) = self.shut(why) {
-            replica.committer.die();
+    pub(super) fn kill(&self, new_state: RegionState) {
+        if let Some(replica) = self.stop(new_state) {
+            replica.committer.abort();
         }
     }
 
     /// Closes the replica after all submitted writes are written. `clean` indicates that no more
     /// writes can be in flight.
     pub(super) fn close(&self, clean: bool) {
-        let Some(replica) = self.shut(RegionState::Closed) else { return };
+        let Some(replica) = self.stop(RegionState::Closed) else { return };
         let Replica { engine, committer, thread, closed, .. } = replica;
         committer.close(clean && !self.behind.load(Ordering::Acquire));
         drop(engine);
@@ -151,27 +151,27 @@ impl RegionReplica {
         closed.wait_blocking(CLOSE_WAIT);
     }
 
-    fn shut(&self, why: RegionState) -> Option<Replica> {
+    fn stop(&self, new_state: RegionState) -> Option<Replica> {
         let mut state = self.state.write();
         let closed = match &*state {
             State::Open(replica) => replica.closed.clone(),
-            State::Shut(_, closed) => closed.clone(),
+            State::Stopped(_, closed) => closed.clone(),
         };
-        match std::mem::replace(&mut *state, State::Shut(why, closed)) {
+        match std::mem::replace(&mut *state, State::Stopped(new_state, closed)) {
             State::Open(replica) => {
                 let final_mark = replica.committer.final_mark();
-                *self.held.lock() = Some((final_mark, replica.file));
+                *self.confirmed.lock() = Some((final_mark, replica.file));
                 Some(replica)
             }
-            State::Shut(..) => None,
+            State::Stopped(..) => None,
         }
     }
 
     /// Returns what the replica had confirmed when it last stopped. Returns `None` if it never
     /// stopped or is still stopping.
-    pub(super) fn held(&self) -> Option<ConfirmedState> {
-        let held = self.held.lock();
-        let (final_mark, file) = held.as_ref()?;
+    pub(super) fn confirmed(&self) -> Option<ConfirmedState> {
+        let confirmed = self.confirmed.lock();
+        let (final_mark, file) = confirmed.as_ref()?;
         Some(ConfirmedState { mark: final_mark.mark()?, file: *file })
     }
 
@@ -186,24 +186,26 @@ impl RegionReplica {
         let opened_on = self.device.load(Ordering::Acquire);
         let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
         let found = self.dir.ancestors().find_map(|dir| Some((dir, device(dir)?)));
-        let Some((there, now)) = found else { return false };
+        let Some((existing, current)) = found else { return false };
         // If the device differs from that of the parent directory, a new disk is mounted there.
-        opened_on != 0 && now != opened_on && there.parent().and_then(device) == Some(now)
+        opened_on != 0
+            && current != opened_on
+            && existing.parent().and_then(device) == Some(current)
     }
 
     /// Returns whether the replica stopped because of a failure.
     pub(super) fn has_failed(&self) -> bool {
         match &*self.state.read() {
             State::Open(replica) => replica.committer.has_failed(),
-            State::Shut(state, _) => matches!(state, RegionState::Failed(_)),
+            State::Stopped(state, _) => matches!(state, RegionState::Failed(_)),
         }
     }
 
-    /// Blocking version of [`RegionReplica::wait_until_closed`], with a timeout. Returns whether the files
-    /// have been released.
+    /// Blocking version of [`RegionReplica::wait_until_closed`], with a timeout. Returns whether
+    /// the files have been released.
     pub(super) fn wait_until_closed_blocking(&self) -> bool {
         let closed = match &*self.state.read() {
-            State::Shut(_, closed) => closed.clone(),
+            State::Stopped(_, closed) => closed.clone(),
             State::Open(_) => return false,
         };
         closed.wait_blocking(CLOSE_WAIT)
@@ -215,7 +217,7 @@ impl RegionReplica {
             self.kill(RegionState::Killed);
         }
         let closed = match &*self.state.read() {
-            State::Shut(_, closed) => Some(closed.clone()),
+            State::Stopped(_, closed) => Some(closed.clone()),
             State::Open(_) => None,
         };
         if let Some(closed) = closed {
@@ -236,41 +238,44 @@ impl RegionReplica {
 pub(super) struct Shared {
     options: EmbeddedOptions,
     pub(super) linger: Duration,
-    sites: BTreeMap<RegionId, RegionReplica>,
+    replicas: BTreeMap<RegionId, RegionReplica>,
     zones: HashMap<ZoneId, Arc<[RegionId]>>,
 }
 
 impl Shared {
     pub(super) fn new(options: EmbeddedOptions) -> Self {
-        let site = |(region, name): &(RegionId, String)| {
+        let replica = |(region, name): &(RegionId, String)| {
             (*region, RegionReplica::new(*region, name.clone(), options.dir.join(name)))
         };
-        let sites = options.regions.iter().map(site).collect();
+        let replicas = options.regions.iter().map(replica).collect();
         let zones = options
             .zones
             .iter()
             .map(|(zone, regions)| (*zone, regions.as_slice().into()))
             .collect();
-        Self { linger: options.linger, sites, zones, options }
+        Self { linger: options.linger, replicas, zones, options }
     }
 
-    pub(super) fn sites(&self) -> impl Iterator<Item = &RegionReplica> {
-        self.sites.values()
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &RegionReplica> {
+        self.replicas.values()
     }
 
-    pub(super) fn site(&self, region: RegionId) -> Option<&RegionReplica> {
-        self.sites.get(&region)
+    pub(super) fn replica(&self, region: RegionId) -> Option<&RegionReplica> {
+        self.replicas.get(&region)
     }
 
-    pub(super) fn recovery_of<'a>(&self, site: &'a RegionReplica) -> super::recover::Recovery<'a> {
-        recovery_of(&self.options, site.region, &site.name)
+    pub(super) fn recovery_of<'a>(
+        &self,
+        replica: &'a RegionReplica,
+    ) -> super::recover::Recovery<'a> {
+        recovery_of(&self.options, replica.region, &replica.name)
     }
 
     /// Repairs every open replica that is known to have missed writes.
-    pub(super) fn repair_those_behind(&self) {
-        for site in self.sites().filter(|site| site.state() == RegionState::Open) {
-            if site.behind.load(Ordering::Acquire) {
-                self.repair(site.region);
+    pub(super) fn repair_lagging(&self) {
+        for replica in self.replicas().filter(|replica| replica.state() == RegionState::Open) {
+            if replica.behind.load(Ordering::Acquire) {
+                self.repair(replica.region);
             }
         }
     }
@@ -278,19 +283,19 @@ impl Shared {
     /// Copies the rows that a replica is missing from all other replicas, while it keeps serving.
     /// Returns the number of rows copied.
     pub(super) fn repair(&self, region: RegionId) -> u64 {
-        let Some(site) = self.site(region) else { return 0 };
-        site.behind.store(false, Ordering::Release);
+        let Some(replica) = self.replica(region) else { return 0 };
+        replica.behind.store(false, Ordering::Release);
         let mut count = 0;
         for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
             for other in regions
                 .iter()
                 .filter(|&&other| other != region)
-                .filter_map(|&other| self.site(other))
+                .filter_map(|&other| self.replica(other))
             {
-                match self.repair_from(site, other, zone) {
+                match self.repair_from(replica, other, zone) {
                     Ok(rows) => count += rows,
                     Err(error) => {
-                        site.behind.store(true, Ordering::Release);
+                        replica.behind.store(true, Ordering::Release);
                         tracing::debug!(
                             region = region.0,
                             from = other.region.0,
@@ -310,16 +315,16 @@ impl Shared {
 
     fn repair_from(
         &self,
-        site: &RegionReplica,
+        replica: &RegionReplica,
         other: &RegionReplica,
         zone: ZoneId,
     ) -> Result<u64, ReplicaError> {
-        let (ours, theirs) = (site.engine()?, other.engine()?);
-        repair::missing(&ours, &theirs, zone, |cells| {
+        let (local, remote) = (replica.engine()?, other.engine()?);
+        repair::copy_missing(&local, &remote, zone, |cells| {
             let (done, written) = oneshot::channel();
             let write = Arc::new(Write { zone, cells, sync: Sync::Memory });
-            site.submit(write, Completion::Notify(done))?;
-            written.blocking_recv().unwrap_or(Err(ReplicaError::Gone))
+            replica.submit(write, Completion::Notify(done))?;
+            written.blocking_recv().unwrap_or(Err(ReplicaError::Unreachable))
         })
     }
 
@@ -327,7 +332,7 @@ impl Shared {
         self.options.reserve
     }
 
-    pub(super) fn is_wide(&self) -> bool {
+    pub(super) fn has_latency(&self) -> bool {
         self.options.delay.is_some()
     }
 
@@ -348,15 +353,15 @@ impl Shared {
             None => work.await,
             Some(delay) => {
                 tokio::time::sleep(delay).await;
-                let answer = work.await;
+                let result = work.await;
                 tokio::time::sleep(self.delay(to, from).unwrap_or_default()).await;
-                answer
+                result
             }
         }
     }
 
     fn find(&self, region: RegionId) -> Result<&RegionReplica, ReplicaError> {
-        self.site(region).ok_or(ReplicaError::Gone)
+        self.replica(region).ok_or(ReplicaError::Unreachable)
     }
 }
 
@@ -379,15 +384,15 @@ impl Replicas for Arc<Shared> {
     }
 
     fn is_open(&self, region: RegionId) -> bool {
-        self.site(region).is_some_and(|site| site.with(|_| Ok(())).is_ok())
+        self.replica(region).is_some_and(|replica| replica.with(|_| Ok(())).is_ok())
     }
 
     fn is_reachable(&self, _from: RegionId, to: RegionId) -> bool {
-        self.site(to).is_some_and(|site| site.state() == RegionState::Open)
+        self.replica(to).is_some_and(|replica| replica.state() == RegionState::Open)
     }
 
-    fn refuses(&self, region: RegionId) -> Option<String> {
-        self.site(region)?.refuses()
+    fn refusal_reason(&self, region: RegionId) -> Option<String> {
+        self.replica(region)?.rejects_writes()
     }
 
     fn distance(&self, from: RegionId, to: RegionId) -> Duration {
@@ -403,7 +408,7 @@ impl Replicas for Arc<Shared> {
     }
 
     fn read_strategy(&self) -> ReadStrategy {
-        if self.is_wide() { ReadStrategy::Needed } else { ReadStrategy::OneByOne }
+        if self.has_latency() { ReadStrategy::Needed } else { ReadStrategy::OneByOne }
     }
 
     fn write(
@@ -415,44 +420,48 @@ impl Replicas for Arc<Shared> {
         let write = Arc::clone(write);
         let Some(delay) = self.delay(from, to) else {
             let (done, written) = oneshot::channel();
-            return match self.find(to).and_then(|site| site.submit(write, Completion::Notify(done)))
+            return match self
+                .find(to)
+                .and_then(|replica| replica.submit(write, Completion::Notify(done)))
             {
-                Ok(()) => written.map(|result| result.unwrap_or(Err(ReplicaError::Gone))).boxed(),
+                Ok(()) => {
+                    written.map(|result| result.unwrap_or(Err(ReplicaError::Unreachable))).boxed()
+                }
                 Err(error) => ready(Err(error)).boxed(),
             };
         };
         let shared = Arc::clone(self);
-        let far = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             let (done, written) = oneshot::channel();
             shared.find(to)?.submit(write, Completion::Notify(done))?;
-            let result = written.await.unwrap_or(Err(ReplicaError::Gone));
+            let result = written.await.unwrap_or(Err(ReplicaError::Unreachable));
             tokio::time::sleep(shared.delay(to, from).unwrap_or_default()).await;
             result
         });
-        far.map(|result| result.unwrap_or(Err(ReplicaError::Gone))).boxed()
+        task.map(|result| result.unwrap_or(Err(ReplicaError::Unreachable))).boxed()
     }
 
-    fn write_later(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
-        let Some(site) = self.site(to) else { return };
+    fn replicate_async(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
+        let Some(replica) = self.replica(to) else { return };
         let copy =
             Arc::new(Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory });
-        let before = site.later.fetch_add(1, Ordering::AcqRel);
-        let later = PendingCopy { count: Arc::clone(&site.later) };
-        if before >= LATER_WRITES {
+        let before = replica.async_writes.fetch_add(1, Ordering::AcqRel);
+        let guard = PendingCopy { count: Arc::clone(&replica.async_writes) };
+        if before >= ASYNC_WRITES_MAX {
             // The queue is full. Skip the write and leave it to the next repair.
-            site.behind.store(true, Ordering::Release);
+            replica.behind.store(true, Ordering::Release);
             return;
         }
-        let done = Completion::Drop(Box::new(later));
+        let done = Completion::Drop(Box::new(guard));
         match self.delay(from, to) {
-            None => _ = site.submit(copy, done),
+            None => _ = replica.submit(copy, done),
             Some(delay) => {
                 let shared = Arc::clone(self);
                 tokio::spawn(async move {
                     tokio::time::sleep(delay).await;
-                    if let Some(site) = shared.site(to) {
-                        let _ = site.submit(copy, done);
+                    if let Some(replica) = shared.replica(to) {
+                        let _ = replica.submit(copy, done);
                     }
                 });
             }
@@ -488,7 +497,7 @@ impl Replicas for Arc<Shared> {
             }
             let scan = scan.clone();
             let rows = tokio::task::spawn_blocking(move || engine.scan(&scan)).await;
-            rows.unwrap_or(Err(ReplicaError::Gone))
+            rows.unwrap_or(Err(ReplicaError::Unreachable))
         };
         self.with_round_trip_delay(from, to, work).await
     }

@@ -25,10 +25,10 @@ const ROWS_PER_ROUND: usize = 4 * 1024;
 impl Shared {
     /// Runs one round of deletions on every replica.
     pub(super) fn remove_trimmed(&self) {
-        for site in self.sites() {
-            if let Err(error) = remove_trimmed(site) {
+        for replica in self.replicas() {
+            if let Err(error) = remove_trimmed(replica) {
                 tracing::debug!(
-                    region = site.region.0,
+                    region = replica.region.0,
                     ?error,
                     "failed to delete trimmed log rows, retrying later"
                 );
@@ -37,18 +37,18 @@ impl Shared {
     }
 }
 
-fn remove_trimmed(site: &RegionReplica) -> Result<(), ReplicaError> {
-    let engine = site.engine()?;
-    let mut room = ROWS_PER_ROUND;
+fn remove_trimmed(replica: &RegionReplica) -> Result<(), ReplicaError> {
+    let engine = replica.engine()?;
+    let mut budget = ROWS_PER_ROUND;
     for (shard, from, before) in engine.trims.unremoved() {
-        let keys = log_keys(&engine, &shard, from, before, room)?;
+        let keys = log_keys(&engine, &shard, from, before, budget)?;
         // Several rows may share the last slot.
         let last = keys.last().and_then(|key| log_position(key)).map(|at| at.slot);
-        let end = last.filter(|_| keys.len() == room).unwrap_or(before);
-        room -= keys.len();
-        remove(site, &keys)?;
-        engine.trims.removed(shard, end);
-        if room == 0 {
+        let end = last.filter(|_| keys.len() == budget).unwrap_or(before);
+        budget -= keys.len();
+        remove(replica, &keys)?;
+        engine.trims.set_removed(shard, end);
+        if budget == 0 {
             break;
         }
     }
@@ -70,17 +70,20 @@ fn log_keys(
 
 /// Deletes these rows. Submits all writes before waiting for any, because each write has to queue
 /// on a busy replica.
-fn remove(site: &RegionReplica, keys: &[Bytes]) -> Result<(), ReplicaError> {
-    let mut under_way = Vec::new();
+fn remove(replica: &RegionReplica, keys: &[Bytes]) -> Result<(), ReplicaError> {
+    let mut in_flight = Vec::new();
     for keys in keys.chunks(ROWS_PER_WRITE) {
         let Some(zone) = keys.first().and_then(|key| zone_of(key)) else { continue };
         let cells = keys.iter().map(|key| Cell::removal(Table::Log, key.clone())).collect();
         let (done, written) = oneshot::channel();
-        site.submit(Arc::new(Write { zone, cells, sync: Sync::Memory }), Completion::Notify(done))?;
-        under_way.push(written);
+        replica.submit(
+            Arc::new(Write { zone, cells, sync: Sync::Memory }),
+            Completion::Notify(done),
+        )?;
+        in_flight.push(written);
     }
-    for written in under_way {
-        written.blocking_recv().unwrap_or(Err(ReplicaError::Gone))?;
+    for written in in_flight {
+        written.blocking_recv().unwrap_or(Err(ReplicaError::Unreachable))?;
     }
     Ok(())
 }

@@ -21,39 +21,39 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 type Rows<'a> =
     std::iter::Peekable<Box<dyn Iterator<Item = Result<(Bytes, Slice), ReplicaError>> + 'a>>;
 
-/// Finds the cells of the zone in `theirs` that are missing or older in `ours`, and passes them to
-/// `take` in chunks. Corrupt rows in `theirs` are skipped. Returns the number of cells found.
-pub(super) fn missing(
-    ours: &Engine,
-    theirs: &Engine,
+/// Finds the cells of the zone in `remote` that are missing or older in `local`, and passes them to
+/// `sink` in chunks. Corrupt rows in `remote` are skipped. Returns the number of cells found.
+pub(super) fn copy_missing(
+    local: &Engine,
+    remote: &Engine,
     zone: ZoneId,
-    mut take: impl FnMut(Vec<Cell>) -> Result<(), ReplicaError>,
+    mut sink: impl FnMut(Vec<Cell>) -> Result<(), ReplicaError>,
 ) -> Result<u64, ReplicaError> {
     let (from, to) = zone_range(zone);
     let mut count = 0;
     let mut chunk = Vec::new();
     let mut bytes = 0;
     for table in Table::ALL {
-        let mut mine = walk(ours, table, &from, &to);
-        for row in walk(theirs, table, &from, &to) {
+        let mut local_rows = walk(local, table, &from, &to);
+        for row in walk(remote, table, &from, &to) {
             let (key, value) = row?;
-            if ours.trims.known().covers(table, &key) || theirs.trims.known().covers(table, &key) {
+            if local.trims.known().covers(table, &key) || remote.trims.known().covers(table, &key) {
                 continue;
             }
-            if !is_missing(&mut mine, &key, &value)? {
+            if !is_missing(&mut local_rows, &key, &value)? {
                 continue;
             }
             count += 1;
             bytes += key.len() + value.len();
             chunk.push(Cell { table, key, value: Bytes::copy_from_slice(&value) });
             if chunk.len() >= CHUNK_CELLS || bytes >= CHUNK_BYTES {
-                take(std::mem::take(&mut chunk))?;
+                sink(std::mem::take(&mut chunk))?;
                 bytes = 0;
             }
         }
     }
     if !chunk.is_empty() {
-        take(chunk)?;
+        sink(chunk)?;
     }
     Ok(count)
 }
@@ -65,19 +65,19 @@ fn walk<'a>(engine: &'a Engine, table: Table, from: &[u8], to: &[u8]) -> Rows<'a
 
 /// Advances the local rows to `key`, and returns whether that key is missing locally or has a
 /// losing value.
-fn is_missing(mine: &mut Rows<'_>, key: &[u8], value: &[u8]) -> Result<bool, ReplicaError> {
-    while mine.next_if(|row| row.as_ref().is_ok_and(|(ours, _)| **ours < *key)).is_some() {}
-    let ours = match mine.peek() {
-        Some(Ok((ours, value))) if **ours == *key => Some(value.clone()),
+fn is_missing(local_rows: &mut Rows<'_>, key: &[u8], value: &[u8]) -> Result<bool, ReplicaError> {
+    while local_rows.next_if(|row| row.as_ref().is_ok_and(|(local, _)| **local < *key)).is_some() {}
+    let local = match local_rows.peek() {
+        Some(Ok((local, value))) if **local == *key => Some(value.clone()),
         Some(Err(error)) => return Err(error.clone()),
         _ => None,
     };
-    if ours.as_ref().is_some_and(|ours| **ours == *value) {
+    if local.as_ref().is_some_and(|local| **local == *value) {
         return Ok(false);
     }
-    let Ok(theirs) = cell::peek(key, value) else { return Ok(false) };
-    Ok(match ours {
+    let Ok(remote) = cell::peek(key, value) else { return Ok(false) };
+    Ok(match local {
         None => true,
-        Some(ours) => cell::peek(key, &ours).map_or(true, |ours| cell::beats(theirs, ours)),
+        Some(local) => cell::peek(key, &local).map_or(true, |local| cell::beats(remote, local)),
     })
 }

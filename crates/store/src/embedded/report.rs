@@ -50,9 +50,9 @@ pub enum Finding {
         /// The damaged file.
         file: PathBuf,
         /// Description of the damage.
-        what: String,
+        detail: String,
         /// The directory in which the damaged data is preserved.
-        kept: PathBuf,
+        saved_in: PathBuf,
         /// Number of rows fetched from the other regions.
         fetched: u64,
         /// Number of rows recovered locally from after the damage.
@@ -63,7 +63,7 @@ pub enum Finding {
         /// The damaged file.
         file: PathBuf,
         /// Description of the damage.
-        what: String,
+        detail: String,
     },
 }
 
@@ -81,15 +81,15 @@ impl fmt::Display for Finding {
                     file.display()
                 )
             }
-            Self::Healed { file, what, kept, fetched, salvaged } => write!(
+            Self::Healed { file, detail, saved_in, fetched, salvaged } => write!(
                 f,
-                "{}: {what}; healed: {fetched} rows fetched from other regions, {salvaged} \
+                "{}: {detail}; healed: {fetched} rows fetched from other regions, {salvaged} \
                  recovered locally (damaged data preserved in {})",
                 file.display(),
-                kept.display()
+                saved_in.display()
             ),
-            Self::LossAccepted { file, what } => {
-                write!(f, "{}: {what}; loss accepted", file.display())
+            Self::LossAccepted { file, detail } => {
+                write!(f, "{}: {detail}; loss accepted", file.display())
             }
         }
     }
@@ -122,7 +122,7 @@ pub enum OpenError {
     },
     /// Acknowledged records are lost, and the other regions are not guaranteed to have them.
     #[error(
-        "region {name}: {}: {what}. {why}. Fix: restore {} from a backup, or start with \
+        "region {name}: {}: {detail}. {reason}. Fix: restore {} from a backup, or start with \
          `--accept-loss {name}` to keep all readable data and accept the loss of records \
          that only this replica had",
         file.display(), dir.display()
@@ -133,15 +133,15 @@ pub enum OpenError {
         /// The damaged file.
         file: PathBuf,
         /// Description of the damage.
-        what: String,
+        detail: String,
         /// Why the other regions cannot repair the damage.
-        why: String,
+        reason: String,
         /// The region's directory.
         dir: PathBuf,
     },
     /// The data was written by a version of Hearth with a different storage format.
     #[error(
-        "region {name}: {} has format {found}, but this version reads format {read}. Fix: \
+        "region {name}: {} has format {found}, but this version reads format {supported}. Fix: \
          open it with the version that wrote it, or move it away to start without its data",
         dir.display()
     )]
@@ -153,15 +153,15 @@ pub enum OpenError {
         /// The format of the directory.
         found: u32,
         /// The only format that this version reads.
-        read: u32,
+        supported: u32,
     },
     /// An I/O operation failed.
-    #[error("region {name}: {what}: {source}")]
+    #[error("region {name}: {detail}: {source}")]
     Io {
         /// The region's name.
         name: String,
         /// The operation that failed.
-        what: &'static str,
+        detail: &'static str,
         /// The underlying error.
         source: std::io::Error,
     },

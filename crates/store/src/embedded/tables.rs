@@ -38,10 +38,10 @@ pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
         entries => entries?,
     };
     for entry in entries {
-        let folder = entry?.path();
-        if folder.is_dir() {
-            match check_keyspace(&folder)? {
-                TableCheck::Intact(more) => bytes += more,
+        let dir = entry?.path();
+        if dir.is_dir() {
+            match check_keyspace(&dir)? {
+                TableCheck::Intact(verified) => bytes += verified,
                 damaged => return Ok(damaged),
             }
         }
@@ -49,10 +49,10 @@ pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
     Ok(TableCheck::Intact(bytes))
 }
 
-fn check_keyspace(folder: &Path) -> io::Result<TableCheck> {
-    let current = folder.join("current");
+fn check_keyspace(dir: &Path) -> io::Result<TableCheck> {
+    let current = dir.join("current");
     // Without this file, fjall deletes the whole directory.
-    let Some((list, sum)) = read_current(folder, &current)? else {
+    let Some((list, sum)) = read_current(dir, &current)? else {
         return Ok(TableCheck::Damaged(
             current,
             "the pointer to the current table list is unreadable".to_owned(),
@@ -69,7 +69,7 @@ fn check_keyspace(folder: &Path) -> io::Result<TableCheck> {
     };
     let mut bytes = 0;
     for (id, sum) in tables {
-        let path = folder.join("tables").join(id.to_string());
+        let path = dir.join("tables").join(id.to_string());
         match checksum(&path)? {
             Some((found, length)) if found == sum => bytes += length,
             Some(_) => {
@@ -81,7 +81,7 @@ fn check_keyspace(folder: &Path) -> io::Result<TableCheck> {
     Ok(TableCheck::Intact(bytes))
 }
 
-fn read_current(folder: &Path, current: &Path) -> io::Result<Option<(PathBuf, u128)>> {
+fn read_current(dir: &Path, current: &Path) -> io::Result<Option<(PathBuf, u128)>> {
     let bytes = match fs::read(current) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -90,7 +90,7 @@ fn read_current(folder: &Path, current: &Path) -> io::Result<Option<(PathBuf, u1
     let parsed = bytes.split_first_chunk::<8>().and_then(|(version, rest)| {
         let (sum, rest) = rest.split_first_chunk::<16>()?;
         (rest == [0]).then(|| {
-            (folder.join(format!("v{}", u64::from_le_bytes(*version))), u128::from_le_bytes(*sum))
+            (dir.join(format!("v{}", u64::from_le_bytes(*version))), u128::from_le_bytes(*sum))
         })
     });
     Ok(parsed)

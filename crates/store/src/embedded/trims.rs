@@ -30,7 +30,7 @@ impl Trims {
             let (key, value) = row.into_inner()?;
             if trimmed_shard(Table::Mark, &key).is_some() {
                 let (key, value) = (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));
-                known.learn(&Cell { table: Table::Mark, key, value });
+                known.update(&Cell { table: Table::Mark, key, value });
             }
         }
         Ok(Self { known: RwLock::new(known), removed: Mutex::default() })
@@ -52,9 +52,9 @@ impl Trims {
     }
 
     /// Updates the trim points from cells that have been written.
-    pub(super) fn learn(&self, cells: &[&Cell]) {
+    pub(super) fn update(&self, cells: &[&Cell]) {
         for cell in cells.iter().filter(|cell| trimmed_shard(cell.table, &cell.key).is_some()) {
-            self.known.write().learn(cell);
+            self.known.write().update(cell);
         }
     }
 
@@ -67,7 +67,7 @@ impl Trims {
         all.filter(|(_, from, before)| from < before).collect()
     }
 
-    pub(super) fn removed(&self, shard: ShardPrefix, before: Slot) {
+    pub(super) fn set_removed(&self, shard: ShardPrefix, before: Slot) {
         self.removed.lock().insert(shard, before);
     }
 }

@@ -23,18 +23,18 @@ use crate::cell::{Cell, STAMP_BYTES, Table, stamp_bytes};
 use crate::rows::Kind;
 
 /// Offset of the kind byte in a projection key. It follows the zone.
-const KIND_AT: usize = 2;
+const KIND_OFFSET: usize = 2;
 
 /// Returns whether all versions of this cell are kept.
-pub(super) fn are_kept(table: Table, key: &[u8]) -> bool {
+pub(super) fn is_versioned(table: Table, key: &[u8]) -> bool {
     const KINDS: [u8; 3] = [Kind::Message as u8, Kind::Change as u8, Kind::Dedupe as u8];
-    table == Table::Projection && key.get(KIND_AT).is_some_and(|kind| KINDS.contains(kind))
+    table == Table::Projection && key.get(KIND_OFFSET).is_some_and(|kind| KINDS.contains(kind))
 }
 
 /// Returns the engine key of a cell.
 pub(super) fn engine_key(cell: &Cell) -> Bytes {
     match stamp_bytes(&cell.value) {
-        Some(stamp) if are_kept(cell.table, &cell.key) => [&cell.key, stamp].concat().into(),
+        Some(stamp) if is_versioned(cell.table, &cell.key) => [&cell.key, stamp].concat().into(),
         _ => cell.key.clone(),
     }
 }
@@ -42,7 +42,7 @@ pub(super) fn engine_key(cell: &Cell) -> Bytes {
 /// Returns the cell key for an engine key.
 pub(super) fn cell_key(table: Table, engine_key: &[u8]) -> &[u8] {
     match engine_key.len().checked_sub(STAMP_BYTES) {
-        Some(end) if are_kept(table, engine_key) => &engine_key[..end],
+        Some(end) if is_versioned(table, engine_key) => &engine_key[..end],
         _ => engine_key,
     }
 }
@@ -105,27 +105,27 @@ mod tests {
 
     #[test]
     fn repair_copies_the_newest_version_and_no_row_of_an_older_fork() {
-        let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (ours, _) = Engine::open(ours.path(), SIZES).unwrap();
-        let (theirs, _) = Engine::open(theirs.path(), SIZES).unwrap();
+        let (local, remote) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (local, _) = Engine::open(local.path(), SIZES).unwrap();
+        let (remote, _) = Engine::open(remote.path(), SIZES).unwrap();
         let rows = |epoch, bytes: &str| {
             [Kind::Message, Kind::Change, Kind::Dedupe]
                 .map(|kind| row(kind, b"a", (epoch, 3), bytes))
         };
-        write(&ours, &rows(7, "serves"));
-        write(&theirs, &rows(6, "lost"));
-        let from_them = |taken: &mut Vec<Cell>, ours: &Engine, theirs: &Engine| {
-            repair::missing(ours, theirs, ZoneId(1), |cells| {
-                taken.extend(cells);
+        write(&local, &rows(7, "serves"));
+        write(&remote, &rows(6, "lost"));
+        let repair_into = |copied: &mut Vec<Cell>, local: &Engine, remote: &Engine| {
+            repair::copy_missing(local, remote, ZoneId(1), |cells| {
+                copied.extend(cells);
                 Ok(())
             })
         };
-        let mut taken = Vec::new();
-        assert_eq!(from_them(&mut taken, &ours, &theirs), Ok(0));
-        assert_eq!(from_them(&mut taken, &theirs, &ours), Ok(3));
-        assert_eq!(taken, rows(7, "serves"));
-        write(&theirs, &taken);
-        assert_eq!(read(&theirs, 9), ["serves"; 3]);
+        let mut copied = Vec::new();
+        assert_eq!(repair_into(&mut copied, &local, &remote), Ok(0));
+        assert_eq!(repair_into(&mut copied, &remote, &local), Ok(3));
+        assert_eq!(copied, rows(7, "serves"));
+        write(&remote, &copied);
+        assert_eq!(read(&remote, 9), ["serves"; 3]);
     }
 
     #[test]

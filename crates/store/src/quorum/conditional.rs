@@ -44,7 +44,7 @@ impl RowKey {
     fn zone(self) -> ZoneId {
         match self {
             Self::Shard(shard) => shard.zone,
-            Self::Core(of) => of.zone,
+            Self::Core(core) => core.zone,
             Self::FailedOver(zone, _) => zone,
         }
     }
@@ -53,7 +53,7 @@ impl RowKey {
     fn region(self) -> RegionId {
         match self {
             Self::Shard(shard) => shard.home,
-            Self::Core(of) => of.region,
+            Self::Core(core) => core.region,
             Self::FailedOver(_, region) => region,
         }
     }
@@ -61,7 +61,7 @@ impl RowKey {
     fn bytes(self) -> Vec<u8> {
         match self {
             Self::Shard(shard) => shard_key(shard),
-            Self::Core(of) => core_key(of),
+            Self::Core(core) => core_key(core),
             Self::FailedOver(zone, region) => failed_over_key(zone, region),
         }
     }
@@ -69,7 +69,7 @@ impl RowKey {
     fn name(self) -> String {
         match self {
             Self::Shard(shard) => shard.to_string(),
-            Self::Core(of) => format!("a core in region {}", of.region.0),
+            Self::Core(core) => format!("a core in region {}", core.region.0),
             Self::FailedOver(_, region) => format!("region {}", region.0),
         }
     }
@@ -132,8 +132,8 @@ impl<R: Replicas> Coordinator<R> {
         let quorum = self.zone_majority(key.zone(), key.region())?;
         let row_state = self.conditional.row_state(key);
         let mut row_state = row_state.lock().await;
-        let found = self.settled(&quorum, key, &mut row_state).await?;
-        self.decoded(key, found)
+        let found = self.read_resolved(&quorum, key, &mut row_state).await?;
+        self.decode_row(key, found)
     }
 
     /// Writes the lease that `change` returns. If it returns `None`, the write is rejected.
@@ -157,13 +157,15 @@ impl<R: Replicas> Coordinator<R> {
         let quorum = self.zone_majority(key.zone(), key.region())?;
         let row_state = self.conditional.row_state(key);
         let mut row_state = row_state.lock().await;
-        let found = self.settled(&quorum, key, &mut row_state).await?;
-        match change(self.decoded(key, found)?) {
+        let found = self.read_resolved(&quorum, key, &mut row_state).await?;
+        match change(self.decode_row(key, found)?) {
             None => Ok(Cas::Refused),
             Some(next) => {
                 let bytes =
                     postcard::to_stdvec(&next).expect("plain data in memory always serializes");
-                self.attempt(&quorum, key, &mut row_state, &bytes).await.map(|()| Cas::Applied)
+                self.attempt_write(&quorum, key, &mut row_state, &bytes)
+                    .await
+                    .map(|()| Cas::Applied)
             }
         }
     }
@@ -181,44 +183,44 @@ impl<R: Replicas> Coordinator<R> {
         let found = self
             .read_cells(&quorum, &Scan { table: Table::Lease, from: prefix, to, limit: CORES_MAX })
             .await?;
-        let present =
+        let current_boot =
             found.iter().filter(|(_, stored)| stored.stamp.epoch.0 == self.conditional.boot);
-        let lives = present.filter_map(|(key, _)| core_incarnation(key));
-        let leases = lives.map(|incarnation| {
+        let incarnations = current_boot.filter_map(|(key, _)| core_incarnation(key));
+        let leases = incarnations.map(|incarnation| {
             self.serial_read(RowKey::Core(CoreKey { zone, region, incarnation }))
         });
         Ok(try_join_all(leases).await?.into_iter().flatten().collect())
     }
 
-    fn decoded<T: ConditionalRow>(
+    fn decode_row<T: ConditionalRow>(
         &self,
         key: RowKey,
         found: Option<Bytes>,
     ) -> Result<Option<T>, StoreError> {
         let unreadable = || StoreError::Corrupt {
             region: self.region,
-            what: format!("the conditional row of {} cannot be decoded", key.name()),
+            detail: format!("the conditional row of {} cannot be decoded", key.name()),
         };
         found.map(|bytes| T::decode(&bytes).ok_or_else(unreadable)).transpose()
     }
 
     /// Reads the row after resolving any in-doubt attempt.
-    async fn settled(
+    async fn read_resolved(
         &self,
         quorum: &Quorum,
         key: RowKey,
         row_state: &mut RowState,
     ) -> Result<Option<Bytes>, StoreError> {
         let found = self.read_cell(quorum, Table::Lease, &key.bytes()).await?;
-        let fresh = row_state.count == 0;
+        let is_first_use = row_state.count == 0;
         if let Some(found) = &found
             && found.stamp.epoch.0 == self.conditional.boot
         {
             row_state.count = row_state.count.max(found.stamp.slot.0);
         }
         // An earlier process may also have left an attempt in doubt.
-        if row_state.in_doubt || (fresh && found.is_some()) {
-            self.attempt(
+        if row_state.in_doubt || (is_first_use && found.is_some()) {
+            self.attempt_write(
                 quorum,
                 key,
                 row_state,
@@ -229,7 +231,7 @@ impl<R: Replicas> Coordinator<R> {
         Ok(found.map(|found| found.bytes).filter(|bytes| bytes != NO_ROW))
     }
 
-    async fn attempt(
+    async fn attempt_write(
         &self,
         quorum: &Quorum,
         key: RowKey,
@@ -237,7 +239,7 @@ impl<R: Replicas> Coordinator<R> {
         bytes: &[u8],
     ) -> Result<(), StoreError> {
         row_state.count += 1;
-        let doubtful_before = std::mem::replace(&mut row_state.in_doubt, true);
+        let was_in_doubt = std::mem::replace(&mut row_state.in_doubt, true);
         let stamp = Position { epoch: Epoch(self.conditional.boot), slot: Slot(row_state.count) };
         let cell = Cell::new(Table::Lease, key.bytes(), stamp, bytes);
         // Conditional rows are always decided by a majority of the zone, regardless of durability.
@@ -249,7 +251,7 @@ impl<R: Replicas> Coordinator<R> {
         let result = self.write(quorum, write).await;
         row_state.in_doubt = match &result {
             Ok(()) => false,
-            Err(error) => doubtful_before || error.may_have_written(),
+            Err(error) => was_in_doubt || error.may_have_written(),
         };
         result
     }

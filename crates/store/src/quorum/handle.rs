@@ -80,8 +80,8 @@ impl<R: Replicas> Leases for Coordinator<R> {
         self.serial_cores(zone, region).await
     }
 
-    async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
-        self.serial_read(RowKey::Core(of)).await
+    async fn core_lease(&self, core: CoreKey) -> Result<Option<CoreLease>, StoreError> {
+        self.serial_read(RowKey::Core(core)).await
     }
 
     async fn register_core(
@@ -108,8 +108,8 @@ impl<R: Replicas> Leases for Coordinator<R> {
         self.write_row_if(key, |row: Option<CoreLease>| row?.renewed(beat)).await
     }
 
-    async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
-        self.write_row_if(RowKey::Core(of), |row: Option<CoreLease>| row?.broken_at(beat)).await
+    async fn break_core(&self, core: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
+        self.write_row_if(RowKey::Core(core), |row: Option<CoreLease>| row?.revoked_at(beat)).await
     }
 
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
@@ -140,28 +140,34 @@ impl<R: Replicas> Store for Coordinator<R> {
     fn at(&self, region: RegionId) -> Arc<dyn Store> {
         let (replicas, conditional) = (self.replicas.clone(), Arc::clone(&self.conditional));
         let is_local = self.is_local;
-        Arc::new(Self { replicas, region: self.region, at: region, is_local, conditional })
+        Arc::new(Self {
+            replicas,
+            region: self.region,
+            target_region: region,
+            is_local,
+            conditional,
+        })
     }
 
-    fn here(&self) -> Arc<dyn Store> {
+    fn local(&self) -> Arc<dyn Store> {
         let (replicas, conditional) = (self.replicas.clone(), Arc::clone(&self.conditional));
         let region = self.region;
-        Arc::new(Self { replicas, region, at: region, is_local: true, conditional })
+        Arc::new(Self { replicas, region, target_region: region, is_local: true, conditional })
     }
 
-    fn refuses(&self, shard: ShardId) -> Option<String> {
+    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
         let zone = self.replicas.zone(shard.zone)?;
-        let (asked, needed) = match shard.durability {
+        let (regions, needed) = match shard.durability {
             Durability::MultiRegion => (&zone[..], zone.len() / 2 + 1),
-            Durability::Region => (std::slice::from_ref(&self.at), 1),
+            Durability::Region => (std::slice::from_ref(&self.target_region), 1),
         };
-        let refusing = asked.iter().filter_map(|&region| self.replicas.refuses(region));
-        let first = refusing.last()?;
-        let takes = |region: &&RegionId| {
+        let reasons = regions.iter().filter_map(|&region| self.replicas.refusal_reason(region));
+        let reason = reasons.last()?;
+        let accepts_writes = |region: &&RegionId| {
             self.replicas.is_reachable(self.region, **region)
-                && self.replicas.refuses(**region).is_none()
+                && self.replicas.refusal_reason(**region).is_none()
         };
-        (asked.iter().filter(takes).count() < needed).then_some(first)
+        (regions.iter().filter(accepts_writes).count() < needed).then_some(reason)
     }
 }
 
@@ -179,8 +185,13 @@ impl<R: Replicas> Log for Coordinator<R> {
         Ok(found.map_or(Epoch(0), |stored| stored.stamp.epoch))
     }
 
-    async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
-        let cell = Cell::new(Table::Log, log_key(shard, at), at, &frame);
+    async fn append(
+        &self,
+        shard: ShardId,
+        position: Position,
+        frame: Bytes,
+    ) -> Result<(), StoreError> {
+        let cell = Cell::new(Table::Log, log_key(shard, position), position, &frame);
         self.put(shard, vec![cell], Sync::Disk(shard.durability)).await
     }
 
@@ -197,11 +208,11 @@ impl<R: Replicas> Log for Coordinator<R> {
         found
             .into_iter()
             .map(|(key, stored)| {
-                let at = log_position(&key).ok_or_else(|| StoreError::Corrupt {
+                let position = log_position(&key).ok_or_else(|| StoreError::Corrupt {
                     region: self.region,
-                    what: format!("a log row of {shard} has a malformed key"),
+                    detail: format!("a log row of {shard} has a malformed key"),
                 })?;
-                Ok(LogRow { at, frame: stored.bytes })
+                Ok(LogRow { at: position, frame: stored.bytes })
             })
             .collect()
     }
@@ -226,9 +237,9 @@ impl<R: Replicas> Marks for Coordinator<R> {
         &self,
         shard: ShardId,
         mark: &Mark,
-        at: Position,
+        position: Position,
     ) -> Result<(), StoreError> {
-        let cell = Cell::new(Table::Mark, mark_key(shard, mark), at, &[]);
+        let cell = Cell::new(Table::Mark, mark_key(shard, mark), position, &[]);
         let sync = match mark {
             Mark::Checkpoint | Mark::Follower(_) => Sync::Disk(shard.durability),
             Mark::Committed | Mark::Consumer(_) => Sync::Memory,
@@ -268,7 +279,7 @@ impl<R: Replicas> Marks for Coordinator<R> {
         let as_of_ms = stored.bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
         as_of_ms.map(Some).ok_or_else(|| StoreError::Corrupt {
             region: self.region,
-            what: format!("the freshness time of {shard} is malformed"),
+            detail: format!("the freshness time of {shard} is malformed"),
         })
     }
 }

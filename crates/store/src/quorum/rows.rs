@@ -44,15 +44,15 @@ fn prefix(kind: Kind, partition: &Partition) -> Vec<u8> {
     key
 }
 
-fn key(kind: Kind, partition: &Partition, rest: &ClusteringKey) -> Vec<u8> {
+fn key(kind: Kind, partition: &Partition, clustering_key: &ClusteringKey) -> Vec<u8> {
     let mut key = prefix(kind, partition);
-    key.extend_from_slice(&rest.to_bytes());
+    key.extend_from_slice(&clustering_key.to_bytes());
     key
 }
 
 impl<R: Replicas> Coordinator<R> {
     /// Reads all rows of one kind for a conversation.
-    async fn all(&self, id: ConversationId, kind: Kind) -> Result<Vec<Bytes>, StoreError> {
+    async fn read_all(&self, id: ConversationId, kind: Kind) -> Result<Vec<Bytes>, StoreError> {
         let quorum = self.quorum(id.shard)?;
         let mut from = prefix(kind, &Partition::Conversation(id));
         let to = after_prefix(&from);
@@ -108,7 +108,7 @@ impl<R: Replicas> Rows for Coordinator<R> {
                 let one = self.row(&RowId { partition, kind, key: ClusteringKey::Only }).await?;
                 one.into_iter().collect()
             } else {
-                self.all(id, kind).await?
+                self.read_all(id, kind).await?
             };
             Ok::<_, StoreError>(values.into_iter().map(move |value| (kind, value)))
         };
@@ -116,7 +116,7 @@ impl<R: Replicas> Rows for Coordinator<R> {
         Ok(try_join_all(reads).await?.into_iter().flatten().collect())
     }
 
-    async fn numbered(
+    async fn range_by_number(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -132,14 +132,14 @@ impl<R: Replicas> Rows for Coordinator<R> {
             key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| {
                 StoreError::Corrupt {
                     region: self.region,
-                    what: format!("a {kind:?} row has a malformed key"),
+                    detail: format!("a {kind:?} row has a malformed key"),
                 }
             })
         };
         found.into_iter().map(|(key, stored)| Ok((number(&key)?, stored.bytes))).collect()
     }
 
-    async fn between(
+    async fn range_by_key(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -174,18 +174,18 @@ impl<R: Replicas> Rows for Coordinator<R> {
         limit: usize,
     ) -> Result<Vec<ConversationId>, StoreError> {
         let quorum = self.quorum(shard)?;
-        let all = kind_prefix(shard.zone, Kind::Head);
+        let head_prefix = kind_prefix(shard.zone, Kind::Head);
         let from = match after {
             Some(after) => after_prefix(&prefix(Kind::Head, &Partition::Conversation(after))),
-            None => all.to_vec(),
+            None => head_prefix.to_vec(),
         };
-        let scan = Scan { table: Table::Projection, from, to: after_prefix(&all), limit };
+        let scan = Scan { table: Table::Projection, from, to: after_prefix(&head_prefix), limit };
         let found = self.read_cells(&quorum, &scan).await?;
         let id = |key: &[u8]| {
-            let bytes = key.get(all.len()..key.len().saturating_sub(1)).unwrap_or_default();
+            let bytes = key.get(head_prefix.len()..key.len().saturating_sub(1)).unwrap_or_default();
             ConversationId::from_bytes(bytes).map_err(|error| StoreError::Corrupt {
                 region: self.region,
-                what: format!("a head row has a malformed key: {error}"),
+                detail: format!("a head row has a malformed key: {error}"),
             })
         };
         found.iter().map(|(key, _)| id(key)).collect()

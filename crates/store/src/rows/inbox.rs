@@ -9,7 +9,7 @@ use wire::command::{InboxPreview, LastMessage};
 use wire::limits::{MENTIONS_COUNTED, PREVIEW_CHARS};
 use wire::{ConversationId, ConversationKind, UserId};
 
-use super::{CONCURRENT_READS_MAX, Rows, load, one, read};
+use super::{CONCURRENT_READS_MAX, Rows, decode, load, read_one};
 use crate::contract::{StoreError, Unread};
 
 /// Number of buckets searched for mentions, starting at the newest message. For a user who is
@@ -25,9 +25,9 @@ pub(super) async fn inbox_preview(
     let key = ClusteringKey::User(user.clone());
     let (last, mentions, counterpart, member) = try_join4(
         message(rows, id, head_seq),
-        mentions(rows, user, unread),
+        count_mentions(rows, user, unread),
         other(rows, user, id),
-        one::<MemberRow>(rows, Partition::Conversation(id), key),
+        read_one::<MemberRow>(rows, Partition::Conversation(id), key),
     )
     .await?;
     // The user's own stream may not reflect yet that the user has left.
@@ -55,7 +55,7 @@ async fn message(
     if seq == 0 {
         return Ok(None);
     }
-    one::<MessageRow>(rows, Partition::bucket(id, seq), ClusteringKey::Number(seq)).await
+    read_one::<MessageRow>(rows, Partition::bucket(id, seq), ClusteringKey::Number(seq)).await
 }
 
 /// Returns the other member of a direct conversation.
@@ -77,7 +77,7 @@ async fn still_mentions(
     user: &UserId,
     mention: Bytes,
 ) -> Result<bool, StoreError> {
-    let MentionRow { seq, .. } = read::<MentionRow>(rows, &mention)?;
+    let MentionRow { seq, .. } = decode::<MentionRow>(rows, &mention)?;
     let change = message(rows, id, seq).await?;
     let message = change.as_ref().and_then(|change| change.event.message());
     Ok(message.is_some_and(|it| it.draft.mentions.contains(user)))
@@ -85,12 +85,16 @@ async fn still_mentions(
 
 /// Counts the unread messages that currently mention the user. An edit or deletion may have removed
 /// a mention.
-async fn mentions(rows: &impl Rows, user: &UserId, unread: Unread) -> Result<u32, StoreError> {
+async fn count_mentions(
+    rows: &impl Rows,
+    user: &UserId,
+    unread: Unread,
+) -> Result<u32, StoreError> {
     let Unread { conversation: id, after_seq, head_seq } = unread;
     let (mut to, mut count) = (head_seq, 0);
     for _ in 0..BUCKETS_MAX {
-        let left = MENTIONS_COUNTED - count;
-        if to <= after_seq || left == 0 {
+        let remaining = MENTIONS_COUNTED - count;
+        if to <= after_seq || remaining == 0 {
             break;
         }
         let from = Partition::first_of_bucket(to).max(after_seq + 1);
@@ -99,11 +103,12 @@ async fn mentions(rows: &impl Rows, user: &UserId, unread: Unread) -> Result<u32
         // Makes the upper bound exclusive.
         to_key.push(0);
         let bucket = Partition::bucket(id, to);
-        let found = rows.between(Kind::Mention, &bucket, [from_key, to_key], left).await?;
-        let still = found.into_iter().map(|value| still_mentions(rows, id, user, value));
-        let still: Vec<bool> =
-            stream::iter(still).buffered(CONCURRENT_READS_MAX).try_collect().await?;
-        count += still.into_iter().filter(|is_one| *is_one).count();
+        let found =
+            rows.range_by_key(Kind::Mention, &bucket, [from_key, to_key], remaining).await?;
+        let checks = found.into_iter().map(|value| still_mentions(rows, id, user, value));
+        let checks: Vec<bool> =
+            stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
+        count += checks.into_iter().filter(|is_mentioned| *is_mentioned).count();
         to = from - 1;
     }
     Ok(u32::try_from(count).unwrap_or(u32::MAX))

@@ -10,7 +10,7 @@ use futures_util::future::try_join3;
 use wire::command::{MessageAnnotations, Reaction};
 use wire::{ConversationId, UserId};
 
-use super::{Kind, ROWS_MAX, Rows, one, read};
+use super::{Kind, ROWS_MAX, Rows, decode, read_one};
 use crate::contract::StoreError;
 
 pub(super) async fn message(
@@ -28,50 +28,60 @@ pub(super) async fn message(
         Ok((reactions, own))
     };
     let (change, thread, (reactions, own)) = try_join3(
-        one::<MessageRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
-        one::<ThreadRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
+        read_one::<MessageRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
+        read_one::<ThreadRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
         reactions,
     )
     .await?;
     Ok(LoadedMessage {
         change,
         reactions: reactions.into_iter().map(|row| (row.emoji, row.count)).collect(),
-        of_user: own.into_iter().map(|row| row.emoji).collect(),
+        user_reactions: own.into_iter().map(|row| row.emoji).collect(),
         replies: thread.map_or(0, |thread| thread.replies),
     })
 }
 
-pub(super) async fn of_page(
+pub(super) async fn page_annotations(
     rows: &impl Rows,
     id: ConversationId,
     (mut from, to): (u64, u64),
     reader: &UserId,
 ) -> Result<Vec<MessageAnnotations>, StoreError> {
-    let mut notes: BTreeMap<u64, MessageAnnotations> = BTreeMap::new();
+    let mut annotations: BTreeMap<u64, MessageAnnotations> = BTreeMap::new();
     while from <= to {
         let (bucket, end) = (Partition::bucket(id, from), Partition::last_of_bucket(from));
         let seqs = (from, end.min(to));
-        let threads = rows.numbered(Kind::Thread, &bucket, seqs.0..=seqs.1, ROWS_MAX).await?;
+        let threads =
+            rows.range_by_number(Kind::Thread, &bucket, seqs.0..=seqs.1, ROWS_MAX).await?;
         for (seq, value) in threads {
-            let ThreadRow { replies, last_seq, .. } = read::<ThreadRow>(rows, &value)?;
-            let note = note(&mut notes, seq);
-            (note.thread_replies, note.thread_last_seq) = (replies, last_seq);
+            let ThreadRow { replies, last_seq, .. } = decode::<ThreadRow>(rows, &value)?;
+            let entry = annotations_for(&mut annotations, seq);
+            (entry.thread_replies, entry.thread_last_seq) = (replies, last_seq);
         }
         let reactions = reactions(rows, &bucket, seqs).await?;
         if !reactions.is_empty() {
             let own = reactions_of(rows, &bucket, reader, seqs).await?;
             for ReactionRow { seq, emoji, count, .. } in reactions {
                 let me = own.iter().any(|own| (own.seq, &own.emoji) == (seq, &emoji));
-                note(&mut notes, seq).reactions.push(Reaction { emoji, count, me });
+                annotations_for(&mut annotations, seq).reactions.push(Reaction {
+                    emoji,
+                    count,
+                    me,
+                });
             }
         }
         from = end.saturating_add(1);
     }
-    Ok(notes.into_values().collect())
+    Ok(annotations.into_values().collect())
 }
 
-fn note(notes: &mut BTreeMap<u64, MessageAnnotations>, seq: u64) -> &mut MessageAnnotations {
-    notes.entry(seq).or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
+fn annotations_for(
+    annotations: &mut BTreeMap<u64, MessageAnnotations>,
+    seq: u64,
+) -> &mut MessageAnnotations {
+    annotations
+        .entry(seq)
+        .or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
 }
 
 /// Reads the reactions with a non-zero count.
@@ -81,8 +91,8 @@ async fn reactions(
     (from, to): (u64, u64),
 ) -> Result<Vec<ReactionRow>, StoreError> {
     let keys = [from, to.saturating_add(1)].map(|seq| ClusteringKey::Number(seq).to_bytes());
-    let found = rows.between(Kind::Reaction, bucket, keys, ROWS_MAX).await?;
-    let found = found.iter().map(|value| read::<ReactionRow>(rows, value));
+    let found = rows.range_by_key(Kind::Reaction, bucket, keys, ROWS_MAX).await?;
+    let found = found.iter().map(|value| decode::<ReactionRow>(rows, value));
     found.filter(|row| row.as_ref().is_ok_and(|row| row.count > 0) || row.is_err()).collect()
 }
 
@@ -95,7 +105,7 @@ async fn reactions_of(
 ) -> Result<Vec<ReactorRow>, StoreError> {
     let key = |seq| ClusteringKey::Reactor(user.clone(), seq, "".into()).to_bytes();
     let keys = [key(from), key(to.saturating_add(1))];
-    let found = rows.between(Kind::Reactor, bucket, keys, ROWS_MAX).await?;
-    let found = found.iter().map(|value| read::<ReactorRow>(rows, value));
+    let found = rows.range_by_key(Kind::Reactor, bucket, keys, ROWS_MAX).await?;
+    let found = found.iter().map(|value| decode::<ReactorRow>(rows, value));
     found.filter(|row| row.as_ref().is_ok_and(|row| row.active) || row.is_err()).collect()
 }

@@ -5,7 +5,7 @@ use conversation::sequencer::LoadedSegment;
 use futures_util::future::try_join;
 use wire::ConversationId;
 
-use super::{Rows, read};
+use super::{Rows, decode};
 use crate::contract::StoreError;
 
 /// Number of rows per read. Other reads can run between pages.
@@ -16,11 +16,12 @@ pub(super) async fn load(
     id: ConversationId,
     segment: u8,
 ) -> Result<LoadedSegment, StoreError> {
-    let (members, roles) = try_join(all(rows, id, segment), all(rows, id, segment)).await?;
+    let (members, roles) =
+        try_join(read_all(rows, id, segment), read_all(rows, id, segment)).await?;
     Ok(LoadedSegment { members, roles })
 }
 
-async fn all<T: WholeRow>(
+async fn read_all<T: WholeRow>(
     rows: &impl Rows,
     id: ConversationId,
     segment: u8,
@@ -30,9 +31,9 @@ async fn all<T: WholeRow>(
     let (mut from, end) = (vec![segment], vec![segment, u8::MAX]);
     let mut found = Vec::new();
     loop {
-        let page = rows.between(T::KIND, &partition, [from, end.clone()], PAGE_ROWS).await?;
+        let page = rows.range_by_key(T::KIND, &partition, [from, end.clone()], PAGE_ROWS).await?;
         for value in &page {
-            found.push(read::<T>(rows, value)?);
+            found.push(decode::<T>(rows, value)?);
         }
         match found.last() {
             Some(last) if page.len() == PAGE_ROWS => {

@@ -55,7 +55,7 @@ pub struct Tls {
     pub server_name: Option<String>,
     /// The client certificate chain, leaf first, and its private key, for servers that require
     /// them.
-    pub own: Option<(String, String)>,
+    pub client_cert: Option<(String, String)>,
 }
 
 impl fmt::Debug for Tls {
@@ -75,10 +75,10 @@ pub enum AccessError {
     ServerName(String),
     /// The client certificate or key is missing, or they do not match.
     #[error("[store] tls_cert and tls_key: {0}")]
-    Own(String),
+    ClientCert(String),
     /// The new settings enable or disable TLS.
     #[error("[store]: enabling or disabling TLS requires a restart")]
-    Switched,
+    TlsToggled,
 }
 
 /// The current credentials, in the form that the driver uses.
@@ -101,12 +101,12 @@ impl Credentials {
     /// Replaces the credentials for new connections.
     pub(super) fn renew(&self, access: &Access) -> Result<(), AccessError> {
         match (&self.tls, &access.tls) {
-            (Some(handshakes), Some(tls)) => {
+            (Some(reloadable), Some(tls)) => {
                 let material = Arc::new(TlsMaterial::new(tls)?);
-                *handshakes.0.write() = material;
+                *reloadable.0.write() = material;
             }
             (None, None) => {}
-            (Some(_), None) | (None, Some(_)) => return Err(AccessError::Switched),
+            (Some(_), None) | (None, Some(_)) => return Err(AccessError::TlsToggled),
         }
         *self.login.write() = access.login.clone();
         Ok(())
@@ -114,13 +114,13 @@ impl Credentials {
 
     /// Returns the TLS configuration for the driver, or `None` for unencrypted connections.
     pub(super) fn tls_config(&self) -> Option<Arc<ClientConfig>> {
-        let handshakes = self.tls.clone()?;
+        let reloadable = self.tls.clone()?;
         let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default TLS versions")
             .dangerous()
-            .with_custom_certificate_verifier(handshakes.clone())
-            .with_client_cert_resolver(handshakes);
+            .with_custom_certificate_verifier(reloadable.clone())
+            .with_client_cert_resolver(reloadable);
         config.resumption = Resumption::disabled();
         Some(Arc::new(config))
     }
@@ -161,9 +161,9 @@ struct ReloadableTls(RwLock<Arc<TlsMaterial>>);
 #[derive(Debug)]
 struct TlsMaterial {
     /// Verifies server certificates against the configured CAs.
-    servers: Arc<WebPkiServerVerifier>,
+    verifier: Arc<WebPkiServerVerifier>,
     server_name: Option<ServerName<'static>>,
-    own: Option<Arc<CertifiedKey>>,
+    client_cert: Option<Arc<CertifiedKey>>,
 }
 
 impl TlsMaterial {
@@ -178,28 +178,29 @@ impl TlsMaterial {
         if roots.is_empty() {
             return Err(unusable(&"no PEM certificate found"));
         }
-        let servers =
+        let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
                 .build()
                 .map_err(|error| unusable(&error))?;
-        let named = |name: &String| {
+        let parse_name = |name: &String| {
             ServerName::try_from(name.clone()).map_err(|_| AccessError::ServerName(name.clone()))
         };
-        let server_name = tls.server_name.as_ref().map(named).transpose()?;
-        let own = match &tls.own {
+        let server_name = tls.server_name.as_ref().map(parse_name).transpose()?;
+        let client_cert = match &tls.client_cert {
             Some((chain, key)) => {
-                let unusable = |error: &dyn fmt::Display| AccessError::Own(error.to_string());
+                let unusable =
+                    |error: &dyn fmt::Display| AccessError::ClientCert(error.to_string());
                 let chain = CertificateDer::pem_slice_iter(chain.as_bytes())
                     .collect::<Result<Vec<_>, _>>()
                     .map_err(|error| unusable(&error))?;
                 let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
                 let key = key.map_err(|error| unusable(&error))?;
-                let own = CertifiedKey::from_der(chain, key, &provider);
-                Some(Arc::new(own.map_err(|error| unusable(&error))?))
+                let client_cert = CertifiedKey::from_der(chain, key, &provider);
+                Some(Arc::new(client_cert.map_err(|error| unusable(&error))?))
             }
             None => None,
         };
-        Ok(Self { servers, server_name, own })
+        Ok(Self { verifier, server_name, client_cert })
     }
 }
 
@@ -220,7 +221,7 @@ impl ServerCertVerifier for ReloadableTls {
     ) -> Result<ServerCertVerified, Error> {
         let material = self.material();
         let name = material.server_name.as_ref().unwrap_or(server_name);
-        material.servers.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+        material.verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
@@ -229,7 +230,7 @@ impl ServerCertVerifier for ReloadableTls {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.material().servers.verify_tls12_signature(message, cert, signature)
+        self.material().verifier.verify_tls12_signature(message, cert, signature)
     }
 
     fn verify_tls13_signature(
@@ -238,11 +239,11 @@ impl ServerCertVerifier for ReloadableTls {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.material().servers.verify_tls13_signature(message, cert, signature)
+        self.material().verifier.verify_tls13_signature(message, cert, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.material().servers.supported_verify_schemes()
+        self.material().verifier.supported_verify_schemes()
     }
 }
 
@@ -252,10 +253,10 @@ impl ResolvesClientCert for ReloadableTls {
         _root_hint_subjects: &[&[u8]],
         _schemes: &[SignatureScheme],
     ) -> Option<Arc<CertifiedKey>> {
-        self.material().own.clone()
+        self.material().client_cert.clone()
     }
 
     fn has_certs(&self) -> bool {
-        self.material().own.is_some()
+        self.material().client_cert.is_some()
     }
 }

@@ -41,7 +41,10 @@ impl Admission {
     }
 
     /// Waits for a permit to send a request.
-    pub(super) async fn enter(&self, routing: &Routing) -> Result<AdmissionPermit<'_>, StoreError> {
+    pub(super) async fn acquire(
+        &self,
+        routing: &Routing,
+    ) -> Result<AdmissionPermit<'_>, StoreError> {
         let admitted = match self.admitted.try_acquire() {
             Ok(admitted) => admitted,
             Err(TryAcquireError::Closed) => return Err(StoreError::Closed),
@@ -76,12 +79,12 @@ impl Failure {
 }
 
 pub(super) fn unavailable(routing: &Routing, answering: usize) -> StoreError {
-    StoreError::Unavailable { zone: routing.zone, needed: routing.needed, answering }
+    StoreError::Unavailable { zone: routing.zone, needed: routing.needed, reachable: answering }
 }
 
 /// Classifies a driver error. Only errors raised before anything was sent to a replica count as
 /// [`Failure::NotApplied`].
-pub(super) fn failure(error: &ExecutionError) -> Failure {
+pub(super) fn classify(error: &ExecutionError) -> Failure {
     let count = |answering: i32| usize::try_from(answering).unwrap_or(0);
     match error {
         // No coordinator was available or connected.
@@ -119,11 +122,11 @@ pub(super) fn failure(error: &ExecutionError) -> Failure {
     }
 }
 
-/// Like [`failure`], for a request that the driver may have sent twice through speculative
+/// Like [`classify`], for a request that the driver may have sent twice through speculative
 /// execution. The driver reports only one of the errors.
-fn failure_since(begun: Instant, error: &ExecutionError) -> Failure {
-    match failure(error) {
-        Failure::NotApplied { answering } if begun.elapsed() >= SPECULATION_AFTER => {
+fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
+    match classify(error) {
+        Failure::NotApplied { answering } if started.elapsed() >= SPECULATION_AFTER => {
             Failure::InDoubt { answering }
         }
         failure => failure,
@@ -146,26 +149,26 @@ impl Scylla {
         bound.set_is_idempotent(true);
         let request =
             || -> BoxFuture<'_, _> { Box::pin(self.session.execute_bound_unpaged(&bound)) };
-        self.repeat(routing, request).await
+        self.retry_idempotent(routing, request).await
     }
 
     /// Like [`Scylla::write`], for any idempotent request.
-    pub(super) async fn repeat<'a, T>(
+    pub(super) async fn retry_idempotent<'a, T>(
         &self,
         routing: &Routing,
         request: impl Fn() -> BoxFuture<'a, Result<T, ExecutionError>>,
     ) -> Result<(), StoreError> {
-        let _permit = self.admission.enter(routing).await?;
-        let begun = Instant::now();
+        let _permit = self.admission.acquire(routing).await?;
+        let started = Instant::now();
         let (mut outcome_unknown, mut attempt) = (false, 0);
         loop {
             attempt += 1;
-            let since = Instant::now();
+            let attempt_started = Instant::now();
             let Err(error) = request().await else { return Ok(()) };
-            let failure = failure_since(since, &error);
+            let failure = classify_speculative(attempt_started, &error);
             tracing::debug!(%error, ?failure, attempt, "write attempt failed");
             outcome_unknown |= matches!(failure, Failure::InDoubt { .. });
-            if attempt == ATTEMPTS_MAX || begun.elapsed() >= RETRY_TIMEOUT {
+            if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
                 return Err(if outcome_unknown {
                     StoreError::Unknown
                 } else {
@@ -193,14 +196,14 @@ impl Scylla {
     {
         bound.set_execution_profile_handle(Some(routing.profile.clone()));
         bound.set_is_idempotent(true);
-        let _permit = self.admission.enter(routing).await?;
+        let _permit = self.admission.acquire(routing).await?;
         let mut state = PagingState::start();
         let mut rows = Vec::new();
         while rows.len() < limit {
-            let (page, next) = self.page(routing, &bound, &state).await?;
+            let (page, next) = self.fetch_page(routing, &bound, &state).await?;
             let malformed = |error: &dyn std::error::Error| StoreError::Corrupt {
                 region: self.options.region,
-                what: format!("unexpected result format: {error}"),
+                detail: format!("unexpected result format: {error}"),
             };
             let page = page.into_rows_result().map_err(|error| malformed(&error))?;
             for row in page.rows::<R>().map_err(|error| malformed(&error))? {
@@ -215,14 +218,14 @@ impl Scylla {
         Ok(rows)
     }
 
-    async fn page(
+    async fn fetch_page(
         &self,
         routing: &Routing,
         bound: &BoundStatement,
         state: &PagingState,
     ) -> Result<(scylla::response::query_result::QueryResult, PagingStateResponse), StoreError>
     {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -230,9 +233,9 @@ impl Scylla {
                 Ok(page) => return Ok(page),
                 Err(error) => error,
             };
-            let failure = failure(&error);
+            let failure = classify(&error);
             tracing::debug!(%error, ?failure, attempt, "read attempt failed");
-            if attempt == ATTEMPTS_MAX || begun.elapsed() >= RETRY_TIMEOUT {
+            if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
                 return Err(unavailable(
                     routing,
                     failure.answering().min(routing.needed.saturating_sub(1)),
@@ -272,25 +275,25 @@ mod tests {
     fn only_errors_before_sending_count_as_not_applied() {
         let consistency = Consistency::Quorum;
         let refused = db(DbError::Unavailable { consistency, required: 2, alive: 1 });
-        assert_eq!(failure(&refused), Failure::NotApplied { answering: 1 });
-        assert_eq!(failure(&ExecutionError::EmptyPlan), Failure::NotApplied { answering: 0 });
+        assert_eq!(classify(&refused), Failure::NotApplied { answering: 1 });
+        assert_eq!(classify(&ExecutionError::EmptyPlan), Failure::NotApplied { answering: 0 });
         let write_type = scylla::errors::WriteType::Simple;
         let timeout =
             db(DbError::WriteTimeout { consistency, required: 2, received: 0, write_type });
-        assert_eq!(failure(&timeout), Failure::InDoubt { answering: 0 });
+        assert_eq!(classify(&timeout), Failure::InDoubt { answering: 0 });
         for error in [DbError::Overloaded, DbError::ServerError, DbError::Other(0x1700)] {
-            assert_eq!(failure(&db(error)), Failure::InDoubt { answering: 0 });
+            assert_eq!(classify(&db(error)), Failure::InDoubt { answering: 0 });
         }
-        let silent = ExecutionError::RequestTimeout(Duration::from_secs(3));
-        assert_eq!(failure(&silent), Failure::InDoubt { answering: 0 });
+        let client_timeout = ExecutionError::RequestTimeout(Duration::from_secs(3));
+        assert_eq!(classify(&client_timeout), Failure::InDoubt { answering: 0 });
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_error_after_speculative_execution_leaves_the_outcome_in_doubt() {
         let error = ExecutionError::EmptyPlan;
-        let begun = Instant::now();
-        assert_eq!(failure_since(begun, &error), Failure::NotApplied { answering: 0 });
+        let started = Instant::now();
+        assert_eq!(classify_speculative(started, &error), Failure::NotApplied { answering: 0 });
         tokio::time::advance(SPECULATION_AFTER).await;
-        assert_eq!(failure_since(begun, &error), Failure::InDoubt { answering: 0 });
+        assert_eq!(classify_speculative(started, &error), Failure::InDoubt { answering: 0 });
     }
 }

@@ -30,31 +30,32 @@ impl Handle {
         zone: ZoneId,
         region: RegionId,
     ) -> Result<Vec<CoreLease>, StoreError> {
-        let routing = self.serial(&self.cores_routing(zone, region)?);
+        let routing = self.serial_routing(&self.cores_routing(zone, region)?);
         let statement = &self.statements(zone)?.control.core_leases;
-        let statement = self.bound(statement, &(i32::from(region.0),))?;
+        let statement = self.bind(statement, &(i32::from(region.0),))?;
         let read = || self.scylla.rows(&routing, statement.clone(), usize::MAX);
         let rows: Vec<CoreColumns> = retry_read(|| Box::pin(read())).await?;
-        rows.into_iter().filter_map(|columns| self.core_lease_of(columns).transpose()).collect()
+        rows.into_iter().filter_map(|columns| self.decode_core_lease(columns).transpose()).collect()
     }
 
-    pub(super) async fn serial_core(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
-        let routing = self.cores_routing(of.zone, of.region)?;
-        retry_read(|| Box::pin(self.try_serial_core(&routing, of))).await
+    pub(super) async fn serial_core(&self, core: CoreKey) -> Result<Option<CoreLease>, StoreError> {
+        let routing = self.cores_routing(core.zone, core.region)?;
+        retry_read(|| Box::pin(self.try_serial_core(&routing, core))).await
     }
 
     async fn try_serial_core(
         &self,
         routing: &Routing,
-        of: CoreKey,
+        core: CoreKey,
     ) -> Result<Option<CoreLease>, StoreError> {
-        let key = (i32::from(of.region.0), Uuid::from_u128(of.incarnation.0));
-        let statement = self.bound(&self.statements(of.zone)?.control.core_lease, &key)?;
-        let found: Option<CoreColumns> = self.scylla.row(&self.serial(routing), statement).await?;
-        found.map_or(Ok(None), |columns| self.core_lease_of(columns))
+        let key = (i32::from(core.region.0), Uuid::from_u128(core.incarnation.0));
+        let statement = self.bind(&self.statements(core.zone)?.control.core_lease, &key)?;
+        let found: Option<CoreColumns> =
+            self.scylla.row(&self.serial_routing(routing), statement).await?;
+        found.map_or(Ok(None), |columns| self.decode_core_lease(columns))
     }
 
-    fn core_lease_of(&self, columns: CoreColumns) -> Result<Option<CoreLease>, StoreError> {
+    fn decode_core_lease(&self, columns: CoreColumns) -> Result<Option<CoreLease>, StoreError> {
         let CoreColumns { incarnation, node: Some(node), beat: Some(beat), broken } = columns
         else {
             return Ok(None);
@@ -74,16 +75,16 @@ impl Handle {
         node: &NodeId,
         incarnation: Nonce,
     ) -> Result<Cas, StoreError> {
-        let of = CoreKey { zone, region: node.region, incarnation };
+        let core = CoreKey { zone, region: node.region, incarnation };
         let first = CoreLease::registered(node.clone(), incarnation);
         let values = (
             node.to_string(),
             self.signed(first.beat.0)?,
-            i32::from(of.region.0),
+            i32::from(core.region.0),
             Uuid::from_u128(incarnation.0),
         );
-        let write = self.bound(&self.statements(zone)?.control.register_core, &values)?;
-        self.decide_core(of, write, |row| match row {
+        let write = self.bind(&self.statements(zone)?.control.register_core, &values)?;
+        self.cas_core(core, write, |row| match row {
             None => None,
             Some(row) if *row == first => Some(Cas::Applied),
             Some(_) => Some(Cas::Refused),
@@ -98,12 +99,14 @@ impl Handle {
         incarnation: Nonce,
         beat: Beat,
     ) -> Result<Cas, StoreError> {
-        let of = CoreKey { zone, region: node.region, incarnation };
-        let (next, key) =
-            (self.signed(beat.next().0)?, (i32::from(of.region.0), Uuid::from_u128(incarnation.0)));
+        let core = CoreKey { zone, region: node.region, incarnation };
+        let (next, key) = (
+            self.signed(beat.next().0)?,
+            (i32::from(core.region.0), Uuid::from_u128(incarnation.0)),
+        );
         let values = (node.to_string(), next, key.0, key.1, self.signed(beat.0)?);
-        let write = self.bound(&self.statements(zone)?.control.renew_core, &values)?;
-        self.decide_core(of, write, |row| match row {
+        let write = self.bind(&self.statements(zone)?.control.renew_core, &values)?;
+        self.cas_core(core, write, |row| match row {
             Some(row) if row.renewed(beat).is_some() => None,
             // No other process writes the beats of this incarnation.
             Some(row) if row.beat == beat.next() && !row.broken => Some(Cas::Applied),
@@ -114,13 +117,13 @@ impl Handle {
 
     pub(super) async fn break_core_lease(
         &self,
-        of: CoreKey,
+        core: CoreKey,
         beat: Beat,
     ) -> Result<Cas, StoreError> {
         let values =
-            (i32::from(of.region.0), Uuid::from_u128(of.incarnation.0), self.signed(beat.0)?);
-        let write = self.bound(&self.statements(of.zone)?.control.break_core, &values)?;
-        self.decide_core(of, write, |row| match row {
+            (i32::from(core.region.0), Uuid::from_u128(core.incarnation.0), self.signed(beat.0)?);
+        let write = self.bind(&self.statements(core.zone)?.control.break_core, &values)?;
+        self.cas_core(core, write, |row| match row {
             Some(row) if row.beat == beat && row.broken => Some(Cas::Applied),
             Some(row) if row.beat == beat => None,
             _ => Some(Cas::Refused),
@@ -128,17 +131,18 @@ impl Handle {
         .await
     }
 
-    async fn decide_core(
+    async fn cas_core(
         &self,
-        of: CoreKey,
+        core: CoreKey,
         write: BoundStatement,
-        judge: impl Fn(Option<&CoreLease>) -> Option<Cas> + Send + Sync,
+        check_outcome: impl Fn(Option<&CoreLease>) -> Option<Cas> + Send + Sync,
     ) -> Result<Cas, StoreError> {
-        let routing = self.cores_routing(of.zone, of.region)?;
-        let judge = &judge;
-        let read =
-            || async { self.try_serial_core(&routing, of).await.map(|row| judge(row.as_ref())) };
-        self.decide(&routing, write, || Box::pin(read())).await
+        let routing = self.cores_routing(core.zone, core.region)?;
+        let check_outcome = &check_outcome;
+        let read = || async {
+            self.try_serial_core(&routing, core).await.map(|row| check_outcome(row.as_ref()))
+        };
+        self.execute_cas(&routing, write, || Box::pin(read())).await
     }
 
     fn cores_routing(&self, zone: ZoneId, region: RegionId) -> Result<Routing, StoreError> {

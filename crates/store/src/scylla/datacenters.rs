@@ -13,7 +13,7 @@ use super::schema::SchemaIssue;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Servers {
     /// Number of servers in the datacenter.
-    pub all: usize,
+    pub total: usize,
     /// Number of servers that are connected.
     pub up: usize,
 }
@@ -23,12 +23,12 @@ pub type Datacenters = BTreeMap<String, Servers>;
 
 /// Returns the datacenters known to the driver. Empty until the driver has fetched the cluster
 /// metadata.
-pub(super) fn of(state: &ClusterState) -> Datacenters {
+pub(super) fn from_cluster(state: &ClusterState) -> Datacenters {
     let mut datacenters = Datacenters::new();
     for node in state.get_nodes_info() {
         if let Some(datacenter) = &node.datacenter {
             let servers = datacenters.entry(datacenter.clone()).or_default();
-            servers.all += 1;
+            servers.total += 1;
             servers.up += usize::from(node.is_connected());
         }
     }
@@ -36,18 +36,18 @@ pub(super) fn of(state: &ClusterState) -> Datacenters {
 }
 
 /// Returns an issue if the configuration names a datacenter that the cluster does not have.
-pub(super) fn unknown(options: &ScyllaOptions, actual: &Datacenters) -> Option<SchemaIssue> {
+pub(super) fn check_names(options: &ScyllaOptions, actual: &Datacenters) -> Option<SchemaIssue> {
     let mut configured = options.datacenters.iter().map(|(_, name)| name);
     let unknown = configured.find(|name| !actual.is_empty() && !actual.contains_key(*name))?;
     let known: Vec<_> = actual.keys().map(String::as_str).collect();
     Some(SchemaIssue {
-        what: format!("the cluster has no datacenter {unknown}; it has {}", known.join(", ")),
+        problem: format!("the cluster has no datacenter {unknown}; it has {}", known.join(", ")),
         hint: "set [store] datacenters to the names that the cluster uses".to_owned(),
     })
 }
 
 /// Returns an issue for each configured datacenter with fewer than `servers_min` servers.
-pub(super) fn too_small(
+pub(super) fn check_sizes(
     options: &ScyllaOptions,
     actual: &Datacenters,
     servers_min: usize,
@@ -55,13 +55,13 @@ pub(super) fn too_small(
     let copies = options.copies;
     let configured =
         actual.iter().filter(|(name, _)| options.datacenters.iter().any(|(_, it)| it == *name));
-    let small = configured.filter(|(_, servers)| servers.all < servers_min);
+    let small = configured.filter(|(_, servers)| servers.total < servers_min);
     let issues = small.map(|(name, servers)| SchemaIssue {
-        what: format!(
+        problem: format!(
             "[store] copies = {copies} exceeds the number of servers in datacenter {name} ({})",
-            servers.all
+            servers.total
         ),
-        hint: format!("set copies = {}, or add servers", servers.all),
+        hint: format!("set copies = {}, or add servers", servers.total),
     });
     issues.collect()
 }
@@ -73,7 +73,7 @@ pub(super) fn redundancy(
     options: &ScyllaOptions,
     actual: &Datacenters,
 ) -> Vec<(ZoneId, Durability, bool)> {
-    let down = |name: &str| actual.get(name).map_or(0, |servers| servers.all - servers.up);
+    let down = |name: &str| actual.get(name).map_or(0, |servers| servers.total - servers.up);
     let local_down = options.datacenter(options.region).map_or(0, down);
     let mut redundancy = Vec::new();
     for (zone, regions) in &options.zones {
@@ -102,8 +102,8 @@ pub(super) fn redundancy(
 /// each of those servers.
 fn survives_datacenter(copies: usize, down: &[usize]) -> bool {
     let remaining = down.iter().map(|down| copies.saturating_sub(*down));
-    let (all, largest) = (remaining.clone().sum::<usize>(), remaining.max().unwrap_or_default());
-    all - largest > copies * down.len() / 2
+    let (total, largest) = (remaining.clone().sum::<usize>(), remaining.max().unwrap_or_default());
+    total - largest > copies * down.len() / 2
 }
 
 fn survives_server(copies: usize, down: usize) -> bool {
@@ -122,33 +122,33 @@ mod tests {
         ScyllaOptions { copies, ..ScyllaOptions::new(vec![], RegionId(1), datacenters, zones) }
     }
 
-    fn cluster(all: usize, up: [usize; 3]) -> Datacenters {
-        let servers = up.into_iter().map(|up| Servers { all, up });
+    fn cluster(total: usize, up: [usize; 3]) -> Datacenters {
+        let servers = up.into_iter().map(|up| Servers { total, up });
         (1..).map(|n| format!("dc{n}")).zip(servers).collect()
     }
 
     #[test]
     fn an_unknown_datacenter_is_reported_with_the_existing_ones() {
         let mut options = options(1);
-        assert_eq!(unknown(&options, &cluster(1, [1, 1, 1])), None);
+        assert_eq!(check_names(&options, &cluster(1, [1, 1, 1])), None);
         options.datacenters[1].1 = "dc9".to_owned();
-        let issue = unknown(&options, &cluster(1, [1, 1, 1])).unwrap();
-        assert_eq!(issue.what, "the cluster has no datacenter dc9; it has dc1, dc2, dc3");
-        assert_eq!(unknown(&options, &Datacenters::new()), None, "no cluster metadata yet");
+        let issue = check_names(&options, &cluster(1, [1, 1, 1])).unwrap();
+        assert_eq!(issue.problem, "the cluster has no datacenter dc9; it has dc1, dc2, dc3");
+        assert_eq!(check_names(&options, &Datacenters::new()), None, "no cluster metadata yet");
     }
 
     #[test]
     fn more_copies_than_servers_are_reported_with_a_valid_number() {
-        assert_eq!(too_small(&options(3), &cluster(3, [3, 3, 0]), 3), []);
-        let issues = too_small(&options(3), &cluster(1, [1, 1, 1]), 3);
+        assert_eq!(check_sizes(&options(3), &cluster(3, [3, 3, 0]), 3), []);
+        let issues = check_sizes(&options(3), &cluster(1, [1, 1, 1]), 3);
         assert_eq!(issues.len(), 3);
         assert!(issues[0].hint.starts_with("set copies = 1,"), "{issues:?}");
     }
 
     #[test]
     fn redundancy_is_lost_when_the_next_failure_stops_acknowledgements() {
-        let redundant = |copies, all, up| {
-            let found = redundancy(&options(copies), &cluster(all, up));
+        let redundant = |copies, total, up| {
+            let found = redundancy(&options(copies), &cluster(total, up));
             found
                 .into_iter()
                 .map(|(_, durability, redundant)| (durability, redundant))

@@ -21,9 +21,10 @@ impl Handle {
 
     async fn try_serial_failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
         let (options, profiles) = (&self.scylla.options, &self.scylla.profiles);
-        let routing = self.serial(&routing::conditional(options, profiles, zone, options.region)?);
+        let routing =
+            self.serial_routing(&routing::conditional(options, profiles, zone, options.region)?);
         let statement =
-            self.bound(&self.statements(zone)?.control.failed_over, &(i32::from(zone.0),))?;
+            self.bind(&self.statements(zone)?.control.failed_over, &(i32::from(zone.0),))?;
         let rows: Vec<(i32,)> = self.scylla.rows(&routing, statement, usize::MAX).await?;
         Ok(rows
             .into_iter()
@@ -42,12 +43,12 @@ impl Handle {
         let statements = self.statements(zone)?;
         let statement =
             if failed_over { &statements.control.fail_over } else { &statements.control.fail_back };
-        let write = self.bound(statement, &(i32::from(zone.0), i32::from(region.0)))?;
+        let write = self.bind(statement, &(i32::from(zone.0), i32::from(region.0)))?;
         // If the row has the desired value, it does not matter which writer set it.
         let read = || async {
             let found = self.try_serial_failed_over(zone).await?;
             Ok((found.contains(&region) == failed_over).then_some(Cas::Applied))
         };
-        self.decide(&routing, write, || Box::pin(read())).await
+        self.execute_cas(&routing, write, || Box::pin(read())).await
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Handle {
     pub(super) scylla: Scylla,
     /// The region in which single-region shards are read and written. It is the handle's own region
     /// unless the caller selected another.
-    pub(super) at: RegionId,
+    pub(super) target_region: RegionId,
     /// Whether multi-region shards are also read and written in `at` alone.
     pub(super) is_local: bool,
     /// The prepared statements for each of the region's zones.
@@ -65,20 +65,20 @@ impl Handle {
     pub(super) fn routing(&self, shard: ShardId) -> Result<(Routing, &Statements), StoreError> {
         let class = if self.is_local { Durability::Region } else { shard.durability };
         let (options, profiles) = (&self.scylla.options, &self.scylla.profiles);
-        let routing = routing::of_class(options, profiles, (shard, class), self.at)?;
+        let routing = routing::for_shard(options, profiles, (shard, class), self.target_region)?;
         Ok((routing, self.statements(shard.zone)?))
     }
 
     /// Binds values to a statement. Both are defined in this crate, so a mismatch means that the
     /// table has a different schema.
-    pub(super) fn bound(
+    pub(super) fn bind(
         &self,
         statement: &PreparedStatement,
         values: &impl SerializeRow,
     ) -> Result<BoundStatement, StoreError> {
-        let unfit =
+        let schema_mismatch =
             |error| self.corrupt(format!("a table does not match this version's schema: {error}"));
-        statement.clone().bind(values).map_err(unfit)
+        statement.clone().bind(values).map_err(schema_mismatch)
     }
 
     /// Converts a number to `i64`, because CQL has no unsigned integers.
@@ -86,8 +86,8 @@ impl Handle {
         i64::try_from(n).map_err(|_| self.out_of_range(n))
     }
 
-    pub(super) fn write_time(&self, at: Position) -> Result<i64, StoreError> {
-        write_time(at).ok_or_else(|| self.out_of_range(at.slot.0.max(at.epoch.0)))
+    pub(super) fn write_time(&self, position: Position) -> Result<i64, StoreError> {
+        write_time(position).ok_or_else(|| self.out_of_range(position.slot.0.max(position.epoch.0)))
     }
 
     /// Returns the error for an out-of-range number. Counters never get that high, so the number
@@ -97,24 +97,24 @@ impl Handle {
     }
 
     pub(super) fn corrupt(&self, what: String) -> StoreError {
-        StoreError::Corrupt { region: self.scylla.options.region, what }
+        StoreError::Corrupt { region: self.scylla.options.region, detail: what }
     }
 
-    /// Executes a write and records its outcome for [`Store::refuses`].
-    async fn confirmed(
+    /// Executes a write and records its outcome for [`Store::rejects_writes`].
+    async fn write_tracked(
         &self,
         shard: ShardId,
         routing: &Routing,
         write: BoundStatement,
     ) -> Result<(), StoreError> {
         let outcome = self.scylla.write(routing, write).await;
-        self.scylla.outages.learn(self.copies(shard), &outcome, Instant::now());
+        self.scylla.outages.record(self.replica_set(shard), &outcome, Instant::now());
         outcome
     }
 
-    fn copies(&self, shard: ShardId) -> ReplicaSet {
+    fn replica_set(&self, shard: ShardId) -> ReplicaSet {
         let region = match shard.durability {
-            Durability::Region => Some(self.at),
+            Durability::Region => Some(self.target_region),
             Durability::MultiRegion => None,
         };
         (shard.zone, shard.durability, region)
@@ -133,7 +133,7 @@ impl Handle {
         let values =
             (home, class, n, self.signed(chunk)?, self.signed(from.0)?, limit_value(limit));
         let found: Vec<(i64, i64, Bytes)> =
-            self.scylla.rows(&routing, self.bound(&statements.read_log, &values)?, limit).await?;
+            self.scylla.rows(&routing, self.bind(&statements.read_log, &values)?, limit).await?;
         let row = |(slot, epoch, frame): (i64, i64, Bytes)| LogRow {
             at: Position { epoch: Epoch(unsigned(epoch)), slot: Slot(unsigned(slot)) },
             // Copy the frame, because a slice would keep the whole result page in memory.
@@ -146,23 +146,28 @@ impl Handle {
 impl Store for Handle {
     fn at(&self, region: RegionId) -> Arc<dyn Store> {
         let (scylla, zones) = (self.scylla.clone(), Arc::clone(&self.zones));
-        Arc::new(Self { scylla, at: region, is_local: self.is_local, zones })
+        Arc::new(Self { scylla, target_region: region, is_local: self.is_local, zones })
     }
 
-    fn here(&self) -> Arc<dyn Store> {
+    fn local(&self) -> Arc<dyn Store> {
         let (scylla, zones) = (self.scylla.clone(), Arc::clone(&self.zones));
-        Arc::new(Self { at: scylla.options.region, scylla, is_local: true, zones })
+        Arc::new(Self { target_region: scylla.options.region, scylla, is_local: true, zones })
     }
 
-    fn refuses(&self, shard: ShardId) -> Option<String> {
-        let lasts = self.scylla.outages.lasts(self.copies(shard), Instant::now())?.as_secs();
-        let datacenter = self.scylla.options.datacenter(self.at).unwrap_or_default();
+    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
+        let outage_secs =
+            self.scylla.outages.duration(self.replica_set(shard), Instant::now())?.as_secs();
+        let datacenter = self.scylla.options.datacenter(self.target_region).unwrap_or_default();
         Some(match shard.durability {
             Durability::Region => {
-                format!("datacenter {datacenter} of the store has confirmed no write for {lasts} s")
+                format!(
+                    "datacenter {datacenter} of the store has confirmed no write for {outage_secs} s"
+                )
             }
             Durability::MultiRegion => {
-                format!("too few datacenters of the store have confirmed a write for {lasts} s")
+                format!(
+                    "too few datacenters of the store have confirmed a write for {outage_secs} s"
+                )
             }
         })
     }
@@ -177,7 +182,7 @@ impl Log for Handle {
         // The write timestamp is the epoch, so the highest epoch wins regardless of arrival order.
         let epoch = self.signed(epoch.0)?;
         let values = (epoch, epoch, home, class, group, n);
-        self.confirmed(shard, &routing, self.bound(&statements.write_fence, &values)?).await
+        self.write_tracked(shard, &routing, self.bind(&statements.write_fence, &values)?).await
     }
 
     async fn fence(&self, shard: ShardId) -> Result<Epoch, StoreError> {
@@ -186,18 +191,30 @@ impl Log for Handle {
         let group = i32::from(shard.n / SHARDS_PER_GROUP);
         let found = self
             .scylla
-            .row(&routing, self.bound(&statements.fence, &(home, class, group, n))?)
+            .row(&routing, self.bind(&statements.fence, &(home, class, group, n))?)
             .await?;
         Ok(found.map_or(Epoch(0), |(epoch,): (i64,)| Epoch(unsigned(epoch))))
     }
 
-    async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
+    async fn append(
+        &self,
+        shard: ShardId,
+        position: Position,
+        frame: Bytes,
+    ) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
-        let chunk = self.signed(at.slot.0 / SLOTS_PER_CHUNK)?;
-        let values =
-            (frame, home, class, n, chunk, self.signed(at.slot.0)?, self.signed(at.epoch.0)?);
-        self.confirmed(shard, &routing, self.bound(&statements.append, &values)?).await
+        let chunk = self.signed(position.slot.0 / SLOTS_PER_CHUNK)?;
+        let values = (
+            frame,
+            home,
+            class,
+            n,
+            chunk,
+            self.signed(position.slot.0)?,
+            self.signed(position.epoch.0)?,
+        );
+        self.write_tracked(shard, &routing, self.bind(&statements.append, &values)?).await
     }
 
     async fn read_log(
@@ -212,10 +229,10 @@ impl Log for Handle {
         // Read two chunks at a time. Appends are reordered by less than one chunk, so rows may
         // follow one empty chunk, but not two.
         while out.len() < limit {
-            let left = limit - out.len();
+            let remaining = limit - out.len();
             let (first, second) = try_join!(
-                self.read_chunk(shard, chunk, from, left),
-                self.read_chunk(shard, chunk + 1, from, left),
+                self.read_chunk(shard, chunk, from, remaining),
+                self.read_chunk(shard, chunk + 1, from, remaining),
             )?;
             let end = second.is_empty();
             out.extend(first);
@@ -245,15 +262,23 @@ impl Marks for Handle {
         &self,
         shard: ShardId,
         mark: &Mark,
-        at: Position,
+        position: Position,
     ) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let (kind, id) = mark_key(mark);
-        let time = self.write_time(at)?;
-        let values =
-            (time, self.signed(at.epoch.0)?, self.signed(at.slot.0)?, home, class, n, kind, id);
-        self.scylla.write(&routing, self.bound(&statements.write_mark, &values)?).await
+        let time = self.write_time(position)?;
+        let values = (
+            time,
+            self.signed(position.epoch.0)?,
+            self.signed(position.slot.0)?,
+            home,
+            class,
+            n,
+            kind,
+            id,
+        );
+        self.scylla.write(&routing, self.bind(&statements.write_mark, &values)?).await
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
@@ -262,7 +287,7 @@ impl Marks for Handle {
         let (kind, id) = mark_key(mark);
         let found = self
             .scylla
-            .row(&routing, self.bound(&statements.mark, &(home, class, n, kind, id))?)
+            .row(&routing, self.bind(&statements.mark, &(home, class, n, kind, id))?)
             .await?;
         let position = |(epoch, slot): (i64, i64)| Position {
             epoch: Epoch(unsigned(epoch)),
@@ -283,7 +308,7 @@ impl Marks for Handle {
         // order.
         let as_of_ms = self.signed(as_of_ms)?;
         let values = (as_of_ms, as_of_ms, home, class, n, i32::from(region.0));
-        self.scylla.write(&routing, self.bound(&statements.write_fresh_as_of, &values)?).await
+        self.scylla.write(&routing, self.bind(&statements.write_fresh_as_of, &values)?).await
     }
 
     async fn fresh_as_of(
@@ -294,8 +319,7 @@ impl Marks for Handle {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let values = (home, class, n, i32::from(region.0));
-        let found =
-            self.scylla.row(&routing, self.bound(&statements.fresh_as_of, &values)?).await?;
+        let found = self.scylla.row(&routing, self.bind(&statements.fresh_as_of, &values)?).await?;
         Ok(found.map(|(as_of_ms,): (i64,)| unsigned(as_of_ms)))
     }
 }

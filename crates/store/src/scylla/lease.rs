@@ -19,14 +19,14 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use wire::{Epoch, NodeId, RegionId, ShardId, Slot, ZoneId};
 
-use super::call::{Failure, failure, unavailable};
+use super::call::{Failure, classify, unavailable};
 use super::handle::{Handle, shard_key};
 use super::routing::{self, Routing};
 use crate::contract::{CoreKey, Leases, StoreError};
 
 /// A conditional write that is still in doubt after this time fails with an unknown outcome.
 /// Contending claims may time out and restart several times.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Range of the random delay between attempts, which keeps contending claimants from colliding
 /// again.
 const BACKOFF_MS: std::ops::Range<u64> = 20..250;
@@ -67,17 +67,14 @@ impl Leases for Handle {
         let (home, class, n) = shard_key(shard);
         let mode = fence_mode_code(fence_mode);
         let claim = if observed == Epoch(0) {
-            self.bound(
-                &statements.control.claim_first,
-                &(epoch, owner, uuid, mode, home, class, n),
-            )?
+            self.bind(&statements.control.claim_first, &(epoch, owner, uuid, mode, home, class, n))?
         } else {
-            self.bound(
+            self.bind(
                 &statements.control.claim,
                 &(epoch, owner, uuid, mode, home, class, n, self.signed(observed.0)?),
             )?
         };
-        self.decide_lease(shard, claim, |lease| {
+        self.cas_lease(shard, claim, |lease| {
             if lease.epoch == observed {
                 None
             } else if lease.epoch == observed.next() && lease.nonce == nonce {
@@ -117,10 +114,8 @@ impl Leases for Handle {
             postcard::to_stdvec(&sealed.forks).expect("plain data in memory always serializes");
         let (epoch_value, nonce_value) = (self.signed(epoch.0)?, Uuid::from_u128(nonce.0));
         let values = (starts, acting, acting_mode, forks, home, class, n, epoch_value, nonce_value);
-        self.decide_lease(
-            shard,
-            self.bound(&statements.control.seal, &values)?,
-            |lease| match lease.sealed_at(shard.durability, epoch, nonce, start) {
+        self.cas_lease(shard, self.bind(&statements.control.seal, &values)?, |lease| {
+            match lease.sealed_at(shard.durability, epoch, nonce, start) {
                 Some(_) => None,
                 None if (lease.epoch, lease.nonce) == (epoch, nonce)
                     && lease.starts == sealed.starts =>
@@ -128,8 +123,8 @@ impl Leases for Handle {
                     Some(Cas::Applied)
                 }
                 None => Some(Cas::Refused),
-            },
-        )
+            }
+        })
         .await
     }
 
@@ -144,7 +139,7 @@ impl Leases for Handle {
         let (home, class, n) = shard_key(shard);
         let values =
             (self.signed(end.0)?, home, class, n, self.signed(epoch.0)?, Uuid::from_u128(nonce.0));
-        self.decide_lease(shard, self.bound(&statements.control.release, &values)?, |lease| {
+        self.cas_lease(shard, self.bind(&statements.control.release, &values)?, |lease| {
             let released = lease.released_at(epoch, nonce, end);
             match released {
                 Some(released) if released == *lease => Some(Cas::Applied),
@@ -172,7 +167,7 @@ impl Leases for Handle {
         let (epoch_value, nonce_value) = (self.signed(epoch.0)?, Uuid::from_u128(nonce.0));
         let values =
             (blob(&closed.forks), home, class, n, epoch_value, nonce_value, blob(&before.forks));
-        self.decide_lease(shard, self.bound(&statements.control.close_fork, &values)?, |lease| {
+        self.cas_lease(shard, self.bind(&statements.control.close_fork, &values)?, |lease| {
             match lease.closed(epoch, nonce, fork) {
                 Some(_) => None,
                 None if (lease.epoch, lease.nonce) == (epoch, nonce)
@@ -194,8 +189,8 @@ impl Leases for Handle {
         self.serial_cores(zone, region).await
     }
 
-    async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
-        self.serial_core(of).await
+    async fn core_lease(&self, core: CoreKey) -> Result<Option<CoreLease>, StoreError> {
+        self.serial_core(core).await
     }
 
     async fn register_core(
@@ -217,8 +212,8 @@ impl Leases for Handle {
         self.renew(zone, node, incarnation, beat).await
     }
 
-    async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
-        self.break_core_lease(of, beat).await
+    async fn break_core(&self, core: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
+        self.break_core_lease(core, beat).await
     }
 
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
@@ -241,21 +236,21 @@ impl Handle {
         routing: &Routing,
         shard: ShardId,
     ) -> Result<Lease, StoreError> {
-        let routing = self.serial(routing);
+        let routing = self.serial_routing(routing);
         let statements = self.statements(shard.zone)?;
         let found = self
             .scylla
-            .row(&routing, self.bound(&statements.control.lease, &shard_key(shard))?)
+            .row(&routing, self.bind(&statements.control.lease, &shard_key(shard))?)
             .await?;
-        found.map_or(Ok(Lease::default()), |columns| self.lease_of(shard, columns))
+        found.map_or(Ok(Lease::default()), |columns| self.decode_lease(shard, columns))
     }
 
     /// Returns the routing for a serial read of the same replicas.
-    pub(super) fn serial(&self, routing: &Routing) -> Routing {
+    pub(super) fn serial_routing(&self, routing: &Routing) -> Routing {
         Routing { profile: self.scylla.profiles.serial.clone(), ..routing.clone() }
     }
 
-    fn lease_of(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
+    fn decode_lease(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
         let corrupt = || self.corrupt(format!("the lease row of {shard} is malformed"));
         let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
         let starts = columns.starts.unwrap_or_default().into_iter();
@@ -284,36 +279,38 @@ impl Handle {
         })
     }
 
-    async fn decide_lease(
+    async fn cas_lease(
         &self,
         shard: ShardId,
         write: BoundStatement,
-        judge: impl Fn(&Lease) -> Option<Cas> + Send + Sync,
+        check_outcome: impl Fn(&Lease) -> Option<Cas> + Send + Sync,
     ) -> Result<Cas, StoreError> {
         let routing = self.conditional_routing(shard)?;
-        let judge = &judge;
-        let read =
-            || async { self.try_serial_lease(&routing, shard).await.map(|lease| judge(&lease)) };
-        self.decide(&routing, write, || Box::pin(read())).await
+        let check_outcome = &check_outcome;
+        let read = || async {
+            self.try_serial_lease(&routing, shard).await.map(|lease| check_outcome(&lease))
+        };
+        self.execute_cas(&routing, write, || Box::pin(read())).await
     }
 
-    /// Executes a conditional write until its outcome is known. `judge` reads the row serially and
-    /// returns the outcome, or `None` if the write was not applied and must be retried.
-    pub(super) async fn decide<'a>(
+    /// Executes a conditional write until its outcome is known. `check_outcome` reads the row
+    /// serially and returns the outcome, or `None` if the write was not applied and must be
+    /// retried.
+    pub(super) async fn execute_cas<'a>(
         &self,
         routing: &Routing,
         mut write: BoundStatement,
-        judge: impl Fn() -> BoxFuture<'a, Result<Option<Cas>, StoreError>> + Send,
+        check_outcome: impl Fn() -> BoxFuture<'a, Result<Option<Cas>, StoreError>> + Send,
     ) -> Result<Cas, StoreError> {
         write.set_execution_profile_handle(Some(routing.profile.clone()));
         write.set_is_idempotent(false);
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut outcome_unknown = false;
         loop {
             let permit = self
                 .scylla
                 .admission
-                .enter(routing)
+                .acquire(routing)
                 .await
                 .map_err(|error| in_doubt(outcome_unknown, error))?;
             let outcome = applied(self.scylla.session.execute_bound_unpaged(&write).await);
@@ -330,10 +327,10 @@ impl Handle {
                     StoreError::Unknown
                 }
             };
-            if outcome_unknown && let Ok(Some(cas)) = judge().await {
+            if outcome_unknown && let Ok(Some(cas)) = check_outcome().await {
                 return Ok(cas);
             }
-            if begun.elapsed() >= SETTLE_TIMEOUT || !outcome_unknown {
+            if started.elapsed() >= RESOLVE_TIMEOUT || !outcome_unknown {
                 return Err(error);
             }
             back_off().await;
@@ -373,7 +370,7 @@ fn applied(
 ) -> Result<bool, Failure> {
     let result = result.map_err(|error| {
         tracing::debug!(%error, "conditional write attempt failed");
-        failure(&error)
+        classify(&error)
     })?;
     let outcome_unknown = Failure::InDoubt { answering: 0 };
     let rows = result.into_rows_result().map_err(|_| outcome_unknown)?;
@@ -388,13 +385,13 @@ fn applied(
 pub(super) async fn retry_read<'a, T>(
     read: impl Fn() -> BoxFuture<'a, Result<T, StoreError>> + Send,
 ) -> Result<T, StoreError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match read().await {
-            Err(StoreError::Unavailable { .. }) if begun.elapsed() < SETTLE_TIMEOUT => {
+            Err(StoreError::Unavailable { .. }) if started.elapsed() < RESOLVE_TIMEOUT => {
                 back_off().await
             }
-            settled => return settled,
+            result => return result,
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Detects outages, in which the servers confirm no writes for a while because their disks are full
 //! or they are down.
 //!
-//! During an outage, new writes are rejected ([`Store::refuses`](crate::Store::refuses)), so that
-//! clients fail fast instead of timing out. Writes in progress are retried, and a core periodically
-//! writes a probe. The first confirmed write ends the outage.
+//! During an outage, new writes are rejected
+//! ([`Store::rejects_writes`](crate::Store::rejects_writes)), so that clients fail fast instead of
+//! timing out. Writes in progress are retried, and a core periodically writes a probe. The first
+//! confirmed write ends the outage.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -26,12 +27,17 @@ pub(super) type ReplicaSet = (ZoneId, Durability, Option<RegionId>);
 pub(super) struct Outages(Mutex<HashMap<ReplicaSet, Instant>>);
 
 impl Outages {
-    pub(super) fn learn(&self, copies: ReplicaSet, outcome: &Result<(), StoreError>, now: Instant) {
-        let mut since = self.0.lock();
+    pub(super) fn record(
+        &self,
+        replica_set: ReplicaSet,
+        outcome: &Result<(), StoreError>,
+        now: Instant,
+    ) {
+        let mut start_times = self.0.lock();
         match outcome {
-            Ok(()) => _ = since.remove(&copies),
+            Ok(()) => _ = start_times.remove(&replica_set),
             Err(StoreError::Unavailable { .. } | StoreError::Unknown) => {
-                since.entry(copies).or_insert(now);
+                start_times.entry(replica_set).or_insert(now);
             }
             // These errors do not indicate a server problem.
             Err(StoreError::NotInZone { .. } | StoreError::Corrupt { .. } | StoreError::Closed) => {
@@ -40,10 +46,10 @@ impl Outages {
     }
 
     /// Returns the duration of the outage, if it is long enough for new writes to be rejected.
-    pub(super) fn lasts(&self, copies: ReplicaSet, now: Instant) -> Option<Duration> {
-        let since = self.0.lock();
-        let lasts = now.saturating_duration_since(*since.get(&copies)?);
-        (lasts >= REFUSED_AFTER).then_some(lasts)
+    pub(super) fn duration(&self, replica_set: ReplicaSet, now: Instant) -> Option<Duration> {
+        let start_times = self.0.lock();
+        let duration = now.saturating_duration_since(*start_times.get(&replica_set)?);
+        (duration >= REFUSED_AFTER).then_some(duration)
     }
 }
 
@@ -53,16 +59,16 @@ mod tests {
 
     #[test]
     fn writes_are_rejected_during_an_outage_until_one_is_confirmed() {
-        let (outages, begun) = (Outages::default(), Instant::now());
-        let at = |seconds| begun + Duration::from_secs(seconds);
-        let copies = |region| (ZoneId(1), Durability::Region, Some(RegionId(region)));
-        outages.learn(copies(1), &Err(StoreError::Unknown), at(0));
-        outages.learn(copies(1), &Err(StoreError::Unknown), at(8));
-        assert_eq!(outages.lasts(copies(1), at(9)), None);
-        assert_eq!(outages.lasts(copies(1), at(12)), Some(Duration::from_secs(12)));
-        assert_eq!(outages.lasts(copies(2), at(12)), None, "other regions are unaffected");
-        outages.learn(copies(1), &Err(StoreError::Closed), at(12));
-        outages.learn(copies(1), &Ok(()), at(13));
-        assert_eq!(outages.lasts(copies(1), at(30)), None);
+        let (outages, started) = (Outages::default(), Instant::now());
+        let at = |seconds| started + Duration::from_secs(seconds);
+        let replica_set = |region| (ZoneId(1), Durability::Region, Some(RegionId(region)));
+        outages.record(replica_set(1), &Err(StoreError::Unknown), at(0));
+        outages.record(replica_set(1), &Err(StoreError::Unknown), at(8));
+        assert_eq!(outages.duration(replica_set(1), at(9)), None);
+        assert_eq!(outages.duration(replica_set(1), at(12)), Some(Duration::from_secs(12)));
+        assert_eq!(outages.duration(replica_set(2), at(12)), None, "other regions are unaffected");
+        outages.record(replica_set(1), &Err(StoreError::Closed), at(12));
+        outages.record(replica_set(1), &Ok(()), at(13));
+        assert_eq!(outages.duration(replica_set(1), at(30)), None);
     }
 }

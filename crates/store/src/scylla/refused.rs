@@ -29,7 +29,7 @@ pub enum Refused {
         "[store] tls_ca: the server does not support TLS on this port; remove tls_ca, or \
          use the TLS port in contact_points"
     )]
-    Plain,
+    TlsUnsupported,
     /// The port requires TLS.
     #[error(
         "[store] tls_ca: the server requires TLS on this port; set tls_ca to the file with \
@@ -38,7 +38,7 @@ pub enum Refused {
     TlsMissing,
     /// The server's certificate was issued by an untrusted CA.
     #[error("[store] tls_ca: the server's certificate was not issued by any CA in this file")]
-    Authority,
+    UnknownCa,
     /// The server's certificate does not match the expected name.
     #[error(
         "[store] tls_name: the server's certificate does not match this name, or the \
@@ -53,7 +53,7 @@ pub enum Refused {
         "[store] tls_cert, tls_key: the server requires a client certificate from a CA that \
          it trusts ({0})"
     )]
-    OwnCertificate(String),
+    ClientCertificate(String),
 }
 
 /// Why the initial connection to the last contact point failed.
@@ -66,7 +66,7 @@ pub(super) enum ConnectFailure {
 }
 
 impl ConnectFailure {
-    pub(super) fn of(error: &NewSessionError, access: &Access) -> Self {
+    pub(super) fn classify(error: &NewSessionError, access: &Access) -> Self {
         let NewSessionError::MetadataError(MetadataError::ConnectionPoolError(
             ConnectionPoolError::Broken { last_connection_error },
         )) = error
@@ -74,21 +74,23 @@ impl ConnectFailure {
             return Self::Other;
         };
         match last_connection_error {
-            ConnectionError::IoError(error) => tls(error).map_or(Self::Other, Self::Refused),
-            ConnectionError::BrokenConnection(error) => broken(error),
+            ConnectionError::IoError(error) => {
+                classify_tls(error).map_or(Self::Other, Self::Refused)
+            }
+            ConnectionError::BrokenConnection(error) => classify_broken(error),
             ConnectionError::ConnectionSetupRequestError(error) => match &error.error {
                 ConnectionSetupRequestErrorKind::MissingAuthentication => {
                     Self::Refused(Refused::PasswordMissing)
                 }
                 // Servers use the same error kind when the replicas that store the passwords are
                 // unavailable.
-                ConnectionSetupRequestErrorKind::DbError(DbError::AuthenticationError, why)
-                    if !why.contains("Unable to perform authentication") =>
+                ConnectionSetupRequestErrorKind::DbError(DbError::AuthenticationError, reason)
+                    if !reason.contains("Unable to perform authentication") =>
                 {
                     let user = access.login.as_ref().map(|login| login.user.clone());
                     Self::Refused(Refused::Password { user: user.unwrap_or_default() })
                 }
-                ConnectionSetupRequestErrorKind::BrokenConnection(error) => broken(error),
+                ConnectionSetupRequestErrorKind::BrokenConnection(error) => classify_broken(error),
                 _ => Self::Other,
             },
             _ => Self::Other,
@@ -96,13 +98,13 @@ impl ConnectFailure {
     }
 }
 
-fn broken(error: &BrokenConnectionError) -> ConnectFailure {
+fn classify_broken(error: &BrokenConnectionError) -> ConnectFailure {
     // A server verifies the client certificate only after the client has finished its part of the
     // handshake.
     if let Some(BrokenConnectionErrorKind::FrameHeaderParseError(
         FrameHeaderParseError::HeaderIoError(error),
     )) = error.downcast_ref()
-        && let Some(refused) = tls(error)
+        && let Some(refused) = classify_tls(error)
     {
         return ConnectFailure::Refused(refused);
     }
@@ -110,19 +112,19 @@ fn broken(error: &BrokenConnectionError) -> ConnectFailure {
 }
 
 /// Classifies a TLS handshake error. Returns `None` for other errors.
-fn tls(error: &io::Error) -> Option<Refused> {
+fn classify_tls(error: &io::Error) -> Option<Refused> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => Refused::Authority,
+        ) => Refused::UnknownCa,
         rustls::Error::InvalidCertificate(
-            why @ (CertificateError::NotValidForName
+            reason @ (CertificateError::NotValidForName
             | CertificateError::NotValidForNameContext { .. }),
-        ) => Refused::ServerName(why.to_string()),
-        rustls::Error::InvalidCertificate(why) => Refused::ServerCertificate(why.to_string()),
-        rustls::Error::InvalidMessage(_) => Refused::Plain,
-        rustls::Error::AlertReceived(alert) => Refused::OwnCertificate(format!("{alert:?}")),
+        ) => Refused::ServerName(reason.to_string()),
+        rustls::Error::InvalidCertificate(reason) => Refused::ServerCertificate(reason.to_string()),
+        rustls::Error::InvalidMessage(_) => Refused::TlsUnsupported,
+        rustls::Error::AlertReceived(alert) => Refused::ClientCertificate(format!("{alert:?}")),
         _ => return None,
     })
 }

@@ -37,8 +37,8 @@ pub(super) struct Profiles {
 
 impl Profiles {
     pub(super) fn new(options: &ScyllaOptions) -> Self {
-        let own = options.datacenter(options.region).expect("the options were validated");
-        let near = |datacenter: &str, failover: bool, consistency: Consistency| {
+        let local_dc = options.datacenter(options.region).expect("the options were validated");
+        let builder = |datacenter: &str, failover: bool, consistency: Consistency| {
             ExecutionProfile::builder()
                 .load_balancing_policy(
                     DefaultPolicy::builder()
@@ -57,25 +57,30 @@ impl Profiles {
             max_retry_count: 1,
             retry_interval: SPECULATION_AFTER,
         });
-        let named = |label: &str, profile: ExecutionProfile| {
+        let labeled = |label: &str, profile: ExecutionProfile| {
             profile.into_handle_with_label(label.to_owned())
         };
-        let quorum = near(own, true, Consistency::Quorum)
+        let quorum = builder(local_dc, true, Consistency::Quorum)
             .speculative_execution_policy(Some(speculation.clone()));
         let local = options.datacenters.iter().map(|(region, datacenter)| {
-            let local = near(datacenter, false, Consistency::LocalQuorum)
+            let local = builder(datacenter, false, Consistency::LocalQuorum)
                 .speculative_execution_policy(Some(speculation.clone()));
-            (*region, named("local", local.build()))
+            (*region, labeled("local", local.build()))
         });
         Self {
-            admin: named(
+            admin: labeled(
                 "admin",
-                near(own, true, Consistency::Quorum).request_timeout(Some(ADMIN_TIMEOUT)).build(),
+                builder(local_dc, true, Consistency::Quorum)
+                    .request_timeout(Some(ADMIN_TIMEOUT))
+                    .build(),
             ),
-            quorum: named("quorum", quorum.build()),
+            quorum: labeled("quorum", quorum.build()),
             local: local.collect(),
-            conditional: named("conditional", near(own, true, Consistency::Quorum).build()),
-            serial: named("serial", near(own, true, Consistency::Serial).build()),
+            conditional: labeled(
+                "conditional",
+                builder(local_dc, true, Consistency::Quorum).build(),
+            ),
+            serial: labeled("serial", builder(local_dc, true, Consistency::Serial).build()),
         }
     }
 }
@@ -89,56 +94,57 @@ pub(super) struct Routing {
     pub(super) needed: usize,
 }
 
-/// Returns the routing for a shard at the quorum of `class`. That is the shard's own durability, or
-/// single-region to access only one region's replicas. Single-region requests go to the region
-/// `at`.
+/// Returns the routing for a shard at the quorum of `durability`. That is the shard's own
+/// durability, or single-region to access only one region's replicas. Single-region requests go to
+/// the region `target_region`.
 ///
 /// # Errors
 /// Returns [`StoreError::NotInZone`] if a region is outside the zone. Only this function and
 /// [`conditional`] make this check, and every request passes through one of them.
-pub(super) fn of_class(
+pub(super) fn for_shard(
     options: &ScyllaOptions,
     profiles: &Profiles,
-    (shard, class): (ShardId, Durability),
-    at: RegionId,
+    (shard, durability): (ShardId, Durability),
+    target_region: RegionId,
 ) -> Result<Routing, StoreError> {
     let zone = shard.zone;
     let regions = regions_of_zone(options, zone, shard.home)?;
-    let (profile, copies) = match class {
+    let (profile, copies) = match durability {
         Durability::MultiRegion => (&profiles.quorum, regions.len() * options.copies),
-        Durability::Region if regions.contains(&at) => {
-            (profiles.local.get(&at).expect("the options were validated"), options.copies)
-        }
-        Durability::Region => return Err(StoreError::NotInZone { region: at, zone }),
+        Durability::Region if regions.contains(&target_region) => (
+            profiles.local.get(&target_region).expect("the options were validated"),
+            options.copies,
+        ),
+        Durability::Region => return Err(StoreError::NotInZone { region: target_region, zone }),
     };
     Ok(Routing { profile: profile.clone(), zone, needed: copies / 2 + 1 })
 }
 
-/// Returns the routing for a conditional write that refers to the region `about`, regardless of
-/// durability.
+/// Returns the routing for a conditional write that refers to the region `data_region`, regardless
+/// of durability.
 ///
 /// # Errors
-/// Same as [`of_class`].
+/// Same as [`for_shard`].
 pub(super) fn conditional(
     options: &ScyllaOptions,
     profiles: &Profiles,
     zone: ZoneId,
-    about: RegionId,
+    data_region: RegionId,
 ) -> Result<Routing, StoreError> {
-    let copies = regions_of_zone(options, zone, about)?.len() * options.copies;
+    let copies = regions_of_zone(options, zone, data_region)?.len() * options.copies;
     Ok(Routing { profile: profiles.conditional.clone(), zone, needed: copies / 2 + 1 })
 }
 
 /// Returns the regions of the zone, after checking that they include the handle's region and the
-/// region `about`, which the row refers to.
+/// region `data_region`, which the row refers to.
 fn regions_of_zone(
     options: &ScyllaOptions,
     zone: ZoneId,
-    about: RegionId,
+    data_region: RegionId,
 ) -> Result<&[RegionId], StoreError> {
     let regions = options.zone(zone).filter(|regions| regions.contains(&options.region));
     match regions {
-        Some(regions) if regions.contains(&about) => Ok(regions),
+        Some(regions) if regions.contains(&data_region) => Ok(regions),
         _ => Err(StoreError::NotInZone { region: options.region, zone }),
     }
 }

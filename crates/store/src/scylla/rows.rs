@@ -38,7 +38,7 @@ const SENDER_PARTS: u64 = 16;
 const CONCURRENT_PARTS_MAX: usize = 4;
 
 /// Returns the sub-partition of a [`Partition::Sender`] row, or 0 for other partitions.
-fn part(partition: &Partition, key: &[u8]) -> i8 {
+fn sub_partition(partition: &Partition, key: &[u8]) -> i8 {
     match partition {
         Partition::Conversation(_) | Partition::Bucket(..) => 0,
         Partition::Sender(..) => {
@@ -66,7 +66,7 @@ struct Group<'a> {
 }
 
 impl Statements {
-    fn shape(&self, partition: &Partition) -> &RowStatements {
+    fn for_layout(&self, partition: &Partition) -> &RowStatements {
         match partition {
             Partition::Conversation(_) => &self.by_conversation,
             Partition::Bucket(..) => &self.by_bucket,
@@ -103,13 +103,13 @@ impl Handle {
         let mut full = Vec::new();
         for StampedRow { id: RowId { partition, kind, key }, stamp, value } in rows {
             let key = key.to_bytes();
-            let part = part(&partition, &key);
+            let part = sub_partition(&partition, &key);
             let bytes = value.len() + 64;
             let time = self.write_time(stamp)?;
             let mut values = vec![CqlValue::BigInt(time), CqlValue::Blob(value.into())];
             values.extend(self.partition_values(&partition, part)?);
             values.extend([kind_value(kind), CqlValue::Blob(key)]);
-            let statement = &statements.shape(&partition).write;
+            let statement = &statements.for_layout(&partition).write;
             let group = open.entry((partition, part)).or_default();
             if group.rows.len() == BATCH_ROWS_MAX
                 || (group.bytes + bytes > BATCH_BYTES_MAX && !group.rows.is_empty())
@@ -126,7 +126,7 @@ impl Handle {
 
     async fn write_group(&self, routing: &Routing, group: Group<'_>) -> Result<(), StoreError> {
         if let ([statement], [row]) = (&group.statements[..], &group.rows[..]) {
-            return self.scylla.write(routing, self.bound(statement, row)?).await;
+            return self.scylla.write(routing, self.bind(statement, row)?).await;
         }
         let statements =
             group.statements.into_iter().cloned().map(BatchStatement::PreparedStatement).collect();
@@ -134,12 +134,12 @@ impl Handle {
         batch.set_execution_profile_handle(Some(routing.profile.clone()));
         batch.set_is_idempotent(true);
         self.scylla
-            .repeat(routing, || Box::pin(self.scylla.session.batch(&batch, &group.rows)))
+            .retry_idempotent(routing, || Box::pin(self.scylla.session.batch(&batch, &group.rows)))
             .await
     }
 
     /// Reads the keys in one sub-partition of a [`Partition::Sender`].
-    async fn keys_of(
+    async fn sub_partition_keys(
         &self,
         kind: Kind,
         sender: &Partition,
@@ -149,11 +149,11 @@ impl Handle {
         let (routing, statements) = self.routing(sender.conversation().shard)?;
         let mut values = self.partition_values(sender, part)?;
         values.extend([kind_value(kind), CqlValue::Int(limit_value(limit))]);
-        self.scylla.rows(&routing, self.bound(&statements.keys_of_sender, &values)?, limit).await
+        self.scylla.rows(&routing, self.bind(&statements.keys_of_sender, &values)?, limit).await
     }
 
     /// Reads the keys and values of a bucket's rows between two inclusive keys.
-    async fn keyed(
+    async fn read_key_range(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -165,7 +165,7 @@ impl Handle {
         values.push(kind_value(kind));
         values.extend(keys.map(CqlValue::Blob));
         values.push(CqlValue::Int(limit_value(limit)));
-        let statement = self.bound(&statements.numbered, &values)?;
+        let statement = self.bind(&statements.key_range, &values)?;
         self.scylla.rows(&routing, statement, limit).await
     }
 }
@@ -198,9 +198,10 @@ impl Rows for Handle {
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
         let (routing, statements) = self.routing(id.partition.conversation().shard)?;
         let key = id.key.to_bytes();
-        let mut values = self.partition_values(&id.partition, part(&id.partition, &key))?;
+        let mut values =
+            self.partition_values(&id.partition, sub_partition(&id.partition, &key))?;
         values.extend([kind_value(id.kind), CqlValue::Blob(key)]);
-        let statement = self.bound(&statements.shape(&id.partition).row, &values)?;
+        let statement = self.bind(&statements.for_layout(&id.partition).row, &values)?;
         let found: Option<(Vec<u8>,)> = self.scylla.row(&routing, statement).await?;
         Ok(found.map(|(value,)| value.into()))
     }
@@ -212,7 +213,7 @@ impl Rows for Handle {
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
         let (routing, statements) = self.routing(id.shard)?;
         let kinds = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
-        let statement = self.bound(&statements.of_kinds, &vec![blob(id), kinds])?;
+        let statement = self.bind(&statements.rows_by_kind, &vec![blob(id), kinds])?;
         let found: Vec<(i8, Vec<u8>)> = self.scylla.rows(&routing, statement, usize::MAX).await?;
         let kind = |code: i8| {
             Kind::from_code(code.to_be_bytes()[0])
@@ -221,7 +222,7 @@ impl Rows for Handle {
         found.into_iter().map(|(code, value)| Ok((kind(code)?, value.into()))).collect()
     }
 
-    async fn numbered(
+    async fn range_by_number(
         &self,
         kind: Kind,
         bucket: &Partition,
@@ -229,7 +230,7 @@ impl Rows for Handle {
         limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, StoreError> {
         let keys = [numbers.start(), numbers.end()].map(|n| ClusteringKey::Number(*n).to_bytes());
-        let found = self.keyed(kind, bucket, keys, limit).await?;
+        let found = self.read_key_range(kind, bucket, keys, limit).await?;
         let number = |key: &[u8]| {
             let bytes = key
                 .try_into()
@@ -239,14 +240,14 @@ impl Rows for Handle {
         found.into_iter().map(|(key, value)| Ok((number(&key)?, value.into()))).collect()
     }
 
-    async fn between(
+    async fn range_by_key(
         &self,
         kind: Kind,
         bucket: &Partition,
         keys: [Vec<u8>; 2],
         limit: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let found = self.keyed(kind, bucket, keys, limit).await?;
+        let found = self.read_key_range(kind, bucket, keys, limit).await?;
         Ok(found.into_iter().map(|(_, value)| value.into()).collect())
     }
 
@@ -257,7 +258,8 @@ impl Rows for Handle {
         limit: usize,
     ) -> Result<Vec<Vec<u8>>, StoreError> {
         let parts = (0..).take(SENDER_PARTS as usize);
-        let reads: Vec<_> = parts.map(|part| self.keys_of(kind, sender, part, limit)).collect();
+        let reads: Vec<_> =
+            parts.map(|part| self.sub_partition_keys(kind, sender, part, limit)).collect();
         let mut reads = futures_util::stream::iter(reads).buffer_unordered(CONCURRENT_PARTS_MAX);
         let mut keys = Vec::new();
         while keys.len() < limit
@@ -280,9 +282,9 @@ impl Rows for Handle {
         let (routing, statements) = self.routing(shard)?;
         let statement = match after {
             Some(after) => {
-                self.bound(&statements.scan_on, &(after.to_bytes(), limit_value(limit)))?
+                self.bind(&statements.scan_after, &(after.to_bytes(), limit_value(limit)))?
             }
-            None => self.bound(&statements.scan, &(limit_value(limit),))?,
+            None => self.bind(&statements.scan, &(limit_value(limit),))?,
         };
         let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
         let id = |bytes: &[u8]| {

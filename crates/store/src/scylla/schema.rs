@@ -60,9 +60,9 @@ pub struct Step {
 
 /// A problem with the schema or the cluster's configuration, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {hint}")]
+#[error("{problem}: {hint}")]
 pub struct SchemaIssue {
-    pub what: String,
+    pub problem: String,
     pub hint: String,
 }
 
@@ -78,12 +78,12 @@ pub enum SchemaError {
         source: Box<ExecutionError>,
     },
     /// The configured role does not have the required permission. Nothing was changed.
-    #[error("[store] user: permission denied: {why}. Needed for: {statement}")]
+    #[error("[store] user: permission denied: {reason}. Needed for: {statement}")]
     Forbidden {
         /// The rejected statement.
         statement: String,
         /// The cluster's error message.
-        why: String,
+        reason: String,
     },
     /// The zone holds data in a format that this program cannot read. Nothing was changed.
     #[error(
@@ -97,7 +97,7 @@ pub enum SchemaError {
     Datacenters(SchemaIssue),
     /// A schema query returned a result in a format that neither Cassandra nor ScyllaDB uses.
     #[error("unexpected result format for: {statement}")]
-    Answer {
+    UnexpectedResult {
         /// The query.
         statement: String,
     },
@@ -130,7 +130,7 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
     let tables = TABLES.iter().map(|table| {
         let keyspace = if table.conditional { &ctl } else { &z };
         let mut with = format!("speculative_retry = '{SPECULATIVE_RETRY}'");
-        if let Some(seconds) = table.seconds_kept(options, zone) {
+        if let Some(seconds) = table.ttl_secs(options, zone) {
             _ = write!(with, " AND default_time_to_live = {seconds}");
         }
         if !table.with.is_empty() {
@@ -153,7 +153,7 @@ fn keyspace(
     conditional: bool,
 ) -> String {
     let mut replication = String::from("'class': 'NetworkTopologyStrategy'");
-    for datacenter in named(options, zone) {
+    for datacenter in zone_datacenters(options, zone) {
         _ = write!(replication, ", '{datacenter}': {}", options.copies);
     }
     let tablets = match (dialect, conditional) {
@@ -164,7 +164,7 @@ fn keyspace(
     format!("CREATE KEYSPACE IF NOT EXISTS {name} WITH replication = {{{replication}}}{tablets}")
 }
 
-fn named(options: &ScyllaOptions, zone: ZoneId) -> BTreeSet<&str> {
+fn zone_datacenters(options: &ScyllaOptions, zone: ZoneId) -> BTreeSet<&str> {
     let regions = options.zone(zone).unwrap_or_default();
     regions.iter().filter_map(|&region| options.datacenter(region)).collect()
 }
@@ -176,16 +176,17 @@ impl Schema<'_> {
     /// Fails if the current schema cannot be read, or if the cluster cannot hold the configured
     /// replicas.
     pub async fn plan(&self) -> Result<Vec<Step>, SchemaError> {
-        let there = datacenters::of(&self.session.get_cluster_state());
-        let small = datacenters::too_small(self.options, &there, self.options.copies);
-        if let Some(wrong) = datacenters::unknown(self.options, &there).or(small.into_iter().next())
+        let actual = datacenters::from_cluster(&self.session.get_cluster_state());
+        let small = datacenters::check_sizes(self.options, &actual, self.options.copies);
+        if let Some(issue) =
+            datacenters::check_names(self.options, &actual).or(small.into_iter().next())
         {
-            return Err(SchemaError::Datacenters(wrong));
+            return Err(SchemaError::Datacenters(issue));
         }
         let mut plan = Vec::new();
         for (zone, _) in &self.options.zones {
             let versions = self.versions(*zone).await?;
-            if let Some(found) = other_format(&versions) {
+            if let Some(found) = unsupported_version(&versions) {
                 return Err(SchemaError::OtherFormat { zone: *zone, found });
             }
             plan.extend(
@@ -206,10 +207,10 @@ impl Schema<'_> {
         let plan = self.plan().await?;
         for step in &plan {
             for statement in &step.statements {
-                self.ask(statement).await?;
+                self.execute(statement).await?;
             }
             let (_, z) = keyspaces(self.options, step.zone);
-            self.ask(&format!(
+            self.execute(&format!(
                 "INSERT INTO {z}.schema_version (version) VALUES ({})",
                 step.version
             ))
@@ -224,106 +225,107 @@ impl Schema<'_> {
     /// # Errors
     /// Fails if the schema or the settings cannot be read.
     pub async fn check(&self) -> Result<Vec<SchemaIssue>, SchemaError> {
-        let there = datacenters::of(&self.session.get_cluster_state());
+        let actual = datacenters::from_cluster(&self.session.get_cluster_state());
         // Any other issue would only be a consequence of this one.
-        if let Some(wrong) = datacenters::unknown(self.options, &there) {
-            return Ok(vec![wrong]);
+        if let Some(issues) = datacenters::check_names(self.options, &actual) {
+            return Ok(vec![issues]);
         }
         // Cores must still start when a datacenter has permanently lost a server.
-        let mut wrong = datacenters::too_small(self.options, &there, self.options.copies / 2 + 1);
+        let mut issues =
+            datacenters::check_sizes(self.options, &actual, self.options.copies / 2 + 1);
         for (zone, _) in &self.options.zones {
             let (ctl, z) = keyspaces(self.options, *zone);
             for keyspace in [&ctl, &z] {
-                wrong.extend(self.check_replication(*zone, keyspace).await?);
+                issues.extend(self.check_replication(*zone, keyspace).await?);
             }
-            wrong.extend(self.check_tables(*zone).await?);
-            wrong.extend(self.check_founding(*zone).await?);
+            issues.extend(self.check_tables(*zone).await?);
+            issues.extend(self.check_founding(*zone).await?);
         }
-        wrong.extend(self.check_servers().await?);
-        Ok(wrong)
+        issues.extend(self.check_servers().await?);
+        Ok(issues)
     }
 
     async fn check_tables(&self, zone: ZoneId) -> Result<Vec<SchemaIssue>, SchemaError> {
         let (ctl, z) = keyspaces(self.options, zone);
-        let mut there: BTreeMap<(String, String), (String, u64)> = BTreeMap::new();
+        let mut existing: BTreeMap<(String, String), (String, u64)> = BTreeMap::new();
         for keyspace in [&ctl, &z] {
-            let question = format!(
+            let query = format!(
                 "SELECT table_name, speculative_retry, default_time_to_live FROM system_schema.tables \
                  WHERE keyspace_name = '{keyspace}'"
             );
-            let tables: Vec<(String, Option<String>, Option<i32>)> = self.read(&question).await?;
-            there.extend(tables.into_iter().map(|(table, retry, kept)| {
-                let kept = kept.and_then(|kept| u64::try_from(kept).ok()).unwrap_or(0);
-                ((keyspace.clone(), table), (retry.unwrap_or_default(), kept))
+            let tables: Vec<(String, Option<String>, Option<i32>)> = self.read(&query).await?;
+            existing.extend(tables.into_iter().map(|(table, retry, ttl)| {
+                let ttl = ttl.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
+                ((keyspace.clone(), table), (retry.unwrap_or_default(), ttl))
             }));
         }
-        let mut wrong = Vec::new();
+        let mut issues = Vec::new();
         for table in TABLES {
             let keyspace = if table.conditional { &ctl } else { &z };
             let name = format!("{keyspace}.{}", table.name);
-            match there.get(&(keyspace.clone(), table.name.to_owned())) {
-                None => wrong.push(missing(format!("table {name} does not exist"))),
+            match existing.get(&(keyspace.clone(), table.name.to_owned())) {
+                None => issues.push(missing(format!("table {name} does not exist"))),
                 // Servers format a fixed time differently: 15ms, 15.0ms, 15.00ms.
                 Some((retry, _)) if !retry.to_lowercase().ends_with("ms") => {
-                    wrong.push(SchemaIssue {
-                        what: format!("table {name} has speculative_retry = '{retry}'"),
+                    issues.push(SchemaIssue {
+                        problem: format!("table {name} has speculative_retry = '{retry}'"),
                         hint: format!(
                             "ALTER TABLE {name} WITH speculative_retry = '{SPECULATIVE_RETRY}'"
                         ),
                     })
                 }
-                Some((_, kept)) => {
-                    wrong.extend(table.check_kept(&name, *kept, self.options, zone));
+                Some((_, ttl)) => {
+                    issues.extend(table.check_ttl(&name, *ttl, self.options, zone));
                 }
             }
         }
         let versions = self.versions(zone).await?;
-        if let Some(found) = other_format(&versions) {
-            wrong.push(SchemaIssue {
-                what: format!("zone {} holds data of schema version {found}", zone.0),
+        if let Some(found) = unsupported_version(&versions) {
+            issues.push(SchemaIssue {
+                problem: format!("zone {} holds data of schema version {found}", zone.0),
                 hint: OTHER_FORMAT_FIX.into(),
             });
         }
         let newest = steps(self.options, self.dialect, zone).last().map_or(0, |step| step.version);
         if !versions.contains(&newest) {
-            wrong
+            issues
                 .push(missing(format!("zone {} is not at version {newest} of the schema", zone.0)));
         }
-        Ok(wrong)
+        Ok(issues)
     }
 
     /// Checks each server for settings that could lose acknowledged writes or slow them down.
     async fn check_servers(&self) -> Result<Vec<SchemaIssue>, SchemaError> {
         let state = self.session.get_cluster_state();
-        let mut wrong = Vec::new();
+        let mut issues = Vec::new();
         for node in state.get_nodes_info().iter().filter(|node| node.is_connected()) {
-            let question = match self.dialect {
+            let query = match self.dialect {
                 Dialect::Cassandra => "SELECT name, value FROM system_views.settings",
                 Dialect::Scylla => "SELECT name, value FROM system.config",
             };
-            let mut statement = Statement::new(question);
-            let only =
+            let mut statement = Statement::new(query);
+            let single_target =
                 SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None);
-            statement.set_load_balancing_policy(Some(only));
+            statement.set_load_balancing_policy(Some(single_target));
             statement.set_consistency(scylla::statement::Consistency::One);
             let settings: BTreeMap<String, Option<String>> = self
-                .read_with::<(String, Option<String>)>(statement, question)
+                .read_with::<(String, Option<String>)>(statement, query)
                 .await?
                 .into_iter()
                 .collect();
             let server =
                 format!("{} in {}", node.address, node.datacenter.as_deref().unwrap_or("?"));
-            wrong.extend(check_settings(self.dialect, &server, &settings));
+            issues.extend(check_settings(self.dialect, &server, &settings));
         }
-        Ok(wrong)
+        Ok(issues)
     }
 
     async fn versions(&self, zone: ZoneId) -> Result<BTreeSet<i32>, SchemaError> {
         let (_, z) = keyspaces(self.options, zone);
-        let question = format!(
+        let query = format!(
             "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{z}' AND table_name = 'schema_version'"
         );
-        if self.read::<(String,)>(&question).await?.is_empty() {
+        if self.read::<(String,)>(&query).await?.is_empty() {
             return Ok(BTreeSet::new());
         }
         let versions: Vec<(i32,)> =
@@ -331,35 +333,31 @@ impl Schema<'_> {
         Ok(versions.into_iter().map(|(version,)| version).collect())
     }
 
-    async fn ask(&self, statement: &str) -> Result<(), SchemaError> {
-        let asked = self.session.query_unpaged(statement, ()).await;
-        asked.map(drop).map_err(|source| cluster(statement, source))
+    async fn execute(&self, statement: &str) -> Result<(), SchemaError> {
+        let result = self.session.query_unpaged(statement, ()).await;
+        result.map(drop).map_err(|source| schema_error(statement, source))
     }
 
-    async fn read<R>(&self, question: &str) -> Result<Vec<R>, SchemaError>
+    async fn read<R>(&self, query: &str) -> Result<Vec<R>, SchemaError>
     where
         R: for<'frame> DeserializeRow<'frame, 'frame>,
     {
-        self.read_with(Statement::new(question), question).await
+        self.read_with(Statement::new(query), query).await
     }
 
-    async fn read_with<R>(
-        &self,
-        statement: Statement,
-        question: &str,
-    ) -> Result<Vec<R>, SchemaError>
+    async fn read_with<R>(&self, statement: Statement, query: &str) -> Result<Vec<R>, SchemaError>
     where
         R: for<'frame> DeserializeRow<'frame, 'frame>,
     {
-        let answer = self
+        let response = self
             .session
             .query_unpaged(statement, ())
             .await
-            .map_err(|source| cluster(question, source))?;
-        let none = || SchemaError::Answer { statement: question.to_owned() };
-        let rows = answer.into_rows_result().map_err(|_| none())?;
-        let rows = rows.rows::<R>().map_err(|_| none())?;
-        rows.collect::<Result<_, _>>().map_err(|_| none())
+            .map_err(|source| schema_error(query, source))?;
+        let bad_format = || SchemaError::UnexpectedResult { statement: query.to_owned() };
+        let rows = response.into_rows_result().map_err(|_| bad_format())?;
+        let rows = rows.rows::<R>().map_err(|_| bad_format())?;
+        rows.collect::<Result<_, _>>().map_err(|_| bad_format())
     }
 }
 
@@ -371,11 +369,11 @@ fn check_settings(
     let value = |name: &str| {
         settings.get(name).and_then(Option::as_deref).map(|value| value.trim_matches('"'))
     };
-    let mut wrong = Vec::new();
+    let mut issues = Vec::new();
     match value("commitlog_sync") {
         None | Some("batch" | "group") => {}
-        Some(other) => wrong.push(SchemaIssue {
-            what: format!(
+        Some(other) => issues.push(SchemaIssue {
+            problem: format!(
                 "server {server} has commitlog_sync: {other}: it confirms writes before they \
              are on disk"
             ),
@@ -383,32 +381,32 @@ fn check_settings(
         }),
     }
     if dialect == Dialect::Cassandra && value("paxos_variant") == Some("v1") {
-        wrong.push(SchemaIssue {
-            what: format!(
+        issues.push(SchemaIssue {
+            problem: format!(
                 "server {server} has paxos_variant: v1: claims need twice the round trips"
             ),
             hint: "set paxos_variant: v2 on all servers".into(),
         });
     }
-    wrong
+    issues
 }
 
 /// Returns the oldest recorded version if it is older than this program can read.
-fn other_format(versions: &BTreeSet<i32>) -> Option<i32> {
+fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
     versions.first().copied().filter(|version| *version < FORMAT)
 }
 
-fn missing(what: String) -> SchemaIssue {
-    SchemaIssue { what, hint: "apply the schema".into() }
+fn missing(problem: String) -> SchemaIssue {
+    SchemaIssue { problem, hint: "apply the schema".into() }
 }
 
-fn cluster(statement: &str, source: ExecutionError) -> SchemaError {
+fn schema_error(statement: &str, source: ExecutionError) -> SchemaError {
     let statement = statement.to_owned();
     match source {
         ExecutionError::LastAttemptError(RequestAttemptError::DbError(
             DbError::Unauthorized,
-            why,
-        )) => SchemaError::Forbidden { statement, why },
+            reason,
+        )) => SchemaError::Forbidden { statement, reason },
         source => SchemaError::Cluster { statement, source: source.into() },
     }
 }
@@ -457,15 +455,15 @@ mod tests {
                 .to_owned()
         };
         assert_eq!(ttl(&options), (14 * 86_400).to_string());
-        options.log_kept = vec![(ZoneId(1), std::time::Duration::from_secs(2 * 86_400))];
+        options.log_retention = vec![(ZoneId(1), std::time::Duration::from_secs(2 * 86_400))];
         assert_eq!(ttl(&options), (2 * 86_400).to_string());
     }
 
     #[test]
     fn data_of_an_older_format_is_rejected() {
-        assert_eq!(other_format(&BTreeSet::new()), None, "no schema yet");
-        assert_eq!(other_format(&BTreeSet::from([FORMAT, FORMAT + 1])), None);
-        assert_eq!(other_format(&BTreeSet::from([1])), Some(1));
+        assert_eq!(unsupported_version(&BTreeSet::new()), None, "no schema yet");
+        assert_eq!(unsupported_version(&BTreeSet::from([FORMAT, FORMAT + 1])), None);
+        assert_eq!(unsupported_version(&BTreeSet::from([1])), Some(1));
         let refused = SchemaError::OtherFormat { zone: ZoneId(4), found: 1 }.to_string();
         assert!(refused.starts_with("zone 4 holds data of schema version 1"), "{refused}");
     }
@@ -475,9 +473,9 @@ mod tests {
         for step in steps(&options(), Dialect::Cassandra, ZoneId(1)) {
             for statement in step.statements {
                 assert!(statement.contains(" IF NOT EXISTS "), "{statement}");
-                let plain = ["KEYSPACE", "schema_version", ".founding"];
-                let plain = plain.iter().any(|word| statement.contains(word));
-                assert_eq!(statement.contains("speculative_retry"), !plain, "{statement}");
+                let is_exempt = ["KEYSPACE", "schema_version", ".founding"];
+                let is_exempt = is_exempt.iter().any(|word| statement.contains(word));
+                assert_eq!(statement.contains("speculative_retry"), !is_exempt, "{statement}");
             }
         }
     }

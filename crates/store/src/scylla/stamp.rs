@@ -21,8 +21,8 @@ const EPOCH_BITS: u32 = 22;
 const ORIGIN: i64 = -(1 << (SLOT_BITS + EPOCH_BITS));
 
 /// Returns the write timestamp for a position, or `None` if the position is out of range.
-pub(super) fn write_time(at: Position) -> Option<i64> {
-    let (epoch, slot) = (at.epoch.0, at.slot.0);
+pub(super) fn write_time(position: Position) -> Option<i64> {
+    let (epoch, slot) = (position.epoch.0, position.slot.0);
     if epoch >> EPOCH_BITS != 0 || slot >> SLOT_BITS != 0 {
         return None;
     }

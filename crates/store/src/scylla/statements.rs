@@ -33,14 +33,14 @@ pub(super) struct Statements {
     pub(super) by_bucket: RowStatements,
     pub(super) by_sender: RowStatements,
     /// Selects the rows of the given kinds from [`Statements::by_conversation`].
-    pub(super) of_kinds: PreparedStatement,
+    pub(super) rows_by_kind: PreparedStatement,
     /// Selects a key range from [`Statements::by_bucket`].
-    pub(super) numbered: PreparedStatement,
+    pub(super) key_range: PreparedStatement,
     /// Selects the keys of one sub-partition from [`Statements::by_sender`].
     pub(super) keys_of_sender: PreparedStatement,
     /// Selects all conversations.
     pub(super) scan: PreparedStatement,
-    pub(super) scan_on: PreparedStatement,
+    pub(super) scan_after: PreparedStatement,
 }
 
 /// The statements for the projection rows of one partition layout.
@@ -61,16 +61,17 @@ impl Statements {
             prepared.set_page_size(rows);
             Ok::<_, PrepareError>(prepared)
         };
-        let one = async |text: String| paged(text, SMALL_ROWS).await;
+        let prepare = async |text: String| paged(text, SMALL_ROWS).await;
         // Writes one cell with an explicit timestamp.
         let put = async |table: &str, column: &str, key: &str| {
-            one(format!("UPDATE {z}.{table} USING TIMESTAMP ? SET {column} = ? WHERE {key}")).await
+            prepare(format!("UPDATE {z}.{table} USING TIMESTAMP ? SET {column} = ? WHERE {key}"))
+                .await
         };
         let get = async |table: &str, columns: &str, key: &str| {
-            one(format!("SELECT {columns} FROM {z}.{table} WHERE {key}")).await
+            prepare(format!("SELECT {columns} FROM {z}.{table} WHERE {key}")).await
         };
         const FENCE: &str = "home = ? AND class = ? AND grp = ? AND n = ?";
-        let shape = async |table: &str, partition: &str| {
+        let layout = async |table: &str, partition: &str| {
             let key = format!("{partition} AND kind = ? AND key = ?");
             let (write, row) = (put(table, "value", &key).await?, get(table, "value", &key).await?);
             Ok::<_, PrepareError>(RowStatements { write, row })
@@ -81,7 +82,7 @@ impl Statements {
             control: Control::prepare(session, &ctl).await?,
             write_fence: put("shard_fence", "epoch", FENCE).await?,
             fence: get("shard_fence", "epoch", FENCE).await?,
-            append: one(format!(
+            append: prepare(format!(
                 "UPDATE {z}.shard_log SET frame = ? WHERE {SHARD} AND chunk = ? AND slot = ? AND epoch = ?"
             ))
             .await?,
@@ -96,11 +97,11 @@ impl Statements {
             mark: get("shard_mark", "epoch, slot", &mark).await?,
             write_fresh_as_of: put("fresh_as_of", "as_of_ms", &fresh).await?,
             fresh_as_of: get("fresh_as_of", "as_of_ms", &fresh).await?,
-            by_conversation: shape("row_by_conversation", "conv = ?").await?,
-            by_bucket: shape("row_by_bucket", "conv = ? AND bucket = ?").await?,
-            by_sender: shape("row_by_sender", "conv = ? AND sender = ? AND part = ?").await?,
-            of_kinds: get("row_by_conversation", "kind, value", "conv = ? AND kind IN ?").await?,
-            numbered: paged(
+            by_conversation: layout("row_by_conversation", "conv = ?").await?,
+            by_bucket: layout("row_by_bucket", "conv = ? AND bucket = ?").await?,
+            by_sender: layout("row_by_sender", "conv = ? AND sender = ? AND part = ?").await?,
+            rows_by_kind: get("row_by_conversation", "kind, value", "conv = ? AND kind IN ?").await?,
+            key_range: paged(
                 format!(
                     "SELECT key, value FROM {z}.row_by_bucket \
                      WHERE conv = ? AND bucket = ? AND kind = ? AND key >= ? AND key <= ? LIMIT ?"
@@ -109,8 +110,8 @@ impl Statements {
             )
             .await?,
             keys_of_sender: get("row_by_sender", "key", PART_OF_SENDER).await?,
-            scan: one(format!("SELECT DISTINCT conv FROM {z}.row_by_conversation LIMIT ?")).await?,
-            scan_on: one(format!(
+            scan: prepare(format!("SELECT DISTINCT conv FROM {z}.row_by_conversation LIMIT ?")).await?,
+            scan_after: prepare(format!(
                 "SELECT DISTINCT conv FROM {z}.row_by_conversation \
                  WHERE token(conv) > token(?) LIMIT ?"
             ))
@@ -140,56 +141,56 @@ pub(super) struct Control {
 impl Control {
     async fn prepare(session: &Session, ctl: &str) -> Result<Self, PrepareError> {
         const CORE: &str = "region = ? AND incarnation = ?";
-        let one = async |text: String| {
+        let prepare = async |text: String| {
             let mut prepared = session.prepare(text).await?;
             prepared.set_page_size(SMALL_ROWS);
             Ok::<_, PrepareError>(prepared)
         };
         Ok(Self {
-            lease: one(format!(
+            lease: prepare(format!(
                 "SELECT epoch, owner, nonce, sealed, starts, fence_mode, acting, acting_mode, released, forks \
                  FROM {ctl}.shard_lease WHERE {SHARD}"
             ))
             .await?,
-            claim_first: one(format!(
+            claim_first: prepare(format!(
                 "INSERT INTO {ctl}.shard_lease (epoch, owner, nonce, sealed, fence_mode, starts, home, class, n) \
                  VALUES (?, ?, ?, false, ?, {{}}, ?, ?, ?) IF NOT EXISTS"
             ))
             .await?,
-            claim: one(format!(
+            claim: prepare(format!(
                 "UPDATE {ctl}.shard_lease SET epoch = ?, owner = ?, nonce = ?, sealed = false, fence_mode = ? \
                  WHERE {SHARD} IF epoch = ?"
             ))
             .await?,
-            seal: one(format!(
+            seal: prepare(format!(
                 "UPDATE {ctl}.shard_lease SET sealed = true, released = null, starts = ?, acting = ?, acting_mode = ?, \
                  forks = ? \
                  WHERE {SHARD} IF epoch = ? AND nonce = ? AND sealed = false"
             ))
             .await?,
-            release: one(format!(
+            release: prepare(format!(
                 "UPDATE {ctl}.shard_lease SET released = ? WHERE {SHARD} IF epoch = ? AND nonce = ? AND sealed = true"
             ))
             .await?,
-            close_fork: one(format!(
+            close_fork: prepare(format!(
                 "UPDATE {ctl}.shard_lease SET forks = ? \
                  WHERE {SHARD} IF epoch = ? AND nonce = ? AND sealed = true AND forks = ?"
             ))
             .await?,
-            core_lease: one(format!("SELECT incarnation, node, beat, broken FROM {ctl}.core_lease WHERE {CORE}")).await?,
-            core_leases: one(format!("SELECT incarnation, node, beat, broken FROM {ctl}.core_lease WHERE region = ?")).await?,
-            register_core: one(format!(
+            core_lease: prepare(format!("SELECT incarnation, node, beat, broken FROM {ctl}.core_lease WHERE {CORE}")).await?,
+            core_leases: prepare(format!("SELECT incarnation, node, beat, broken FROM {ctl}.core_lease WHERE region = ?")).await?,
+            register_core: prepare(format!(
                 "INSERT INTO {ctl}.core_lease (node, beat, broken, region, incarnation) VALUES (?, ?, false, ?, ?) IF NOT EXISTS"
             ))
             .await?,
-            renew_core: one(format!(
+            renew_core: prepare(format!(
                 "UPDATE {ctl}.core_lease SET node = ?, beat = ?, broken = false WHERE {CORE} IF beat = ? AND broken = false"
             ))
             .await?,
-            break_core: one(format!("UPDATE {ctl}.core_lease SET broken = true WHERE {CORE} IF beat = ?")).await?,
-            failed_over: one(format!("SELECT region FROM {ctl}.failed_over WHERE zone = ?")).await?,
-            fail_over: one(format!("INSERT INTO {ctl}.failed_over (zone, region) VALUES (?, ?) IF NOT EXISTS")).await?,
-            fail_back: one(format!("DELETE FROM {ctl}.failed_over WHERE zone = ? AND region = ? IF EXISTS")).await?,
+            break_core: prepare(format!("UPDATE {ctl}.core_lease SET broken = true WHERE {CORE} IF beat = ?")).await?,
+            failed_over: prepare(format!("SELECT region FROM {ctl}.failed_over WHERE zone = ?")).await?,
+            fail_over: prepare(format!("INSERT INTO {ctl}.failed_over (zone, region) VALUES (?, ?) IF NOT EXISTS")).await?,
+            fail_back: prepare(format!("DELETE FROM {ctl}.failed_over WHERE zone = ? AND region = ? IF EXISTS")).await?,
         })
     }
 }

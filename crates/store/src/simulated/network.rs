@@ -38,7 +38,7 @@ struct World {
 }
 
 impl World {
-    fn draw(&mut self, range: &Range<Duration>) -> Duration {
+    fn sample(&mut self, range: &Range<Duration>) -> Duration {
         if range.is_empty() { range.start } else { self.random.random_range(range.clone()) }
     }
 
@@ -47,46 +47,47 @@ impl World {
     }
 
     /// Samples the delay of a message. Returns `None` if the message is lost.
-    fn passage(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
+    fn sample_delay(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
         if from == to {
             return Some(Duration::ZERO);
         }
-        let lost =
-            self.fault_profile.lost > 0.0 && self.random.random_bool(self.fault_profile.lost);
-        let drawn = self.draw(&self.fault_profile.delay.clone());
-        let delay = self.delays.get(&(from, to)).copied().unwrap_or(drawn);
+        let lost = self.fault_profile.loss_rate > 0.0
+            && self.random.random_bool(self.fault_profile.loss_rate);
+        let sampled = self.sample(&self.fault_profile.delay.clone());
+        let delay = self.delays.get(&(from, to)).copied().unwrap_or(sampled);
         (!lost && !self.is_cut(from, to)).then_some(delay)
     }
 
     /// Samples the additional delay of a write. Returns `None` if the write is lost.
-    fn lateness(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
-        let mut drawn = |share: f64| share > 0.0 && self.random.random_bool(share.min(1.0));
+    fn sample_extra_delay(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
+        let mut chance =
+            |probability: f64| probability > 0.0 && self.random.random_bool(probability.min(1.0));
         let mut late = None;
         if let Some(faults) = self.replica_faults.get(&to) {
-            if drawn(faults.lost) {
+            if chance(faults.loss_rate) {
                 return None;
             }
-            late = drawn(faults.late).then_some(faults.late_by);
+            late = chance(faults.late_rate).then_some(faults.late_by);
         }
-        if late.is_none() && from != to && drawn(self.fault_profile.late) {
+        if late.is_none() && from != to && chance(self.fault_profile.late_rate) {
             let late_by = self.fault_profile.late_by.clone();
-            late = Some(self.draw(&late_by));
+            late = Some(self.sample(&late_by));
         }
         Some(late.unwrap_or(Duration::ZERO))
     }
 
-    fn up(&mut self, region: RegionId) -> Option<&mut Replica> {
+    fn live_replica(&mut self, region: RegionId) -> Option<&mut Replica> {
         self.replicas.get_mut(&region).filter(|replica| replica.is_up)
     }
 }
 
 impl Network {
     pub(super) fn new(options: SimulatedOptions) -> Self {
-        let up = |region: &RegionId| (*region, Replica::empty());
+        let new_replica = |region: &RegionId| (*region, Replica::empty());
         let world = World {
             random: StdRng::seed_from_u64(options.seed),
             fault_profile: options.fault_profile,
-            replicas: options.regions.iter().map(up).collect(),
+            replicas: options.regions.iter().map(new_replica).collect(),
             cuts: BTreeSet::new(),
             delays: BTreeMap::new(),
             replica_faults: BTreeMap::new(),
@@ -118,13 +119,15 @@ impl Network {
 
     pub(super) fn crash(&self, region: RegionId, crash: Crash) {
         let mut world = self.world.lock();
-        let Some(unsynced) = world.up(region).map(|replica| replica.unsynced()) else { return };
-        let kept = match crash {
+        let Some(unsynced) = world.live_replica(region).map(|replica| replica.unsynced()) else {
+            return;
+        };
+        let surviving = match crash {
             Crash::Process => unsynced,
             Crash::Machine => world.random.random_range(0..=unsynced),
         };
-        if let Some(replica) = world.up(region) {
-            replica.crash(kept);
+        if let Some(replica) = world.live_replica(region) {
+            replica.crash(surviving);
         }
     }
 
@@ -136,14 +139,18 @@ impl Network {
 
     pub(super) fn repair(&self, region: RegionId) -> usize {
         let mut world = self.world.lock();
-        let mut taken = 0;
+        let mut copied = 0;
         for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
             for &other in regions.iter().filter(|&&other| other != region) {
-                let cells = world.up(other).map(|replica| replica.cells(zone)).unwrap_or_default();
-                taken += world.up(region).map_or(0, |replica| replica.take(cells));
+                let cells = world
+                    .live_replica(other)
+                    .map(|replica| replica.cells(zone))
+                    .unwrap_or_default();
+                copied +=
+                    world.live_replica(region).map_or(0, |replica| replica.merge_missing(cells));
             }
         }
-        taken
+        copied
     }
 
     pub(super) fn frames_at(&self, region: RegionId) -> Vec<Bytes> {
@@ -159,12 +166,12 @@ impl Network {
 
     /// Returns the log rows in this key range that are on disk in any region, including trimmed
     /// ones.
-    pub(super) fn log_ever(&self, from: &[u8], to: &[u8]) -> BTreeMap<Bytes, Stored> {
+    pub(super) fn full_log(&self, from: &[u8], to: &[u8]) -> BTreeMap<Bytes, Stored> {
         let world = self.world.lock();
-        world.replicas.values().flat_map(|replica| replica.log_ever(from, to)).collect()
+        world.replicas.values().flat_map(|replica| replica.full_log(from, to)).collect()
     }
 
-    pub(super) fn copies(&self, log_key: &Bytes) -> usize {
+    pub(super) fn replica_count(&self, log_key: &Bytes) -> usize {
         self.world
             .lock()
             .replicas
@@ -173,44 +180,51 @@ impl Network {
             .count()
     }
 
-    pub(super) fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
-        self.world.lock().replicas.get(&region).is_some_and(|replica| replica.holds(needle))
+    pub(super) fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {
+        self.world
+            .lock()
+            .replicas
+            .get(&region)
+            .is_some_and(|replica| replica.contains_bytes(needle))
     }
 
     /// Waits for the delivery of a message. Returns `None` if the message is lost.
-    async fn travel(&self, from: RegionId, to: RegionId, extra: Duration) -> Option<()> {
-        let delay = self.world.lock().passage(from, to)?;
+    async fn transmit(&self, from: RegionId, to: RegionId, extra: Duration) -> Option<()> {
+        let delay = self.world.lock().sample_delay(from, to)?;
         sleep(delay + extra).await;
         (!self.world.lock().is_cut(from, to)).then_some(())
     }
 
     /// Delivers a write and its confirmation. Returns `None` if the sender never receives a
     /// confirmation.
-    async fn carry(&self, from: RegionId, to: RegionId, write: &Write) -> Option<()> {
-        let late = self.world.lock().lateness(from, to)?;
-        self.travel(from, to, late).await?;
-        let (incarnation, upto, takes) = {
+    async fn deliver_write(&self, from: RegionId, to: RegionId, write: &Write) -> Option<()> {
+        let late = self.world.lock().sample_extra_delay(from, to)?;
+        self.transmit(from, to, late).await?;
+        let (incarnation, unsynced, sync_time) = {
             let mut world = self.world.lock();
-            let takes = world.fault_profile.sync.clone();
-            let takes = world.draw(&takes);
-            let takes =
-                world.replica_faults.get(&to).and_then(|faults| faults.sync).unwrap_or(takes);
-            let replica = world.up(to)?;
+            let sync_time = world.fault_profile.sync.clone();
+            let sync_time = world.sample(&sync_time);
+            let sync_time =
+                world.replica_faults.get(&to).and_then(|faults| faults.sync).unwrap_or(sync_time);
+            let replica = world.live_replica(to)?;
             replica.write(&write.cells);
-            (replica.incarnation, replica.unsynced(), takes)
+            (replica.incarnation, replica.unsynced(), sync_time)
         };
         if self.sync_all || matches!(write.sync, Sync::Disk(_)) {
-            sleep(takes).await;
+            sleep(sync_time).await;
             let mut world = self.world.lock();
             // Concurrent syncs may have covered some of these cells already. Syncing more cells is
             // harmless.
-            world.up(to).filter(|replica| replica.incarnation == incarnation)?.sync(upto);
+            world
+                .live_replica(to)
+                .filter(|replica| replica.incarnation == incarnation)?
+                .sync(unsynced);
         }
-        self.travel(to, from, Duration::ZERO).await
+        self.transmit(to, from, Duration::ZERO).await
     }
 
     /// Delivers a read request and its response.
-    async fn ask<T>(
+    async fn deliver_read<T>(
         &self,
         from: RegionId,
         to: RegionId,
@@ -218,9 +232,9 @@ impl Network {
     ) -> Result<T, ReplicaError> {
         let statement_timeout = self.world.lock().fault_profile.statement_timeout;
         let work = async {
-            self.travel(from, to, Duration::ZERO).await?;
-            let answer = answer(self.world.lock().up(to)?);
-            self.travel(to, from, Duration::ZERO).await?;
+            self.transmit(from, to, Duration::ZERO).await?;
+            let answer = answer(self.world.lock().live_replica(to)?);
+            self.transmit(to, from, Duration::ZERO).await?;
             Some(answer)
         };
         match timeout(statement_timeout, work).await {
@@ -228,9 +242,9 @@ impl Network {
             // The sender only notices a lost message through the statement timeout.
             Ok(None) => {
                 sleep(statement_timeout).await;
-                Err(ReplicaError::Gone)
+                Err(ReplicaError::Unreachable)
             }
-            Err(_) => Err(ReplicaError::Gone),
+            Err(_) => Err(ReplicaError::Unreachable),
         }
     }
 }
@@ -242,7 +256,7 @@ impl Replicas for Arc<Network> {
     }
 
     fn is_open(&self, region: RegionId) -> bool {
-        self.world.lock().up(region).is_some()
+        self.world.lock().live_replica(region).is_some()
     }
 
     fn is_reachable(&self, _from: RegionId, _to: RegionId) -> bool {
@@ -268,7 +282,7 @@ impl Replicas for Arc<Network> {
         let statement_timeout = self.world.lock().fault_profile.statement_timeout;
         let (confirm, confirmed) = oneshot::channel();
         tokio::spawn(async move {
-            if network.carry(from, to, &write).await.is_some() {
+            if network.deliver_write(from, to, &write).await.is_some() {
                 let _ = confirm.send(());
             } else {
                 sleep(statement_timeout).await;
@@ -277,16 +291,16 @@ impl Replicas for Arc<Network> {
         async move {
             match timeout(statement_timeout, confirmed).await {
                 Ok(Ok(())) => Ok(()),
-                Ok(Err(_)) | Err(_) => Err(ReplicaError::Gone),
+                Ok(Err(_)) | Err(_) => Err(ReplicaError::Unreachable),
             }
         }
         .boxed()
     }
 
-    fn write_later(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
+    fn replicate_async(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
         let network = Arc::clone(self);
         let copy = Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory };
-        tokio::spawn(async move { network.carry(from, to, &copy).await });
+        tokio::spawn(async move { network.deliver_write(from, to, &copy).await });
     }
 
     async fn get(
@@ -296,7 +310,7 @@ impl Replicas for Arc<Network> {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Stored>, ReplicaError> {
-        self.ask(from, to, |replica| replica.get(table, key)).await
+        self.deliver_read(from, to, |replica| replica.get(table, key)).await
     }
 
     async fn scan(
@@ -305,6 +319,6 @@ impl Replicas for Arc<Network> {
         to: RegionId,
         scan: &Scan,
     ) -> Result<Vec<(Bytes, Stored)>, ReplicaError> {
-        self.ask(from, to, |replica| replica.scan(scan)).await
+        self.deliver_read(from, to, |replica| replica.scan(scan)).await
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Replica {
     /// The cells written since the last sync, in order.
     unsynced: Vec<Cell>,
     /// Synced log rows that have been trimmed, retained for the checker.
-    dropped: Cells,
+    trimmed_rows: Cells,
 }
 
 impl Replica {
@@ -53,15 +53,15 @@ impl Replica {
     /// Syncs the first `count` unsynced cells.
     pub(super) fn sync(&mut self, count: usize) {
         for cell in self.unsynced.drain(..count.min(self.unsynced.len())) {
-            self.dropped.extend(self.synced.put(&cell));
+            self.trimmed_rows.extend(self.synced.put(&cell));
         }
     }
 
-    /// Crashes the replica, keeping only the first `kept` unsynced cells.
-    pub(super) fn crash(&mut self, kept: usize) {
+    /// Crashes the replica, keeping only the first `surviving` unsynced cells.
+    pub(super) fn crash(&mut self, surviving: usize) {
         self.is_up = false;
         self.incarnation += 1;
-        self.sync(kept);
+        self.sync(surviving);
         self.unsynced.clear();
         self.rows = self.synced.clone();
     }
@@ -92,8 +92,8 @@ impl Replica {
     }
 
     /// Writes those of the cells that this replica is missing. Returns their number.
-    pub(super) fn take(&mut self, cells: Vec<Cell>) -> usize {
-        let missing: Vec<Cell> = cells.into_iter().filter(|cell| self.rows.takes(cell)).collect();
+    pub(super) fn merge_missing(&mut self, cells: Vec<Cell>) -> usize {
+        let missing: Vec<Cell> = cells.into_iter().filter(|cell| self.rows.accepts(cell)).collect();
         self.write(&missing);
         missing.len()
     }
@@ -101,25 +101,25 @@ impl Replica {
     /// Returns whether this cell is on disk, or was until its log was trimmed.
     pub(super) fn has_synced(&self, table: Table, key: &Bytes) -> bool {
         let key = (table, key.clone());
-        self.synced.cells.contains_key(&key) || self.dropped.contains_key(&key)
+        self.synced.cells.contains_key(&key) || self.trimmed_rows.contains_key(&key)
     }
 
     /// Returns all readable log rows, and those that have been trimmed.
     pub(super) fn log(&self) -> impl Iterator<Item = Stored> {
-        let cells = self.dropped.iter().chain(&self.synced.cells).chain(&self.rows.cells);
+        let cells = self.trimmed_rows.iter().chain(&self.synced.cells).chain(&self.rows.cells);
         let rows = cells.filter(|((table, _), _)| *table == Table::Log);
         rows.filter_map(|((_, key), value)| unseal(key, value).ok())
     }
 
     /// Returns the log rows in this key range that are on disk, and those that have been trimmed.
-    pub(super) fn log_ever(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (Bytes, Stored)> {
+    pub(super) fn full_log(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (Bytes, Stored)> {
         let key = |key: &[u8]| (Table::Log, Bytes::copy_from_slice(key));
         let range = key(from)..key(to);
-        let rows = self.dropped.range(range.clone()).chain(self.synced.cells.range(range));
+        let rows = self.trimmed_rows.range(range.clone()).chain(self.synced.cells.range(range));
         rows.filter_map(|((_, key), value)| Some((key.clone(), unseal(key, value).ok()?)))
     }
 
-    pub(super) fn holds(&self, needle: &[u8]) -> bool {
+    pub(super) fn contains_bytes(&self, needle: &[u8]) -> bool {
         let found = |bytes: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
         let cells = self.rows.cells.iter().chain(&self.synced.cells);
         cells.into_iter().any(|((_, key), value)| found(key) || found(value))
@@ -129,24 +129,24 @@ impl Replica {
 impl Rows {
     /// Stores the cell if it wins the merge. If the cell trims a log, returns the removed rows.
     fn put(&mut self, cell: &Cell) -> Cells {
-        if self.takes(cell) {
+        if self.accepts(cell) {
             self.cells.insert((cell.table, cell.key.clone()), cell.value.clone());
         }
-        if self.trimmed.learn(cell).is_none() {
+        if self.trimmed.update(cell).is_none() {
             return Cells::new();
         }
         let Self { cells, trimmed } = self;
         cells.extract_if(.., |(table, key), _| trimmed.covers(*table, key)).collect()
     }
 
-    fn takes(&self, cell: &Cell) -> bool {
+    fn accepts(&self, cell: &Cell) -> bool {
         if self.trimmed.covers(cell.table, &cell.key) {
             return false;
         }
         let key = (cell.table, cell.key.clone());
-        let Some(present) = self.cells.get(&key) else { return true };
-        match (cell::peek(&cell.key, &cell.value), cell::peek(&cell.key, present)) {
-            (Ok(new), Ok(present)) => cell::beats(new, present),
+        let Some(existing) = self.cells.get(&key) else { return true };
+        match (cell::peek(&cell.key, &cell.value), cell::peek(&cell.key, existing)) {
+            (Ok(new), Ok(existing)) => cell::beats(new, existing),
             (new, _) => new.is_ok(),
         }
     }

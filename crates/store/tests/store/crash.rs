@@ -23,7 +23,7 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 const NAMES: [&str; 3] = ["one", "two", "three"];
 const WRITERS: u16 = 16;
 /// Minimum number of rows kept when the logs are trimmed during the load.
-const KEPT_ROWS: u64 = 32;
+const RETAINED_ROWS: u64 = 32;
 
 /// Returns options for one region (single-region durability) or three (multi-region durability).
 fn options(dir: &Path, regions: usize) -> EmbeddedOptions {
@@ -59,8 +59,8 @@ fn frame(n: u16, slot: u64) -> Bytes {
     bytes.into()
 }
 
-fn from_env(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).ok().and_then(|value| value.parse().ok()).unwrap_or(otherwise)
+fn from_env(name: &str, default: u64) -> u64 {
+    std::env::var(name).ok().and_then(|value| value.parse().ok()).unwrap_or(default)
 }
 
 fn seed() -> u64 {
@@ -77,7 +77,7 @@ fn runtime() -> tokio::runtime::Runtime {
 type Heads = BTreeMap<u16, u64>;
 
 /// Appends `count` rows to every shard, starting at its head.
-async fn load(
+async fn append_rows(
     store: Arc<dyn Store>,
     regions: usize,
     heads: &Heads,
@@ -95,8 +95,8 @@ async fn load(
                     // Mix in writes that are not synced.
                     store.write_mark(shard, &Mark::Committed, at(slot)).await.unwrap();
                 }
-                if slot.is_multiple_of(16) && slot > KEPT_ROWS {
-                    store.trim_log(shard, Slot(slot - KEPT_ROWS)).await.unwrap();
+                if slot.is_multiple_of(16) && slot > RETAINED_ROWS {
+                    store.trim_log(shard, Slot(slot - RETAINED_ROWS)).await.unwrap();
                 }
             }
         })
@@ -118,7 +118,7 @@ fn the_child_appends_until_it_is_killed() {
         // One write per line, so only the very last line can be incomplete.
         let on_ack =
             |n, slot| std::io::stdout().write_all(format!("ack {n} {slot}\n").as_bytes()).unwrap();
-        load(embedded.store(RegionId(1)), regions, &heads, u64::MAX, on_ack).await;
+        append_rows(embedded.store(RegionId(1)), regions, &heads, u64::MAX, on_ack).await;
     });
 }
 
@@ -150,9 +150,9 @@ fn spawn(dir: &Path, regions: usize, heads: &Heads) -> Child {
 }
 
 impl Child {
-    /// Waits until the child has acknowledged at least `rows` rows and `more` has passed, kills it,
-    /// and returns all of its acknowledgements.
-    fn kill_after(mut self, rows: usize, more: Duration) -> Vec<(u16, u64)> {
+    /// Waits until the child has acknowledged at least `rows` rows and `extra_delay` has passed,
+    /// kills it, and returns all of its acknowledgements.
+    fn kill_after(mut self, rows: usize, extra_delay: Duration) -> Vec<(u16, u64)> {
         let mut acknowledged = Vec::new();
         let mut kill_at = None;
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -170,7 +170,7 @@ impl Child {
             if let Ok(line) = self.lines.recv_timeout(Duration::from_millis(2)) {
                 acknowledged.extend(parse(&line));
                 if acknowledged.len() >= rows && kill_at.is_none() {
-                    kill_at = Some(Instant::now() + more);
+                    kill_at = Some(Instant::now() + extra_delay);
                 }
             }
         }
@@ -198,46 +198,46 @@ async fn check(
         if let Some(row) = rows.iter().find(|row| row.frame != frame(n, row.at.slot.0)) {
             return Err(format!("shard {n} slot {} differs from what was written", row.at.slot.0));
         }
-        let there: BTreeSet<u64> = rows.iter().map(|row| row.at.slot.0).collect();
+        let stored: BTreeSet<u64> = rows.iter().map(|row| row.at.slot.0).collect();
         let trimmed = store.trimmed(shard(regions, n)).await.map_err(|error| error.to_string())?;
         let trimmed = trimmed.unwrap_or_default().0;
         let head = acknowledged.range((n, 0)..=(n, u64::MAX)).last().map_or(0, |&(_, slot)| slot);
-        if trimmed > 0 && trimmed + KEPT_ROWS > head {
+        if trimmed > 0 && trimmed + RETAINED_ROWS > head {
             return Err(format!("shard {n} is trimmed up to {trimmed}, but its head is {head}"));
         }
         let missing: Vec<u64> = acknowledged
             .range((n, trimmed)..=(n, u64::MAX))
             .map(|&(_, slot)| slot)
-            .filter(|slot| !there.contains(slot))
+            .filter(|slot| !stored.contains(slot))
             .collect();
         if !missing.is_empty() {
             return Err(format!("shard {n} is missing acknowledged slots {missing:?}"));
         }
-        heads.insert(n, there.last().map_or(0, |last| last + 1));
+        heads.insert(n, stored.last().map_or(0, |last| last + 1));
     }
     Ok(heads)
 }
 
-fn killed_in_a_loop(regions: usize, rounds: u64) {
+fn run_kill_loop(regions: usize, rounds: u64) {
     let mut random = StdRng::seed_from_u64(seed());
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged = BTreeSet::new();
     let mut heads = Heads::new();
     for round in 0..rounds {
-        let more = Duration::from_micros(random.random_range(0..30_000));
-        let said =
-            spawn(dir.path(), regions, &heads).kill_after(random.random_range(100..1_500), more);
-        acknowledged.extend(said);
+        let extra_delay = Duration::from_micros(random.random_range(0..30_000));
+        let acks = spawn(dir.path(), regions, &heads)
+            .kill_after(random.random_range(100..1_500), extra_delay);
+        acknowledged.extend(acks);
         heads = runtime().block_on(async {
             let (embedded, report) = Embedded::open(options(dir.path(), regions)).unwrap();
-            let odd =
+            let is_unexpected =
                 |finding: &Finding| !matches!(finding, Finding::TornTail { .. } | Finding::Created);
             assert!(
-                !report.regions.iter().any(|region| region.findings.iter().any(odd)),
+                !report.regions.iter().any(|region| region.findings.iter().any(is_unexpected)),
                 "round {round}: {report}"
             );
             let heads = check(&embedded.store(RegionId(1)), regions, &acknowledged).await;
-            heads.unwrap_or_else(|what| panic!("round {round}: {what}"))
+            heads.unwrap_or_else(|error| panic!("round {round}: {error}"))
         });
     }
     println!("{} rows acknowledged over {rounds} kills, none missing", acknowledged.len());
@@ -245,12 +245,12 @@ fn killed_in_a_loop(regions: usize, rounds: u64) {
 
 #[test]
 fn a_process_killed_in_a_loop_under_load_loses_nothing_acknowledged() {
-    killed_in_a_loop(1, from_env("HEARTH_CRASH_ROUNDS", 10));
+    run_kill_loop(1, from_env("HEARTH_CRASH_ROUNDS", 10));
 }
 
 #[test]
 fn three_replicas_killed_in_a_loop_under_load_lose_nothing_acknowledged() {
-    killed_in_a_loop(3, from_env("HEARTH_CRASH_ROUNDS", 10).div_ceil(2));
+    run_kill_loop(3, from_env("HEARTH_CRASH_ROUNDS", 10).div_ceil(2));
 }
 
 /// Returns the non-empty files of a closed store, newest first.
@@ -276,40 +276,40 @@ fn damage(path: &Path, random: &mut StdRng) -> String {
     let mut bytes = std::fs::read(path).unwrap();
     let used = bytes.iter().rposition(|&byte| byte != 0).map_or(1, |last| last + 1);
     // Favour the end of the file, which holds the newest data.
-    let place = if random.random_bool(0.5) {
+    let offset = if random.random_bool(0.5) {
         random.random_range(0..used)
     } else {
         used - 1 - random.random_range(0..used.min(2_000))
     };
-    let what = match random.random_range(0..3) {
+    let description = match random.random_range(0..3) {
         0 => {
             let bit = random.random_range(0..8);
-            bytes[place] ^= 1 << bit;
-            format!("bit {bit} of byte {place} of {used} flipped")
+            bytes[offset] ^= 1 << bit;
+            format!("bit {bit} of byte {offset} of {used} flipped")
         }
         1 => {
-            let end = (place + random.random_range(1..4096)).min(used);
-            bytes[place..end].fill(0);
-            format!("bytes {place} to {end} of {used} zeroed")
+            let end = (offset + random.random_range(1..4096)).min(used);
+            bytes[offset..end].fill(0);
+            format!("bytes {offset} to {end} of {used} zeroed")
         }
         _ => {
-            bytes.truncate(place);
-            format!("truncated at byte {place} of {used}")
+            bytes.truncate(offset);
+            format!("truncated at byte {offset} of {used}")
         }
     };
     std::fs::write(path, bytes).unwrap();
-    format!("{}: {what}", path.display())
+    format!("{}: {description}", path.display())
 }
 
 /// Creates a closed store with rows in every shard. With enough `rows`, some are already flushed to
 /// tables.
-fn filled(dir: &Path, regions: usize, rows: u64) -> BTreeSet<(u16, u64)> {
+fn create_filled(dir: &Path, regions: usize, rows: u64) -> BTreeSet<(u16, u64)> {
     let mut acknowledged = BTreeSet::new();
     for part in 0..2 {
         runtime().block_on(async {
             let (embedded, _) = Embedded::open(options(dir, regions)).unwrap();
             let heads = (0..WRITERS).map(|n| (n, part * rows)).collect();
-            load(embedded.store(RegionId(1)), regions, &heads, rows, |_, _| {}).await;
+            append_rows(embedded.store(RegionId(1)), regions, &heads, rows, |_, _| {}).await;
             embedded.close();
         });
     }
@@ -350,13 +350,14 @@ fn open_damaged(
     dir: &Path,
     regions: usize,
     acknowledged: &BTreeSet<(u16, u64)>,
-    what: &str,
+    description: &str,
 ) -> Outcome {
     match Embedded::open(options(dir, regions)) {
         Ok((embedded, report)) => runtime().block_on(async {
             for region in 1..=regions as u16 {
                 let checked = check(&embedded.store(RegionId(region)), regions, acknowledged).await;
-                checked.unwrap_or_else(|lost| panic!("{what}: opened, but {lost}\n{report}"));
+                checked
+                    .unwrap_or_else(|lost| panic!("{description}: opened, but {lost}\n{report}"));
             }
             if has_healed(&report) { Outcome::Healed } else { Outcome::Intact }
         }),
@@ -364,10 +365,10 @@ fn open_damaged(
             let text = error.to_string();
             assert!(text.contains("region one") && text.contains("Fix: "), "{text}");
             let again = Embedded::open(options(dir, regions)).err().map(|error| error.to_string());
-            assert!(again.is_some(), "{what}: opening failed only the first time: {text}");
+            assert!(again.is_some(), "{description}: opening failed only the first time: {text}");
             Outcome::Refused
         }
-        Err(error) => panic!("{what}: opening failed without reporting the loss: {error}"),
+        Err(error) => panic!("{description}: opening failed without reporting the loss: {error}"),
     }
 }
 
@@ -382,18 +383,18 @@ fn has_healed(report: &OpenReport) -> bool {
 fn a_single_damaged_replica_keeps_all_data_or_reports_the_loss() {
     let mut random = StdRng::seed_from_u64(seed());
     let original = tempfile::tempdir().unwrap();
-    let acknowledged = filled(original.path(), 1, from_env("HEARTH_DAMAGE_ROWS", 40));
+    let acknowledged = create_filled(original.path(), 1, from_env("HEARTH_DAMAGE_ROWS", 40));
     let (mut intact, mut refused) = (0, 0);
     for _ in 0..from_env("HEARTH_DAMAGE_ROUNDS", 30) {
         let dir = tempfile::tempdir().unwrap();
         copy(original.path(), dir.path());
         let files = files(dir.path());
         let file = &files[random.random_range(0..files.len().min(6))];
-        let what = damage(file, &mut random);
-        match open_damaged(dir.path(), 1, &acknowledged, &what) {
+        let description = damage(file, &mut random);
+        match open_damaged(dir.path(), 1, &acknowledged, &description) {
             Outcome::Intact => intact += 1,
             Outcome::Refused => refused += 1,
-            Outcome::Healed => panic!("{what}: healed without another replica"),
+            Outcome::Healed => panic!("{description}: healed without another replica"),
         }
     }
     println!("{intact} opened intact, {refused} failed to open");
@@ -404,22 +405,22 @@ fn a_single_damaged_replica_keeps_all_data_or_reports_the_loss() {
 fn one_damaged_replica_of_three_has_everything_after_healing() {
     let mut random = StdRng::seed_from_u64(seed());
     let original = tempfile::tempdir().unwrap();
-    let acknowledged = filled(original.path(), 3, from_env("HEARTH_DAMAGE_ROWS", 40) / 2);
+    let acknowledged = create_filled(original.path(), 3, from_env("HEARTH_DAMAGE_ROWS", 40) / 2);
     let (mut intact, mut healed) = (0, 0);
     for _ in 0..from_env("HEARTH_DAMAGE_ROUNDS", 30).div_ceil(3) {
         let dir = tempfile::tempdir().unwrap();
         copy(original.path(), dir.path());
         let region = dir.path().join(NAMES[random.random_range(0..3)]);
         let files = files(&region);
-        let what = damage(&files[random.random_range(0..files.len().min(6))], &mut random);
-        match open_damaged(dir.path(), 3, &acknowledged, &what) {
+        let description = damage(&files[random.random_range(0..files.len().min(6))], &mut random);
+        match open_damaged(dir.path(), 3, &acknowledged, &description) {
             Outcome::Intact => intact += 1,
             Outcome::Healed => healed += 1,
-            Outcome::Refused => panic!("{what}: two intact replicas were not enough"),
+            Outcome::Refused => panic!("{description}: two intact replicas were not enough"),
         }
         // The repair is durable.
         let (_, report) = Embedded::open(options(dir.path(), 3)).unwrap();
-        assert!(!has_healed(&report), "{what}: {report}");
+        assert!(!has_healed(&report), "{description}: {report}");
     }
     println!("{intact} opened intact, {healed} healed");
     assert!(healed > 0, "no damage had any effect");

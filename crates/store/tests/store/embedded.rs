@@ -45,18 +45,18 @@ async fn slots(store: &Arc<dyn Store>, shard: ShardId) -> Vec<u64> {
     rows.iter().map(|row| row.at.slot.0).collect()
 }
 
-struct Files {
+struct EmbeddedSubject {
     embedded: Arc<Embedded>,
     dir: tempfile::TempDir,
 }
 
 #[async_trait]
-impl Subject for Files {
+impl Subject for EmbeddedSubject {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         self.embedded.store(region)
     }
 
-    async fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
+    async fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {
         let name = ["one", "two", "three"][usize::from(region.0) - 1];
         holds(&self.dir.path().join(name), needle)
     }
@@ -74,7 +74,7 @@ fn holds(path: &Path, needle: &[u8]) -> bool {
 async fn the_embedded_store_passes_the_conformance_suite() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
-    conformance::suite(&Files { embedded, dir }).await;
+    conformance::suite(&EmbeddedSubject { embedded, dir }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,9 +84,9 @@ async fn regions_with_latency_pass_the_conformance_suite_and_cost_a_round_trip()
     let (embedded, _) =
         Embedded::open(EmbeddedOptions { delay: Some(Arc::new(delay)), ..options(dir.path()) })
             .unwrap();
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     append(&embedded.store(RegionId(1)), shard(Durability::MultiRegion), 0..1).await;
-    assert!(begun.elapsed() >= Duration::from_millis(40));
+    assert!(started.elapsed() >= Duration::from_millis(40));
     append(&embedded.store(RegionId(1)), shard(Durability::Region), 0..1).await;
     assert_eq!(slots(&embedded.store(RegionId(2)), shard(Durability::MultiRegion)).await, vec![0]);
 }
@@ -133,14 +133,14 @@ async fn a_killed_region_fails_and_the_others_keep_serving() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let [one, two, three] = REGIONS.map(|region| embedded.store(region));
-    let wide = shard(Durability::MultiRegion);
-    append(&one, wide, 0..10).await;
+    let multi_region = shard(Durability::MultiRegion);
+    append(&one, multi_region, 0..10).await;
     embedded.kill(RegionId(1));
     assert_eq!(embedded.status(RegionId(1)), RegionState::Killed);
-    assert_eq!(one.append(wide, at(10), frame(10)).await, Err(StoreError::Closed));
-    assert_eq!(one.fence(wide).await, Err(StoreError::Closed));
-    append(&two, wide, 10..20).await;
-    assert_eq!(slots(&three, wide).await, (0..20).collect::<Vec<_>>());
+    assert_eq!(one.append(multi_region, at(10), frame(10)).await, Err(StoreError::Closed));
+    assert_eq!(one.fence(multi_region).await, Err(StoreError::Closed));
+    append(&two, multi_region, 10..20).await;
+    assert_eq!(slots(&three, multi_region).await, (0..20).collect::<Vec<_>>());
     // A single-region shard is unavailable while its region is down.
     let local = shard(Durability::Region);
     assert!(matches!(
@@ -149,7 +149,7 @@ async fn a_killed_region_fails_and_the_others_keep_serving() {
     ));
     embedded.kill(RegionId(2));
     assert!(matches!(
-        three.append(wide, at(20), frame(20)).await,
+        three.append(multi_region, at(20), frame(20)).await,
         Err(StoreError::Unavailable { .. })
     ));
 }
@@ -159,24 +159,24 @@ async fn a_restored_region_catches_up_and_replaces_another_in_the_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let [one, two, three] = REGIONS.map(|region| embedded.store(region));
-    let wide = shard(Durability::MultiRegion);
-    append(&one, wide, 0..10).await;
+    let multi_region = shard(Durability::MultiRegion);
+    append(&one, multi_region, 0..10).await;
     embedded.kill(RegionId(3));
-    append(&one, wide, 10..500).await;
-    one.write_fence(wide, Epoch(4)).await.unwrap();
+    append(&one, multi_region, 10..500).await;
+    one.write_fence(multi_region, Epoch(4)).await.unwrap();
     let missed = embedded.restore(RegionId(3)).await.unwrap();
     assert!(missed >= 491, "{missed}");
     embedded.kill(RegionId(1));
     embedded.restore(RegionId(3)).await.unwrap();
-    assert_eq!(slots(&three, wide).await, (0..500).collect::<Vec<_>>());
-    assert_eq!(two.fence(wide).await, Ok(Epoch(4)));
+    assert_eq!(slots(&three, multi_region).await, (0..500).collect::<Vec<_>>());
+    assert_eq!(two.fence(multi_region).await, Ok(Epoch(4)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn regions_killed_and_restored_under_load_lose_nothing_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
-    let wide = shard(Durability::MultiRegion);
+    let multi_region = shard(Durability::MultiRegion);
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let writers = (0..4u64).map(|writer| {
         let (store, stopped) = (embedded.store(RegionId(1)), stopped.clone());
@@ -189,7 +189,7 @@ async fn regions_killed_and_restored_under_load_lose_nothing_acknowledged() {
                 }
                 // After an unknown or unavailable result, retry the same frame at the same
                 // position.
-                while store.append(wide, at(slot), frame(slot)).await.is_err() {
+                while store.append(multi_region, at(slot), frame(slot)).await.is_err() {
                     tokio::task::yield_now().await;
                 }
                 acknowledged.push(slot);
@@ -210,7 +210,7 @@ async fn regions_killed_and_restored_under_load_lose_nothing_acknowledged() {
     }
     acknowledged.sort_unstable();
     for region in REGIONS {
-        assert_eq!(slots(&embedded.store(region), wide).await, acknowledged);
+        assert_eq!(slots(&embedded.store(region), multi_region).await, acknowledged);
     }
 }
 
@@ -234,7 +234,7 @@ async fn a_directory_of_another_format_is_rejected_and_left_unchanged() {
     embedded.close();
     drop(embedded);
     let format = dir.path().join("one").join("format");
-    let ours = std::fs::read_to_string(&format).unwrap();
+    let original = std::fs::read_to_string(&format).unwrap();
     std::fs::remove_file(&format).unwrap();
     for found in ["1", "3"] {
         let Err(error) = Embedded::open(options(dir.path())) else {
@@ -245,6 +245,6 @@ async fn a_directory_of_another_format_is_rejected_and_left_unchanged() {
         assert_eq!(format.exists(), found == "3");
         std::fs::write(&format, "3\n").unwrap();
     }
-    std::fs::write(&format, ours).unwrap();
+    std::fs::write(&format, original).unwrap();
     Embedded::open(options(dir.path())).unwrap();
 }

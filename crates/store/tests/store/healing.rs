@@ -13,11 +13,11 @@ use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId}
 
 const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
 /// A multi-region shard across all three regions.
-const WIDE: ShardId = shard(1, Durability::MultiRegion);
+const MULTI_REGION: ShardId = shard(1, Durability::MultiRegion);
 /// A shard of the same zone that is homed and acknowledged only in region one.
 const LOCAL: ShardId = shard(1, Durability::Region);
 /// A shard of a zone that contains only region one.
-const NARROW: ShardId = shard(2, Durability::Region);
+const SOLE_REGION: ShardId = shard(2, Durability::Region);
 
 const fn shard(zone: u16, durability: Durability) -> ShardId {
     ShardId { zone: ZoneId(zone), home: RegionId(1), durability, n: 0 }
@@ -53,7 +53,7 @@ async fn slots(store: &Arc<dyn Store>, shard: ShardId) -> Vec<u64> {
 }
 
 /// Creates a closed store with 50 rows in each of these shards.
-async fn filled(shards: &[ShardId]) -> tempfile::TempDir {
+async fn create_filled(shards: &[ShardId]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     for &shard in shards {
@@ -70,8 +70,8 @@ fn journal(dir: &Path, region: &str) -> PathBuf {
 /// Flips a bit in the first row that contains this text.
 fn corrupt_row(file: &Path, row: &str) {
     let mut bytes = std::fs::read(file).unwrap();
-    let place = bytes.windows(row.len()).position(|window| window == row.as_bytes()).unwrap();
-    bytes[place] ^= 1;
+    let offset = bytes.windows(row.len()).position(|window| window == row.as_bytes()).unwrap();
+    bytes[offset] ^= 1;
     std::fs::write(file, bytes).unwrap();
 }
 
@@ -86,7 +86,7 @@ fn healed(report: &OpenReport) -> Option<(RegionId, u64, u64)> {
 
 #[tokio::test]
 async fn a_corrupt_row_is_fetched_from_other_replicas_and_later_rows_are_salvaged() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     let (region, fetched, salvaged) = healed(&report).unwrap();
@@ -98,7 +98,7 @@ async fn a_corrupt_row_is_fetched_from_other_replicas_and_later_rows_are_salvage
 
 #[tokio::test]
 async fn a_region_without_its_directory_is_refilled_before_it_joins_a_quorum() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     assert!(
@@ -108,20 +108,23 @@ async fn a_region_without_its_directory_is_refilled_before_it_joins_a_quorum() {
     embedded.kill(RegionId(1));
     embedded.kill(RegionId(2));
     embedded.restore(RegionId(2)).await.unwrap();
-    assert_eq!(slots(&embedded.store(RegionId(3)), WIDE).await, (0..50).collect::<Vec<_>>());
+    assert_eq!(
+        slots(&embedded.store(RegionId(3)), MULTI_REGION).await,
+        (0..50).collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test]
 async fn opening_fails_with_two_damaged_replicas_of_three() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     corrupt_row(&journal(dir.path(), "three"), "frame number 30");
     let before = std::fs::read(journal(dir.path(), "two")).unwrap();
-    let Err(OpenError::Destroyed { why, .. }) = Embedded::open(options(dir.path())).map(|_| ())
+    let Err(OpenError::Destroyed { reason, .. }) = Embedded::open(options(dir.path())).map(|_| ())
     else {
         panic!("opening succeeded, or failed for another reason");
     };
-    assert!(why.contains("1 are intact, but 2 are needed"), "{why}");
+    assert!(reason.contains("1 are intact, but 2 are needed"), "{reason}");
     assert!(
         std::fs::read(journal(dir.path(), "two")).unwrap() == before,
         "the damaged file was modified"
@@ -130,8 +133,8 @@ async fn opening_fails_with_two_damaged_replicas_of_three() {
 
 #[tokio::test]
 async fn lost_single_region_data_cannot_be_healed_but_the_loss_can_be_accepted() {
-    for shard in [LOCAL, NARROW] {
-        let dir = filled(&[shard]).await;
+    for shard in [LOCAL, SOLE_REGION] {
+        let dir = create_filled(&[shard]).await;
         corrupt_row(&journal(dir.path(), "one"), "frame number 20");
         let error = Embedded::open(options(dir.path())).map(|_| ()).unwrap_err();
         let text = error.to_string();
@@ -146,10 +149,10 @@ async fn lost_single_region_data_cannot_be_healed_but_the_loss_can_be_accepted()
         let accepting = EmbeddedOptions { accept_loss: vec![RegionId(1)], ..options(dir.path()) };
         let (embedded, report) = Embedded::open(accepting).unwrap();
         assert!(report.to_string().contains("loss accepted"), "{report}");
-        let there = slots(&embedded.store(RegionId(1)), shard).await;
+        let remaining = slots(&embedded.store(RegionId(1)), shard).await;
         // In a zone with several regions, the other replicas still have the row.
-        let lost = usize::from(shard == NARROW);
-        assert_eq!(there.len(), 50 - lost, "{there:?}");
+        let lost = usize::from(shard == SOLE_REGION);
+        assert_eq!(remaining.len(), 50 - lost, "{remaining:?}");
         embedded.close();
         let (_, report) = Embedded::open(options(dir.path())).unwrap();
         assert!(report.regions.iter().all(|region| region.findings.is_empty()), "{report}");
@@ -159,16 +162,19 @@ async fn lost_single_region_data_cannot_be_healed_but_the_loss_can_be_accepted()
 #[tokio::test]
 async fn damage_does_not_block_a_zone_that_has_no_data_yet() {
     // Region one is the only region of zone 2, but has acknowledged no data of that zone.
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     corrupt_row(&journal(dir.path(), "one"), "frame number 49");
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     assert!(healed(&report).is_some(), "{report}");
-    assert_eq!(slots(&embedded.store(RegionId(1)), WIDE).await, (0..50).collect::<Vec<_>>());
+    assert_eq!(
+        slots(&embedded.store(RegionId(1)), MULTI_REGION).await,
+        (0..50).collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test]
 async fn an_interrupted_repair_of_a_new_region_still_needs_the_other_replicas() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
     // A file blocks the `damaged` directory, so the repair fails.
     std::fs::create_dir(dir.path().join("three")).unwrap();
@@ -183,14 +189,14 @@ async fn an_interrupted_repair_of_a_new_region_still_needs_the_other_replicas() 
 #[tokio::test]
 async fn only_the_owner_can_access_a_region_directory() {
     use std::os::unix::fs::PermissionsExt as _;
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     let mode = std::fs::metadata(dir.path().join("two")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
 }
 
 #[tokio::test]
 async fn a_deleted_database_is_refilled() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     embedded.close();
@@ -204,7 +210,7 @@ async fn a_deleted_database_is_refilled() {
 async fn a_replica_damaged_while_it_was_killed_is_healed_when_it_returns() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
-    fill(&embedded, WIDE, 0..50).await;
+    fill(&embedded, MULTI_REGION, 0..50).await;
     embedded.kill(RegionId(2));
     // Wait until the killed replica has released its files.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
@@ -213,11 +219,14 @@ async fn a_replica_damaged_while_it_was_killed_is_healed_when_it_returns() {
         tokio::task::yield_now().await;
     }
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
-    fill(&embedded, WIDE, 50..60).await;
+    fill(&embedded, MULTI_REGION, 50..60).await;
     embedded.restore(RegionId(2)).await.unwrap();
     assert_eq!(embedded.status(RegionId(2)), RegionState::Open);
     embedded.kill(RegionId(1));
-    assert_eq!(slots(&embedded.store(RegionId(2)), WIDE).await, (0..60).collect::<Vec<_>>());
+    assert_eq!(
+        slots(&embedded.store(RegionId(2)), MULTI_REGION).await,
+        (0..60).collect::<Vec<_>>()
+    );
     assert_eq!(embedded.restore(RegionId(2)).await.unwrap(), 0);
 }
 
@@ -228,10 +237,10 @@ async fn conditional_writes_of_a_new_process_outrank_those_of_the_last() {
     for round in 0..3 {
         let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
         let store = embedded.store(RegionId(1));
-        assert_eq!(store.lease(WIDE).await.unwrap().epoch, Epoch(round));
+        assert_eq!(store.lease(MULTI_REGION).await.unwrap().epoch, Epoch(round));
         let nonce = conversation::shard::Nonce(u128::from(round));
         let claimed = store
-            .claim(WIDE, Epoch(round), &node, nonce, conversation::shard::FenceMode::Read)
+            .claim(MULTI_REGION, Epoch(round), &node, nonce, conversation::shard::FenceMode::Read)
             .await
             .unwrap();
         assert_eq!(claimed, conversation::shard::Cas::Applied);
@@ -247,13 +256,16 @@ async fn conditional_writes_of_a_new_process_outrank_those_of_the_last() {
 
 #[tokio::test]
 async fn marks_survive_a_close_and_a_copy_of_the_options_opens_the_same_store() {
-    let dir = filled(&[WIDE]).await;
+    let dir = create_filled(&[MULTI_REGION]).await;
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let store = embedded.store(RegionId(2));
-    store.write_mark(WIDE, &Mark::Committed, at(7)).await.unwrap();
+    store.write_mark(MULTI_REGION, &Mark::Committed, at(7)).await.unwrap();
     embedded.close();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
-    assert_eq!(embedded.store(RegionId(3)).mark(WIDE, &Mark::Committed).await, Ok(Some(at(7))));
+    assert_eq!(
+        embedded.store(RegionId(3)).mark(MULTI_REGION, &Mark::Committed).await,
+        Ok(Some(at(7)))
+    );
     let second = Embedded::open(options(dir.path())).map(|_| ());
     assert!(matches!(second, Err(OpenError::InUse { .. })));
 }

@@ -10,7 +10,7 @@ use hearth_store::simulated::{Crash, FaultProfile, Simulated, SimulatedOptions};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
-const WIDE: ShardId =
+const MULTI_REGION: ShardId =
     ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 0 };
 
 fn options(dir: &Path) -> EmbeddedOptions {
@@ -22,7 +22,7 @@ fn options(dir: &Path) -> EmbeddedOptions {
 async fn append(store: &Arc<dyn Store>, slots: std::ops::Range<u64>) {
     let appends = slots.map(|slot| {
         let at = Position { epoch: Epoch(1), slot: Slot(slot) };
-        store.append(WIDE, at, Bytes::from(format!("frame {slot}")))
+        store.append(MULTI_REGION, at, Bytes::from(format!("frame {slot}")))
     });
     for result in futures_util::future::join_all(appends).await {
         result.unwrap();
@@ -30,7 +30,7 @@ async fn append(store: &Arc<dyn Store>, slots: std::ops::Range<u64>) {
 }
 
 async fn slots(store: &Arc<dyn Store>) -> Vec<u64> {
-    let rows = store.read_log(WIDE, Slot(0), 10_000).await.unwrap();
+    let rows = store.read_log(MULTI_REGION, Slot(0), 10_000).await.unwrap();
     rows.iter().map(|row| row.at.slot.0).collect()
 }
 
@@ -43,16 +43,16 @@ async fn an_offline_replica_receives_the_trim_and_restores_no_trimmed_rows() {
     // The appends only waited for a quorum, so let region 3 catch up first.
     embedded.restore(RegionId(3)).await.unwrap();
     embedded.kill(RegionId(3));
-    one.trim_log(WIDE, Slot(500)).await.unwrap();
+    one.trim_log(MULTI_REGION, Slot(500)).await.unwrap();
     append(&one, 600..610).await;
     let missed = embedded.restore(RegionId(3)).await.unwrap();
     assert_eq!(missed, 11, "ten rows and the trim point");
     for region in REGIONS {
         assert_eq!(embedded.restore(region).await.unwrap(), 0, "no replica is missing rows");
     }
-    let kept: Vec<u64> = (500..610).collect();
+    let retained: Vec<u64> = (500..610).collect();
     embedded.kill(RegionId(1));
-    assert_eq!((slots(&two).await, slots(&three).await), (kept.clone(), kept));
+    assert_eq!((slots(&two).await, slots(&three).await), (retained.clone(), retained));
 }
 
 fn fetched(report: &OpenReport) -> Option<u64> {
@@ -68,7 +68,7 @@ async fn a_refilled_replica_receives_no_trimmed_rows() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     append(&embedded.store(RegionId(1)), 0..600).await;
-    embedded.store(RegionId(1)).trim_log(WIDE, Slot(500)).await.unwrap();
+    embedded.store(RegionId(1)).trim_log(MULTI_REGION, Slot(500)).await.unwrap();
     embedded.close();
     drop(embedded);
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
@@ -89,13 +89,17 @@ async fn a_replica_that_lost_an_unsynced_trim_in_a_power_failure_trims_again() {
     });
     let store = simulated.store(RegionId(1));
     append(&store, 0..50).await;
-    store.trim_log(WIDE, Slot(40)).await.unwrap();
+    store.trim_log(MULTI_REGION, Slot(40)).await.unwrap();
     for region in REGIONS {
         simulated.crash(region, Crash::Machine);
         simulated.restart(region);
         simulated.repair(region);
     }
-    assert_eq!(store.trimmed(WIDE).await, Ok(Some(Slot(40))));
+    assert_eq!(store.trimmed(MULTI_REGION).await, Ok(Some(Slot(40))));
     assert_eq!(slots(&store).await, (40..50).collect::<Vec<_>>());
-    assert_eq!(simulated.log_ever(WIDE).len(), 50, "trimmed rows remain available to the checker");
+    assert_eq!(
+        simulated.full_log(MULTI_REGION).len(),
+        50,
+        "trimmed rows remain available to the checker"
+    );
 }

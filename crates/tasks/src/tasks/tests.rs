@@ -26,10 +26,10 @@ async fn tasks_that_observe_the_stop_signal_finish_in_time() {
 #[tokio::test(start_paused = true)]
 async fn a_task_that_ignores_the_stop_signal_is_dropped_at_the_deadline() {
     let tasks = Tasks::new("test");
-    let held = Arc::new(());
-    let alive = Arc::downgrade(&held);
+    let state = Arc::new(());
+    let alive = Arc::downgrade(&state);
     tasks.spawn("ignores_stop", async move {
-        let _held = held;
+        let _state = state;
         std::future::pending::<()>().await;
     });
     let before = tokio::time::Instant::now();
@@ -67,10 +67,10 @@ async fn a_panic_is_reported_and_does_not_affect_other_tasks() {
 #[tokio::test]
 async fn spawn_until_stop_drops_its_task_immediately_while_others_may_finish() {
     let tasks = Tasks::new("test");
-    let held = Arc::new(());
-    let alive = Arc::downgrade(&held);
+    let state = Arc::new(());
+    let alive = Arc::downgrade(&state);
     tasks.spawn_until_stop("ignores_stop", async move {
-        let _held = held;
+        let _state = state;
         std::future::pending::<()>().await;
     });
     let (stop, finish) = (tasks.stopping(), Arc::new(Notify::new()));
@@ -93,10 +93,10 @@ async fn spawn_until_stop_drops_its_task_immediately_while_others_may_finish() {
 async fn a_killed_task_never_observes_the_stop_signal() {
     let tasks = Tasks::new("test");
     let (stop, saw_stop) = (tasks.stopping(), Arc::new(AtomicUsize::new(0)));
-    let saw = saw_stop.clone();
+    let counter = saw_stop.clone();
     tasks.spawn("listener", async move {
         stop.cancelled().await;
-        saw.fetch_add(1, Ordering::SeqCst);
+        counter.fetch_add(1, Ordering::SeqCst);
     });
     tokio::task::yield_now().await;
     tasks.kill();

@@ -8,29 +8,29 @@ use crate::input::Input;
 impl Controller {
     pub(super) fn amend(&mut self, input: Input) {
         match input {
-            Input::Edit(body) => self.here(|controller, id| {
-                let Some(seq) = controller.last_with("", true) else { return };
+            Input::Edit(body) => self.with_room(|controller, id| {
+                let Some(seq) = controller.find_message("", true) else { return };
                 let edit = EditMessage {
                     client_msg_id: controller.client.new_message_id().to_string(),
-                    mentions: controller.model.mentioned(&body),
+                    mentions: controller.model.find_mentions(&body),
                     body,
                     meta: None,
                 };
                 controller.spawn_request(move |http| async move {
-                    Outcome::Set(http.edit(id, seq, &edit).await.map(drop))
+                    Outcome::Updated(http.edit(id, seq, &edit).await.map(drop))
                 });
             }),
-            Input::Delete(text) => self.here(|controller, id| {
-                let Some(seq) = controller.last_with(&text, true) else { return };
-                let name = controller.client.new_message_id();
+            Input::Delete(text) => self.with_room(|controller, id| {
+                let Some(seq) = controller.find_message(&text, true) else { return };
+                let client_msg_id = controller.client.new_message_id();
                 controller.spawn_request(move |http| async move {
-                    Outcome::Set(http.delete(id, seq, &name).await.map(drop))
+                    Outcome::Updated(http.delete(id, seq, &client_msg_id).await.map(drop))
                 });
             }),
-            Input::React { emoji, text, active } => self.here(|controller, id| {
-                let Some(seq) = controller.last_with(&text, false) else { return };
+            Input::React { emoji, text, active } => self.with_room(|controller, id| {
+                let Some(seq) = controller.find_message(&text, false) else { return };
                 controller.spawn_request(move |http| async move {
-                    Outcome::Set(http.react(id, seq, &emoji, active).await.map(drop))
+                    Outcome::Updated(http.react(id, seq, &emoji, active).await.map(drop))
                 });
             }),
             _ => {}
@@ -39,10 +39,10 @@ impl Controller {
 
     /// Returns the seq of the last message that contains `text`, or reports an error if there is
     /// none.
-    pub(super) fn last_with(&mut self, text: &str, mine: bool) -> Option<u64> {
-        let seq = self.model.room().and_then(|room| room.last_with(text, mine));
+    pub(super) fn find_message(&mut self, text: &str, own_only: bool) -> Option<u64> {
+        let seq = self.model.room().and_then(|room| room.find_message(text, own_only));
         if seq.is_none() {
-            self.failed("no matching message in the loaded history".into());
+            self.report_failure("no matching message in the loaded history".into());
         }
         seq
     }

@@ -20,9 +20,9 @@ pub(in super::super) enum Transfer {
 
 impl Controller {
     pub(super) fn upload(&mut self, typed: &str) {
-        let path = path_of(typed);
+        let path = parse_path(typed);
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        self.here(|controller, id| {
+        self.with_room(|controller, id| {
             let progress = controller.begin_transfer(format!("uploading {}", sanitize(&name)));
             controller.spawn_request(move |http| async move {
                 let file = upload(&http, &path, &name, progress).await;
@@ -34,7 +34,7 @@ impl Controller {
 
     pub(super) fn save(&mut self, text: &str) {
         let Some(file) = self.model.room().and_then(|room| room.last_file(text)).cloned() else {
-            return self.failed("no matching file in the loaded history".into());
+            return self.report_failure("no matching file in the loaded history".into());
         };
         let name = local_name(file.name.as_deref().unwrap_or_default());
         let progress = self.begin_transfer(format!("saving {name}"));
@@ -45,28 +45,30 @@ impl Controller {
         });
     }
 
-    pub(super) fn transferred(&mut self, transfer: Transfer) {
-        let ended = match transfer {
-            Transfer::Progress(words) => return self.model.progressed(words),
+    pub(super) fn on_transfer(&mut self, transfer: Transfer) {
+        let result = match transfer {
+            Transfer::Progress(text) => return self.model.set_progress(text),
             Transfer::Uploaded(id, file) => file.map(|file| {
                 self.send_to(id, MessageContent { attachments: vec![file], ..Default::default() });
             }),
-            Transfer::Saved(name) => name.map(|name| self.model.aside(format!("saved ./{name}"))),
+            Transfer::Saved(name) => {
+                name.map(|name| self.model.show_status(format!("saved ./{name}")))
+            }
         };
         self.sending -= 1;
         self.model.transfer = None;
-        if let Err(error) = ended {
-            self.failed(format!("{error:#}"));
+        if let Err(error) = result {
+            self.report_failure(format!("{error:#}"));
         }
     }
 
     /// Starts tracking a transfer. Returns a callback that reports progress in steps of 5 %.
     fn begin_transfer(&mut self, label: String) -> impl FnMut(u64, u64) + use<> {
         self.sending += 1;
-        self.model.progressed(format!("{label}: 0 %"));
+        self.model.set_progress(format!("{label}: 0 %"));
         let (progress, mut last_percent) = (self.progress.0.clone(), 0);
-        move |done, all| {
-            let percent = done.saturating_mul(20) / all.max(1) * 5;
+        move |done, total| {
+            let percent = done.saturating_mul(20) / total.max(1) * 5;
             if std::mem::replace(&mut last_percent, percent) != percent {
                 progress.send_replace(format!("{label}: {percent} %"));
             }
@@ -103,7 +105,7 @@ async fn save(
 
 /// Removes the quotes that terminals put around a dropped file, and expands `~`, since no shell is
 /// involved.
-fn path_of(typed: &str) -> PathBuf {
+fn parse_path(typed: &str) -> PathBuf {
     let quoted = ['\'', '"'].into_iter().find_map(|q| typed.strip_prefix(q)?.strip_suffix(q));
     let path = quoted.unwrap_or(typed);
     let at_home = path.strip_prefix("~/").zip(etcetera::home_dir().ok());

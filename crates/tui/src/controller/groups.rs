@@ -13,37 +13,43 @@ impl Controller {
     pub(super) fn group_command(&mut self, input: Input) {
         match input {
             Input::Rename(name) => {
-                self.set(ChangeSettings { name: Some(name), ..ChangeSettings::default() });
+                self.change_settings(ChangeSettings {
+                    name: Some(name),
+                    ..ChangeSettings::default()
+                });
             }
             Input::Topic(topic) if topic.is_empty() => {
                 let topic = self.model.room().and_then(|room| room.topic.clone());
-                self.model.aside(topic.unwrap_or_else(|| "no topic is set".into()));
+                self.model.show_status(topic.unwrap_or_else(|| "no topic is set".into()));
             }
             Input::Topic(topic) => {
-                self.set(ChangeSettings { topic: Some(topic), ..ChangeSettings::default() });
+                self.change_settings(ChangeSettings {
+                    topic: Some(topic),
+                    ..ChangeSettings::default()
+                });
             }
-            Input::Leave => self.here(|controller, id| {
+            Input::Leave => self.with_room(|controller, id| {
                 if id.kind == ConversationKind::Direct {
-                    let why = "you cannot leave a direct conversation; use /block USER or /mute";
-                    return controller.failed(why.into());
+                    let reason = "you cannot leave a direct conversation; use /block USER or /mute";
+                    return controller.report_failure(reason.into());
                 }
                 controller
                     .spawn_request(move |http| async move { Outcome::Left(http.leave(id).await) });
             }),
-            Input::Pin(pinned, text) => self.here(|controller, id| {
-                let Some(seq) = controller.last_with(&text, false) else { return };
+            Input::Pin(pinned, text) => self.with_room(|controller, id| {
+                let Some(seq) = controller.find_message(&text, false) else { return };
                 controller.spawn_request(move |http| async move {
-                    Outcome::Set(http.pin(id, seq, pinned).await.map(drop))
+                    Outcome::Updated(http.pin(id, seq, pinned).await.map(drop))
                 });
             }),
             Input::Pins => {
                 let pinned = self.model.room().map(|room| room.pinned()).unwrap_or_default();
                 if pinned.is_empty() {
-                    self.model.aside("no pinned messages".into());
+                    self.model.show_status("no pinned messages".into());
                 }
-                pinned.into_iter().for_each(|line| self.model.aside(line));
+                pinned.into_iter().for_each(|line| self.model.show_status(line));
             }
-            Input::Invite(max_uses) => self.here(|controller, id| {
+            Input::Invite(max_uses) => self.with_room(|controller, id| {
                 let invite = CreateInvite { max_uses, ..CreateInvite::default() };
                 controller.spawn_request(move |http| async move {
                     Outcome::Invited(http.invite(id, &invite).await)
@@ -51,29 +57,29 @@ impl Controller {
             }),
             Input::Join(link) => {
                 let code = link.rsplit('/').next().unwrap_or_default().to_owned();
-                self.open(move |http| async move { http.join(&code).await });
+                self.spawn_open(move |http| async move { http.join(&code).await });
             }
             _ => {}
         }
     }
 
-    fn set(&mut self, change: ChangeSettings) {
-        self.here(|controller, id| {
+    fn change_settings(&mut self, change: ChangeSettings) {
+        self.with_room(|controller, id| {
             controller.spawn_request(move |http| async move {
-                Outcome::Set(http.change_settings(id, &change).await.map(drop))
+                Outcome::Updated(http.change_settings(id, &change).await.map(drop))
             });
         });
     }
 
-    pub(super) fn invited(&mut self, outcome: Result<InviteResponse, HttpError>) {
+    pub(super) fn on_invite(&mut self, outcome: Result<InviteResponse, HttpError>) {
         match outcome {
             Ok(invite) => {
-                self.model.aside(sanitize(&format!(
+                self.model.show_status(sanitize(&format!(
                     "invite created; others can join with /join {}",
                     invite.code
                 )));
             }
-            Err(error) => self.failed(format!("failed to create an invite: {error}")),
+            Err(error) => self.report_failure(format!("failed to create an invite: {error}")),
         }
     }
 }

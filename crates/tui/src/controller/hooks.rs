@@ -10,7 +10,7 @@ use crate::profile::Notice;
 
 impl Controller {
     pub(super) fn hooks(&mut self, command: Hooks) {
-        self.here(|controller, id| controller.spawn_notice(|http| run(http, id, command)));
+        self.with_room(|controller, id| controller.spawn_notice(|http| run(http, id, command)));
     }
 }
 
@@ -19,7 +19,7 @@ async fn run(http: Http, id: ConversationId, command: Hooks) -> Notice {
         Hooks::List => match &http.hooks(id).await?[..] {
             [] => "this room has no webhooks; use /hooks add NAME to create one".to_owned(),
             hooks => {
-                format!("webhooks: {}", hooks.iter().map(words).collect::<Vec<_>>().join("; "))
+                format!("webhooks: {}", hooks.iter().map(describe).collect::<Vec<_>>().join("; "))
             }
         },
         Hooks::Add(name) => {
@@ -33,6 +33,6 @@ async fn run(http: Http, id: ConversationId, command: Hooks) -> Notice {
     })
 }
 
-fn words(Hook { hook_id, name, .. }: &Hook) -> String {
+fn describe(Hook { hook_id, name, .. }: &Hook) -> String {
     format!("{hook_id} ({})", name.as_deref().unwrap_or("no name"))
 }

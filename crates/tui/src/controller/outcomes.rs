@@ -15,10 +15,10 @@ use crate::profile::Notice;
 pub(in super::super) enum Outcome {
     Inbox(Result<Vec<InboxEntry>, HttpError>),
     Opened(Result<GroupPayload, HttpError>),
-    Named(Result<GroupPayload, HttpError>),
+    Details(Result<GroupPayload, HttpError>),
     /// Details of a conversation to which another user added this user.
     Joined(Result<GroupPayload, HttpError>),
-    Changed(Result<GroupPayload, HttpError>),
+    MembersChanged(Result<GroupPayload, HttpError>),
     /// The newest page of history, loaded when the user opens a room.
     Newest(ConversationId, Result<HistoryResponse, HttpError>),
     /// An older page of history that the user requested.
@@ -26,95 +26,108 @@ pub(in super::super) enum Outcome {
     /// A thread, starting at its first message.
     Thread(Result<HistoryResponse, HttpError>),
     /// The read receipts of a room that the user opened.
-    Read(ConversationId, Result<ReceiptsResponse, HttpError>),
+    Receipts(ConversationId, Result<ReceiptsResponse, HttpError>),
     Members(Result<Vec<MemberPayload>, HttpError>),
     /// A change to a room or a message. The new state arrives as an event.
-    Set(Result<(), HttpError>),
+    Updated(Result<(), HttpError>),
     Left(Result<(), HttpError>),
     Invited(Result<InviteResponse, HttpError>),
     Notice(Notice),
-    Found(Result<SearchPage, HttpError>),
+    SearchResults(Result<SearchPage, HttpError>),
     Jumped(Result<Context, HttpError>),
     Transfer(Transfer),
     Sent(ConversationId, String, Result<Ack, SendError>),
 }
 
 impl Controller {
-    pub(super) fn note(&mut self, outcome: Outcome) {
+    pub(super) fn apply_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Inbox(inbox) => {
                 self.opening -= 1;
                 match inbox {
-                    Ok(entries) => self.listed(&entries),
-                    Err(error) => self.failed(format!("failed to load your inbox: {error}")),
+                    Ok(entries) => self.on_inbox(&entries),
+                    Err(error) => {
+                        self.report_failure(format!("failed to load your inbox: {error}"))
+                    }
                 }
-                self.open_wanted();
+                self.open_initial_room();
             }
             Outcome::Opened(opened) => {
                 self.opening -= 1;
                 match opened {
                     Ok(group) => {
                         let index = self.model.upsert(&group);
-                        self.go(index);
+                        self.switch_room(index);
                     }
                     Err(error) => {
                         // Later input must not go to the previous room.
                         self.model.current = None;
-                        self.failed(format!("failed to open the conversation: {error}"));
+                        self.report_failure(format!("failed to open the conversation: {error}"));
                     }
                 }
             }
-            Outcome::Named(Ok(group)) => drop(self.model.upsert(&group)),
+            Outcome::Details(Ok(group)) => drop(self.model.upsert(&group)),
             Outcome::Joined(Ok(group)) => {
                 let index = self.model.upsert(&group);
                 let title = self.model.rooms[index].title.clone();
-                self.model.aside(format!("you joined {title}; open it with /switch {}", index + 1));
+                self.model
+                    .show_status(format!("you joined {title}; open it with /switch {}", index + 1));
             }
-            Outcome::Named(Err(_)) | Outcome::Joined(Err(_)) => {}
+            Outcome::Details(Err(_)) | Outcome::Joined(Err(_)) => {}
             // The added and removed members are reported when the event arrives.
-            Outcome::Changed(Ok(group)) => drop(self.model.upsert(&group)),
-            Outcome::Changed(Err(error)) => {
-                self.failed(format!("failed to change the members: {error}"))
+            Outcome::MembersChanged(Ok(group)) => drop(self.model.upsert(&group)),
+            Outcome::MembersChanged(Err(error)) => {
+                self.report_failure(format!("failed to change the members: {error}"))
             }
             Outcome::Newest(id, Ok(page)) | Outcome::Older(id, Ok(page)) => {
                 for message in &page.messages {
-                    self.model.message(id, message, false);
+                    self.model.add_message(id, message, false);
                 }
             }
             Outcome::Newest(_, Err(error)) => {
-                self.model.aside(format!("failed to load recent messages: {error}"));
+                self.model.show_status(format!("failed to load recent messages: {error}"));
             }
             Outcome::Older(_, Err(error)) => {
-                self.failed(format!("failed to load the history: {error}"))
+                self.report_failure(format!("failed to load the history: {error}"))
             }
-            Outcome::Thread(Ok(page)) => self.model.thread(&page),
+            Outcome::Thread(Ok(page)) => self.model.show_thread(&page),
             Outcome::Thread(Err(error)) => {
-                self.failed(format!("failed to load the thread: {error}"));
+                self.report_failure(format!("failed to load the thread: {error}"));
             }
-            Outcome::Read(id, Ok(receipts)) => self.model.receipts(id, &receipts),
+            Outcome::Receipts(id, Ok(receipts)) => self.model.apply_receipts(id, &receipts),
             // Later receipt events still update the check marks.
-            Outcome::Read(_, Err(_)) => {}
+            Outcome::Receipts(_, Err(_)) => {}
             Outcome::Members(Ok(members)) => self.list_members(&members),
             Outcome::Members(Err(error)) => {
-                self.failed(format!("failed to load the members: {error}"))
+                self.report_failure(format!("failed to load the members: {error}"))
             }
-            Outcome::Set(Ok(())) => {}
-            Outcome::Set(Err(error)) => self.failed(format!("the change failed: {error}")),
+            Outcome::Updated(Ok(())) => {}
+            Outcome::Updated(Err(error)) => {
+                self.report_failure(format!("the change failed: {error}"))
+            }
             // The room is removed when the event arrives.
             Outcome::Left(Ok(())) => {}
-            Outcome::Left(Err(error)) => self.failed(format!("failed to leave the room: {error}")),
-            Outcome::Invited(outcome) => self.invited(outcome),
-            Outcome::Notice(Ok(info)) => self.model.aside(cli_io::text::sanitize(&info)),
-            Outcome::Notice(Err(error)) => self.failed(format!("the command failed: {error}")),
-            Outcome::Found(page) => self.found(page),
-            Outcome::Jumped(context) => self.jumped(context),
-            Outcome::Transfer(transfer) => self.transferred(transfer),
+            Outcome::Left(Err(error)) => {
+                self.report_failure(format!("failed to leave the room: {error}"))
+            }
+            Outcome::Invited(outcome) => self.on_invite(outcome),
+            Outcome::Notice(Ok(info)) => self.model.show_status(cli_io::text::sanitize(&info)),
+            Outcome::Notice(Err(error)) => {
+                self.report_failure(format!("the command failed: {error}"))
+            }
+            Outcome::SearchResults(page) => self.on_search_results(page),
+            Outcome::Jumped(context) => self.on_jump(context),
+            Outcome::Transfer(transfer) => self.on_transfer(transfer),
             Outcome::Sent(id, message_id, outcome) => {
                 self.sending -= 1;
                 if let Err(error) = &outcome {
                     self.failures.push(format!("not sent: {error}"));
                 }
-                self.model.sent(id, &message_id, outcome.as_ref().map_err(ToString::to_string));
+                self.model.on_send_result(
+                    id,
+                    &message_id,
+                    outcome.as_ref().map_err(ToString::to_string),
+                );
             }
         }
     }

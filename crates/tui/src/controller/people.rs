@@ -11,39 +11,40 @@ impl Controller {
     /// Runs a command for profiles, blocking, presence or the user's personal room settings.
     pub(super) fn people_command(&mut self, input: Input) {
         match input {
-            Input::Name(name) => self.spawn_notice(|http| profile::name(http, name)),
+            Input::Name(name) => self.spawn_notice(|http| profile::set_name(http, name)),
             Input::Whois(user) => self.spawn_notice(|http| profile::whois(http, user)),
-            Input::Find(begins) => self.spawn_notice(|http| profile::find(http, begins)),
+            Input::Find(prefix) => self.spawn_notice(|http| profile::find(http, prefix)),
             Input::Block { user, blocked } => {
                 self.spawn_notice(|http| profile::block(http, user, blocked))
             }
-            Input::Top(pinned) => self.here(|controller, id| {
+            Input::Top(pinned) => self.with_room(|controller, id| {
                 controller.spawn_notice(|http| profile::pin(http, id, pinned))
             }),
-            Input::Mute(muted) => self.here(|controller, id| {
+            Input::Mute(muted) => self.with_room(|controller, id| {
                 controller.spawn_notice(|http| profile::mute(http, id, muted))
             }),
             Input::Presence(choice) => {
                 self.client.set_presence(choice);
                 self.model.bell.is_dnd = choice == PresenceChoice::Dnd;
-                let seen = match choice {
+                let label = match choice {
                     PresenceChoice::Online => "online",
                     PresenceChoice::Away => "away",
                     PresenceChoice::Dnd => "do not disturb",
                     PresenceChoice::Invisible => "offline",
                 };
-                self.model.aside(format!("your status on this device is now: {seen}"));
+                self.model.show_status(format!("your status on this device is now: {label}"));
             }
             _ => {}
         }
     }
 
     pub(super) fn report(&mut self, reason: String, text: &str) {
-        self.here(|controller, id| {
+        self.with_room(|controller, id| {
             let Some((seq, line)) = controller.model.room().and_then(|room| room.reportable(text))
             else {
-                return controller
-                    .failed("no matching message from another user in the loaded history".into());
+                return controller.report_failure(
+                    "no matching message from another user in the loaded history".into(),
+                );
             };
             controller.spawn_request(move |http| async move {
                 let reported = http.report(id, seq, &reason, None).await;
@@ -67,11 +68,11 @@ impl Controller {
             self.model.room().filter(|room| room.id.kind == wire::ConversationKind::Channel)
         {
             let info = format!("{} members; channels do not list their members", room.member_count);
-            return self.model.aside(info);
+            return self.model.show_status(info);
         }
         let state = |member: &MemberPayload| self.model.presence_of(&member.user_id);
-        let names: Vec<_> = members.iter().map(|member| words(member, state(member))).collect();
-        self.model.aside(cli_io::text::sanitize(&format!(
+        let names: Vec<_> = members.iter().map(|member| describe(member, state(member))).collect();
+        self.model.show_status(cli_io::text::sanitize(&format!(
             "{} members: {}",
             names.len(),
             names.join(", ")
@@ -79,7 +80,7 @@ impl Controller {
     }
 }
 
-fn words(member: &MemberPayload, presence: PresenceState) -> String {
+fn describe(member: &MemberPayload, presence: PresenceState) -> String {
     let role = match member.role {
         wire::change::Role::Member => None,
         wire::change::Role::Admin => Some("admin"),
@@ -91,10 +92,10 @@ fn words(member: &MemberPayload, presence: PresenceState) -> String {
         PresenceState::Dnd => Some("do not disturb"),
         PresenceState::Offline => None,
     };
-    let facts: Vec<_> = role.into_iter().chain(presence).collect();
-    if facts.is_empty() {
+    let tags: Vec<_> = role.into_iter().chain(presence).collect();
+    if tags.is_empty() {
         member.user_id.clone()
     } else {
-        format!("{} ({})", member.user_id, facts.join(", "))
+        format!("{} ({})", member.user_id, tags.join(", "))
     }
 }

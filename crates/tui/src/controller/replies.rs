@@ -9,16 +9,16 @@ impl Controller {
     pub(super) fn reply(&mut self, input: Input) {
         match input {
             Input::Reply(body) => {
-                let Some(seq) = self.last_of_others() else { return };
+                let Some(seq) = self.last_incoming() else { return };
                 self.send(MessageContent { reply_to: Some(seq), ..MessageContent::text(body) });
             }
-            Input::Answer(body) => {
-                let Some(seq) = self.last_of_others() else { return };
+            Input::ThreadReply(body) => {
+                let Some(seq) = self.last_incoming() else { return };
                 let thread = self.model.room().map(|room| room.thread_of(seq));
                 self.send(MessageContent { thread, ..MessageContent::text(body) });
             }
-            Input::Thread(text) => self.here(|controller, id| {
-                let Some(seq) = controller.last_with(&text, false) else { return };
+            Input::Thread(text) => self.with_room(|controller, id| {
+                let Some(seq) = controller.find_message(&text, false) else { return };
                 let root = controller.model.room().map_or(seq, |room| room.thread_of(seq));
                 controller.spawn_request(move |http| async move {
                     Outcome::Thread(http.thread(id, root, None, None, PAGE).await)
@@ -29,10 +29,10 @@ impl Controller {
     }
 
     /// Returns the seq of the last message from another user, or reports an error if there is none.
-    fn last_of_others(&mut self) -> Option<u64> {
-        let seq = self.model.room().and_then(|room| room.last_of_others());
+    fn last_incoming(&mut self) -> Option<u64> {
+        let seq = self.model.room().and_then(|room| room.last_incoming());
         if seq.is_none() {
-            self.failed("there is no message from another user to reply to".into());
+            self.report_failure("there is no message from another user to reply to".into());
         }
         seq
     }

@@ -11,11 +11,11 @@ use super::{Controller, Outcome, PAGE};
 /// Maximum number of results, chosen to fit a small screen.
 const HITS_MAX: u16 = 10;
 /// Number of messages shown before and after a result.
-const AROUND: u16 = 4;
+const CONTEXT_MESSAGES: u16 = 4;
 
 /// A search result with its surrounding messages.
 pub(in super::super) struct Context {
-    place: (ConversationId, u64),
+    hit: (ConversationId, u64),
     around: Vec<MessagePayload>,
     /// The room's newest messages. They are added first, because adding them later would push the
     /// result off the screen.
@@ -27,17 +27,19 @@ impl Controller {
         self.opening += 1;
         self.hits.clear();
         let search = Search { text, limit: Some(HITS_MAX), ..Search::default() };
-        self.spawn_request(|http| async move { Outcome::Found(http.search(&search).await) });
+        self.spawn_request(
+            |http| async move { Outcome::SearchResults(http.search(&search).await) },
+        );
     }
 
-    pub(super) fn found(&mut self, page: Result<SearchPage, HttpError>) {
+    pub(super) fn on_search_results(&mut self, page: Result<SearchPage, HttpError>) {
         self.opening -= 1;
         match page {
             Ok(page) => {
                 self.hits = page.hits.iter().map(|hit| (hit.conversation_id, hit.seq)).collect();
-                self.model.hits(&page);
+                self.model.show_hits(&page);
             }
-            Err(error) => self.failed(format!("the search failed: {error}")),
+            Err(error) => self.report_failure(format!("the search failed: {error}")),
         }
     }
 
@@ -45,33 +47,34 @@ impl Controller {
         let hit = number.checked_sub(1).and_then(|index| self.hits.get(index));
         let found = hit.and_then(|&(id, seq)| Some((self.model.find(&id.to_string())?, id, seq)));
         let Some((room, id, seq)) = found else {
-            return self
-                .failed(format!("there is no result {number}; use /search WORDS to list results"));
+            return self.report_failure(format!(
+                "there is no result {number}; use /search WORDS to list results"
+            ));
         };
-        self.go(room);
+        self.switch_room(room);
         self.opening += 1;
         self.spawn_request(move |http| async move {
-            let after = seq.saturating_sub(u64::from(AROUND) + 1);
-            let around = http.history(id, None, Some(after), 2 * AROUND + 1);
+            let after = seq.saturating_sub(u64::from(CONTEXT_MESSAGES) + 1);
+            let around = http.history(id, None, Some(after), 2 * CONTEXT_MESSAGES + 1);
             let pages = tokio::try_join!(around, http.history(id, None, None, PAGE));
             Outcome::Jumped(pages.map(|(around, newest)| Context {
-                place: (id, seq),
+                hit: (id, seq),
                 around: around.messages,
                 newest: newest.messages,
             }))
         });
     }
 
-    pub(super) fn jumped(&mut self, context: Result<Context, HttpError>) {
+    pub(super) fn on_jump(&mut self, context: Result<Context, HttpError>) {
         self.opening -= 1;
         match context {
-            Ok(Context { place: (id, seq), around, newest }) => {
+            Ok(Context { hit: (id, seq), around, newest }) => {
                 for message in &newest {
-                    self.model.message(id, message, false);
+                    self.model.add_message(id, message, false);
                 }
-                self.model.around(seq, &around);
+                self.model.show_context(seq, &around);
             }
-            Err(error) => self.failed(format!("failed to load the history: {error}")),
+            Err(error) => self.report_failure(format!("failed to load the history: {error}")),
         }
     }
 }

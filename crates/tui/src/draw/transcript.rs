@@ -11,16 +11,16 @@ use super::dim;
 /// entire transcript.
 pub(super) fn newest(model: &Model, width: usize, wanted: usize) -> (Vec<Line<'static>>, bool) {
     let mut lines = Vec::new();
-    let mut is_whole = true;
+    let mut is_complete = true;
     for block in blocks(model) {
         if lines.len() >= wanted {
-            is_whole = false;
+            is_complete = false;
             break;
         }
         lines.extend(block.lines(width).into_iter().rev());
     }
     lines.reverse();
-    (lines, is_whole)
+    (lines, is_complete)
 }
 
 /// Returns the number of lines occupied by the messages after `seq`.
@@ -38,34 +38,36 @@ pub(super) fn rows(lines: &[String], width: u16) -> u16 {
 
 /// An entry in the transcript.
 enum Block<'a> {
-    Aside(&'a str),
+    Status(&'a str),
     Posted(&'a DisplayedMessage, Option<ReceiptStatus>),
-    Mine { body: &'a str, state: Option<&'a Delivery> },
+    Pending { body: &'a str, state: Option<&'a Delivery> },
 }
 
 /// Returns the entry for a message, with its receipt status if the user sent it.
 fn message_block<'a>(room: &Room, seq: u64, message: &'a DisplayedMessage) -> Block<'a> {
-    Block::Posted(message, message.delivery.map(|_| room.tick(seq)))
+    Block::Posted(message, message.delivery.map(|_| room.receipt_status(seq)))
 }
 
 /// Returns the transcript's entries, newest first.
 fn blocks(model: &Model) -> Box<dyn Iterator<Item = Block<'_>> + '_> {
-    let ahead = model.typed_ahead.iter().rev().map(|body| Block::Mine { body, state: None });
+    let ahead = model.typed_ahead.iter().rev().map(|body| Block::Pending { body, state: None });
     let Some(room) = model.room() else {
-        return Box::new(ahead.chain(model.asides.iter().rev().map(|text| Block::Aside(text))));
+        return Box::new(
+            ahead.chain(model.status_lines.iter().rev().map(|text| Block::Status(text))),
+        );
     };
     let pending = room.pending.iter().rev();
-    let pending = pending.map(|mine| Block::Mine { body: &mine.body, state: Some(&mine.state) });
-    let (mut messages, mut asides) =
-        (room.messages.iter().rev().peekable(), room.asides.iter().rev().peekable());
+    let pending = pending.map(|own| Block::Pending { body: &own.body, state: Some(&own.state) });
+    let (mut messages, mut status_lines) =
+        (room.messages.iter().rev().peekable(), room.status_lines.iter().rev().peekable());
     let rest = std::iter::from_fn(move || {
         let newest = messages.peek().map_or(0, |(seq, _)| **seq);
-        if let Some((_, text)) = asides.next_if(|(after, _)| *after >= newest) {
-            return Some(Block::Aside(text));
+        if let Some((_, text)) = status_lines.next_if(|(after, _)| *after >= newest) {
+            return Some(Block::Status(text));
         }
         match messages.next() {
             Some((seq, message)) => Some(message_block(room, *seq, message)),
-            None => asides.next().map(|(_, text)| Block::Aside(text)),
+            None => status_lines.next().map(|(_, text)| Block::Status(text)),
         }
     });
     Box::new(ahead.chain(pending).chain(rest))
@@ -74,16 +76,16 @@ fn blocks(model: &Model) -> Box<dyn Iterator<Item = Block<'_>> + '_> {
 impl Block<'_> {
     fn lines(&self, width: usize) -> Vec<Line<'static>> {
         match self {
-            Self::Aside(text) => {
+            Self::Status(text) => {
                 let lines = wrap(&format!("* {text}"), width).into_iter();
                 lines.map(|line| Line::styled(line, dim())).collect()
             }
             Self::Posted(
                 DisplayedMessage { time, sender, body, delivery, replies_to, amendments, .. },
-                tick,
+                receipt,
             ) => {
-                let read = matches!(tick, Some(ReceiptStatus::Read { .. }));
-                let delivered = delivery.zip(*tick).map(|(durability, tick)| match tick {
+                let read = matches!(receipt, Some(ReceiptStatus::Read { .. }));
+                let delivered = delivery.zip(*receipt).map(|(durability, receipt)| match receipt {
                     ReceiptStatus::Sent => format!("✓ {durability}"),
                     ReceiptStatus::Delivered => format!("✓✓ {durability}"),
                     ReceiptStatus::Read { all: true, .. } => "✓✓ read".to_owned(),
@@ -94,13 +96,13 @@ impl Block<'_> {
                     Some(_) => Color::Green,
                     None => Color::Yellow,
                 };
-                let words: Vec<_> = amendments.words().into_iter().chain(delivered).collect();
-                let mark = (!words.is_empty()).then(|| (words.join("  "), color));
+                let labels: Vec<_> = amendments.summary().into_iter().chain(delivered).collect();
+                let mark = (!labels.is_empty()).then(|| (labels.join("  "), color));
                 let quote =
                     replies_to.as_ref().map(|quote| format!("{quote}\n")).unwrap_or_default();
                 entry(time, sender, &format!("{quote}{body}"), mark, width)
             }
-            Self::Mine { body, state } => {
+            Self::Pending { body, state } => {
                 let mark = match state {
                     None => ("waiting…".to_owned(), Color::Yellow),
                     Some(Delivery::Sending) => ("sending…".to_owned(), Color::Yellow),
@@ -118,34 +120,34 @@ impl Block<'_> {
 /// mark follows the last line.
 fn entry(
     time: &str,
-    who: &str,
+    sender: &str,
     body: &str,
     mark: Option<(String, Color)>,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let indent = Span::raw(format!("{time} {who} ")).width().min(width / 2);
-    let room = width.saturating_sub(indent).max(1);
+    let indent = Span::raw(format!("{time} {sender} ")).width().min(width / 2);
+    let text_width = width.saturating_sub(indent).max(1);
     let mut lines: Vec<Line<'static>> = Vec::new();
-    for (n, part) in body.split('\n').flat_map(|line| wrap(line, room)).enumerate() {
-        let lead = if n == 0 {
+    for (n, part) in body.split('\n').flat_map(|line| wrap(line, text_width)).enumerate() {
+        let prefix = if n == 0 {
             vec![
                 Span::styled(format!("{time} "), dim()),
                 Span::styled(
-                    format!("{who} "),
-                    Style::new().fg(color_of(who)).add_modifier(Modifier::BOLD),
+                    format!("{sender} "),
+                    Style::new().fg(color_of(sender)).add_modifier(Modifier::BOLD),
                 ),
             ]
         } else {
             vec![Span::raw(" ".repeat(indent))]
         };
-        lines.push(Line::from([lead, vec![Span::raw(part)]].concat()));
+        lines.push(Line::from([prefix, vec![Span::raw(part)]].concat()));
     }
     if let Some((text, color)) = mark {
         let style = Style::new().fg(color).add_modifier(Modifier::DIM);
-        let wide = Span::raw(&text).width() + 2;
-        match lines.last_mut().filter(|last| last.width() + wide <= width) {
+        let mark_width = Span::raw(&text).width() + 2;
+        match lines.last_mut().filter(|last| last.width() + mark_width <= width) {
             Some(last) => last.push_span(Span::styled(format!("  {text}"), style)),
-            None => lines.extend(wrap(&text, room).into_iter().map(|part| {
+            None => lines.extend(wrap(&text, text_width).into_iter().map(|part| {
                 Line::from(vec![Span::raw(" ".repeat(indent)), Span::styled(part, style)])
             })),
         }
@@ -158,14 +160,14 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let (mut line, mut used) = (String::new(), 0);
     for word in text.split_inclusive(' ') {
-        let wide = Span::raw(word).width();
+        let word_width = Span::raw(word).width();
         if used > 0 && used + Span::raw(word.trim_end()).width() > width {
             lines.push(std::mem::take(&mut line));
             used = 0;
         }
-        if wide <= width || used + wide <= width {
+        if word_width <= width || used + word_width <= width {
             line.push_str(word);
-            used += wide;
+            used += word_width;
             continue;
         }
         // Break only between graphemes, because an emoji may consist of several characters.

@@ -14,7 +14,7 @@ use super::{Model, OutputLine, with_files};
 /// Maximum number of distinct reactions shown per message.
 const REACTIONS_SHOWN: usize = 8;
 /// Maximum number of users shown as typing in one room.
-const WRITERS_MAX: usize = 20;
+const TYPING_USERS_MAX: usize = 20;
 
 /// The changes made to a message after it was sent.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(in super::super) struct Amendments {
 }
 
 impl Amendments {
-    pub(super) fn of(message: &MessagePayload) -> Self {
+    pub(super) fn from_message(message: &MessagePayload) -> Self {
         let reactions = message.reactions.iter();
         Self {
             is_edited: message.edited_ts_ms.is_some(),
@@ -40,49 +40,49 @@ impl Amendments {
     }
 
     /// Returns a short summary, or `None` if there is nothing to show.
-    pub(in super::super) fn words(&self) -> Option<String> {
-        let mut words = Vec::new();
+    pub(in super::super) fn summary(&self) -> Option<String> {
+        let mut parts = Vec::new();
         if self.is_deleted {
-            words.push("deleted".to_owned());
+            parts.push("deleted".to_owned());
         } else if self.is_edited {
-            words.push("edited".to_owned());
+            parts.push("edited".to_owned());
         }
         let reactions = self.reactions.iter().take(REACTIONS_SHOWN);
-        words.extend(reactions.map(|(emoji, count)| format!("{emoji} {count}")));
-        (!words.is_empty()).then(|| words.join(" "))
+        parts.extend(reactions.map(|(emoji, count)| format!("{emoji} {count}")));
+        (!parts.is_empty()).then(|| parts.join(" "))
     }
 }
 
 impl Model {
     /// Applies an edit.
-    pub(in super::super) fn edited(&mut self, id: ConversationId, edit: &EditedPayload) {
+    pub(in super::super) fn on_edit(&mut self, id: ConversationId, edit: &EditedPayload) {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
         let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
-        let who = sanitize(&edit.sender);
-        self.amend(id, edit.seq, format!("{who} edited message {}: {body}", edit.seq), |shown| {
+        let user = sanitize(&edit.sender);
+        self.amend(id, edit.seq, format!("{user} edited message {}: {body}", edit.seq), |shown| {
             shown.0.clone_from(&body);
             shown.1.is_edited = true;
         });
     }
 
     /// Applies a deletion.
-    pub(in super::super) fn deleted(&mut self, id: ConversationId, deletion: &DeletedPayload) {
+    pub(in super::super) fn on_delete(&mut self, id: ConversationId, deletion: &DeletedPayload) {
         if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
             room.pins.clone_from(pins);
         }
-        let who = sanitize(&deletion.sender);
-        self.amend(id, deletion.seq, format!("{who} deleted message {}", deletion.seq), |shown| {
+        let user = sanitize(&deletion.sender);
+        self.amend(id, deletion.seq, format!("{user} deleted message {}", deletion.seq), |shown| {
             shown.0.clear();
             *shown.1 = Amendments { is_deleted: true, ..Amendments::default() };
         });
     }
 
     /// Applies an added or removed reaction.
-    pub(in super::super) fn reacted(&mut self, id: ConversationId, reaction: &ReactionPayload) {
+    pub(in super::super) fn on_reaction(&mut self, id: ConversationId, reaction: &ReactionPayload) {
         let ReactionPayload { seq, sender, emoji, active, count, .. } = reaction;
-        let (who, emoji) = (sanitize(sender), sanitize(emoji));
-        let what = if *active { "reacted to" } else { "removed a reaction from" };
-        self.amend(id, *seq, format!("{who} {what} message {seq}: {emoji}"), |shown| {
+        let (user, emoji) = (sanitize(sender), sanitize(emoji));
+        let action = if *active { "reacted to" } else { "removed a reaction from" };
+        self.amend(id, *seq, format!("{user} {action} message {seq}: {emoji}"), |shown| {
             if *count == 0 {
                 shown.1.reactions.remove(&emoji);
             } else {
@@ -100,36 +100,36 @@ impl Model {
         output: String,
         change: impl FnOnce((&mut String, &mut Amendments)),
     ) {
-        let is_here = self.room().is_some_and(|room| room.id == id);
+        let is_current = self.room().is_some_and(|room| room.id == id);
         let Some(room) = self.room_mut(id) else { return };
-        let place = if is_here { String::new() } else { format!("[{}] ", room.title) };
+        let prefix = if is_current { String::new() } else { format!("[{}] ", room.title) };
         if let Some(shown) = room.messages.get_mut(&seq) {
             change((&mut shown.body, &mut shown.amendments));
         }
-        self.output.push_back(OutputLine::Aside(format!("{place}{output}")));
+        self.output.push_back(OutputLine::Status(format!("{prefix}{output}")));
     }
 
     /// Records that a member started or stopped typing.
-    pub(in super::super) fn typing(
+    pub(in super::super) fn on_typing(
         &mut self,
         id: ConversationId,
         typing: &TypingPayload,
         now: Instant,
     ) {
         let Some(room) = self.room_mut(id) else { return };
-        room.writers.retain(|_, until| *until > now);
-        let who = sanitize(&typing.user_id);
+        room.typing_users.retain(|_, until| *until > now);
+        let user = sanitize(&typing.user_id);
         if typing.state == TypingState::Stop {
-            room.writers.remove(&who);
-        } else if room.writers.len() < WRITERS_MAX {
-            room.writers.insert(who, now + Duration::from_millis(typing.expires_ms));
+            room.typing_users.remove(&user);
+        } else if room.typing_users.len() < TYPING_USERS_MAX {
+            room.typing_users.insert(user, now + Duration::from_millis(typing.expires_ms));
         }
     }
 
     /// Returns the typing indicator for the current room, or `None` if no one is typing.
-    pub(in super::super) fn writing(&self, now: Instant) -> Option<String> {
-        let writers = self.room()?.writers.iter().filter(|(_, until)| **until > now);
-        let names: Vec<&str> = writers.map(|(who, _)| who.as_str()).collect();
+    pub(in super::super) fn typing_indicator(&self, now: Instant) -> Option<String> {
+        let typing_users = self.room()?.typing_users.iter().filter(|(_, until)| **until > now);
+        let names: Vec<&str> = typing_users.map(|(user, _)| user.as_str()).collect();
         match names.as_slice() {
             [] => None,
             [one] => Some(format!("{one} is typing…")),
@@ -139,7 +139,7 @@ impl Model {
     }
 
     /// Returns the time at which the next typing indicator expires.
-    pub(in super::super) fn writing_until(&self, now: Instant) -> Option<Instant> {
-        self.room()?.writers.values().filter(|until| **until > now).min().copied()
+    pub(in super::super) fn typing_expiry(&self, now: Instant) -> Option<Instant> {
+        self.room()?.typing_users.values().filter(|until| **until > now).min().copied()
     }
 }

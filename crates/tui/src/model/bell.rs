@@ -18,19 +18,19 @@ pub(in super::super) struct Bell {
 }
 
 impl Model {
-    pub(in super::super) fn switch_bell(&mut self, is_on: bool) {
+    pub(in super::super) fn set_bell(&mut self, is_on: bool) {
         self.bell.is_off = !is_on;
-        self.aside(format!("the bell is {}", if is_on { "on" } else { "off" }));
+        self.show_status(format!("the bell is {}", if is_on { "on" } else { "off" }));
     }
 
     /// Schedules the bell if a live message from another user calls for it.
     pub(in super::super) fn ring_for(&mut self, id: ConversationId, message: &MessagePayload) {
-        let is_meant = id.kind == ConversationKind::Direct
+        let is_addressed = id.kind == ConversationKind::Direct
             || message.content.mentions.iter().any(|user| user == self.me.as_str());
         let muted_until_ms = self.room_mut(id).map_or(0, |room| room.muted_until_ms);
         let bell = &mut self.bell;
         let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);
-        if is_meant && !is_quiet && !bell.is_off && !bell.is_dnd {
+        if is_addressed && !is_quiet && !bell.is_off && !bell.is_dnd {
             bell.is_due = true;
             bell.quiet_until_ms = message.ts_ms.saturating_add(INTERVAL_MS);
         }

@@ -7,17 +7,17 @@ use wire::client::AttachmentPayload;
 use super::{Model, OutputLine, Room};
 
 impl Model {
-    pub(in super::super) fn progressed(&mut self, words: String) {
-        self.output.push_back(OutputLine::Aside(words.clone()));
-        self.transfer = Some(words);
+    pub(in super::super) fn set_progress(&mut self, text: String) {
+        self.output.push_back(OutputLine::Status(text.clone()));
+        self.transfer = Some(text);
     }
 }
 
 impl Room {
     /// Returns the last attachment whose name contains `text`.
     pub(in super::super) fn last_file(&self, text: &str) -> Option<&AttachmentPayload> {
-        let standing = self.messages.values().filter(|shown| !shown.amendments.is_deleted());
-        let mut files = standing.flat_map(|shown| &shown.files);
+        let undeleted = self.messages.values().filter(|shown| !shown.amendments.is_deleted());
+        let mut files = undeleted.flat_map(|shown| &shown.files);
         files.rfind(|file| file.name.as_deref().unwrap_or_default().contains(text))
     }
 }

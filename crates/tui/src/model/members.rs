@@ -13,19 +13,19 @@ use wire::{ConversationId, ConversationKind};
 use super::{Model, OutputLine, ReadState, Room};
 
 /// Returns the title of the direct conversation with `user`.
-pub(super) fn title_with(user: &str) -> String {
+pub(super) fn direct_title(user: &str) -> String {
     format!("@{}", sanitize(user))
 }
 
 impl Model {
     /// Adds or updates a room from the conversation's current state. Returns its index.
     pub(in super::super) fn upsert(&mut self, group: &GroupPayload) -> usize {
-        let n = self.place(group.conversation_id, group.kind, group.name.as_deref());
+        let n = self.ensure_room(group.conversation_id, group.kind, group.name.as_deref());
         let me = self.me.as_str();
         let room = &mut self.rooms[n];
         if group.kind == ConversationKind::Direct {
             let other = group.members.iter().find(|member| member.user_id != me);
-            room.title = title_with(other.map_or(me, |member| member.user_id.as_str()));
+            room.title = direct_title(other.map_or(me, |member| member.user_id.as_str()));
         }
         room.acting_region = sanitize(&group.acting_region);
         room.epoch = room.epoch.max(group.epoch);
@@ -38,17 +38,17 @@ impl Model {
     }
 
     /// Adds or updates a room from an inbox entry.
-    pub(in super::super) fn listed(&mut self, entry: &InboxEntry) {
-        let n = self.place(entry.conversation_id, entry.kind, entry.name.as_deref());
+    pub(in super::super) fn on_inbox_entry(&mut self, entry: &InboxEntry) {
+        let n = self.ensure_room(entry.conversation_id, entry.kind, entry.name.as_deref());
         let room = &mut self.rooms[n];
         room.unread = entry.unread;
         room.muted_until_ms = entry.settings.muted_until_ms.unwrap_or(0);
         if let Some(user) = &entry.counterpart {
-            room.title = title_with(user);
+            room.title = direct_title(user);
         }
     }
 
-    pub(super) fn place(
+    pub(super) fn ensure_room(
         &mut self,
         id: ConversationId,
         kind: ConversationKind,
@@ -72,21 +72,21 @@ impl Model {
             durability: id.shard.durability,
             messages: BTreeMap::new(),
             pending: Vec::new(),
-            asides: VecDeque::new(),
+            status_lines: VecDeque::new(),
             unread: 0,
             muted_until_ms: 0,
-            reading: ReadState::default(),
+            read_state: ReadState::default(),
             topic: None,
             pins: Vec::new(),
-            writers: BTreeMap::new(),
+            typing_users: BTreeMap::new(),
             opened: false,
         });
         self.rooms.len() - 1
     }
 
     /// Records that the user joined a conversation. Returns the room's index.
-    pub(in super::super) fn joined(&mut self, joined: &JoinedPayload) -> usize {
-        let n = self.place(joined.conversation_id, joined.kind, joined.name.as_deref());
+    pub(in super::super) fn on_joined(&mut self, joined: &JoinedPayload) -> usize {
+        let n = self.ensure_room(joined.conversation_id, joined.kind, joined.name.as_deref());
         let room = &mut self.rooms[n];
         room.acting_region = sanitize(&joined.acting_region);
         room.epoch = room.epoch.max(joined.epoch);
@@ -96,7 +96,7 @@ impl Model {
     }
 
     /// Applies a change of members or settings, and shows a status line for it.
-    pub(in super::super) fn updated(&mut self, id: ConversationId, update: &UpdatedPayload) {
+    pub(in super::super) fn on_updated(&mut self, id: ConversationId, update: &UpdatedPayload) {
         let Some(room) = self.room_mut(id) else { return };
         room.epoch = room.epoch.max(update.epoch);
         room.member_count = update.member_count.unwrap_or(room.member_count);
@@ -118,19 +118,19 @@ impl Model {
         }
         let title = room.title.clone();
         let mut notices = room.apply_update(update);
-        let came = update.added.iter().map(|added| format!("+{}", added.user_id));
-        let went = update.removed.iter().map(|user| format!("-{user}"));
-        let changed = sanitize(&came.chain(went).collect::<Vec<_>>().join(" "));
+        let joined = update.added.iter().map(|added| format!("+{}", added.user_id));
+        let removed = update.removed.iter().map(|user| format!("-{user}"));
+        let changed = sanitize(&joined.chain(removed).collect::<Vec<_>>().join(" "));
         notices.extend((!changed.is_empty()).then_some(changed));
         let notices: Vec<String> =
-            notices.iter().map(|words| format!("{title}: {words}")).collect();
-        notices.iter().for_each(|text| room.aside(text.clone()));
-        self.output.extend(notices.into_iter().map(OutputLine::Aside));
+            notices.iter().map(|notice| format!("{title}: {notice}")).collect();
+        notices.iter().for_each(|text| room.show_status(text.clone()));
+        self.output.extend(notices.into_iter().map(OutputLine::Status));
     }
 
     /// Applies the user's personal settings for a room, which may have been changed on another
     /// device.
-    pub(in super::super) fn configured(
+    pub(in super::super) fn on_settings(
         &mut self,
         id: ConversationId,
         settings: &ConversationSettingsPayload,
@@ -141,14 +141,14 @@ impl Model {
     }
 
     /// Moves a room to the top of the list. The current room stays open.
-    pub(in super::super) fn put_first(&mut self, id: ConversationId) {
+    pub(in super::super) fn move_to_top(&mut self, id: ConversationId) {
         let open = self.room().map(|room| room.id);
         let Some(n) = self.rooms.iter().position(|room| room.id == id) else { return };
         self.rooms[..=n].rotate_right(1);
         self.current = open.and_then(|open| self.rooms.iter().position(|room| room.id == open));
     }
 
-    pub(in super::super) fn left(&mut self, id: ConversationId) {
+    pub(in super::super) fn on_left(&mut self, id: ConversationId) {
         let Some(n) = self.rooms.iter().position(|room| room.id == id) else { return };
         let title = self.rooms.remove(n).title;
         self.current = match self.current {
@@ -156,6 +156,6 @@ impl Model {
             Some(current) if current > n => Some(current - 1),
             other => other,
         };
-        self.aside(format!("you are no longer in {title}"));
+        self.show_status(format!("you are no longer in {title}"));
     }
 }

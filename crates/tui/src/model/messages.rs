@@ -10,7 +10,7 @@ use wire::client::http::HistoryResponse;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId};
 
 use super::amendments::Amendments;
-use super::members::title_with;
+use super::members::direct_title;
 use super::{Model, OutputLine, with_files};
 
 /// Maximum number of messages kept per room.
@@ -48,55 +48,56 @@ pub(in super::super) enum Delivery {
 impl Model {
     /// Adds a message received live or from history. Returns whether the room's details should be
     /// fetched, because the room is new or has a new shard owner.
-    pub(in super::super) fn message(
+    pub(in super::super) fn add_message(
         &mut self,
         id: ConversationId,
         message: &MessagePayload,
         live: bool,
     ) -> bool {
-        let known = self.rooms.len();
-        let n = self.place(id, id.kind, None);
-        let here = self.current == Some(n);
-        let time = self.clock(message.ts_ms);
-        let mine = message.sender == self.me.as_str();
+        let room_count = self.rooms.len();
+        let n = self.ensure_room(id, id.kind, None);
+        let is_current = self.current == Some(n);
+        let time = self.format_time(message.ts_ms);
+        let is_own = message.sender == self.me.as_str();
         let room = &mut self.rooms[n];
         // The conversation's details may not have arrived yet.
-        if id.kind == ConversationKind::Direct && !mine {
-            room.title = title_with(&message.sender);
+        if id.kind == ConversationKind::Direct && !is_own {
+            room.title = direct_title(&message.sender);
         }
         let view_is_stale = live && message.epoch > room.epoch;
         room.epoch = room.epoch.max(message.epoch);
         if let Some(shown) = room.messages.get_mut(&message.seq) {
             // History contains the current version of each message.
             if !live {
-                (shown.body, shown.amendments) = (body_of(message), Amendments::of(message));
+                (shown.body, shown.amendments) =
+                    (body_of(message), Amendments::from_message(message));
             }
             return view_is_stale;
         }
         let pending =
             room.pending.iter().position(|pending| pending.message_id == message.message_id);
-        let pending = pending.map(|at| room.pending.remove(at));
+        let pending = pending.map(|index| room.pending.remove(index));
         let shown = DisplayedMessage {
             sender: sender_of(message),
             files: message.content.attachments.clone(),
             time,
             body: body_of(message),
-            delivery: mine.then_some(room.durability),
+            delivery: is_own.then_some(room.durability),
             thread: message.content.thread,
             replies_to: message
                 .content
                 .reply_to
                 .or(message.content.thread)
                 .map(|to| room.quote(to)),
-            amendments: Amendments::of(message),
+            amendments: Amendments::from_message(message),
         };
-        room.writers.remove(&shown.sender);
-        let is_muted = !here && message.ts_ms < room.muted_until_ms;
+        room.typing_users.remove(&shown.sender);
+        let is_muted = !is_current && message.ts_ms < room.muted_until_ms;
         // The user's own message has already been printed if its ack arrived first.
         if !is_muted && pending.as_ref().is_none_or(|pending| pending.state == Delivery::Sending) {
             let (time, sender) = (shown.time.clone(), shown.sender.clone());
-            let words = shown.amendments.words().map(|words| format!("({words})"));
-            let parts = [shown.replies_to.clone(), Some(shown.body.clone()), words];
+            let summary = shown.amendments.summary().map(|summary| format!("({summary})"));
+            let parts = [shown.replies_to.clone(), Some(shown.body.clone()), summary];
             let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
             let body = parts.collect::<Vec<_>>().join(" ");
             self.output.push_back(match pending {
@@ -107,7 +108,7 @@ impl Model {
                     durability: room.durability,
                 },
                 None => OutputLine::Message {
-                    room: (!here).then(|| room.title.clone()),
+                    room: (!is_current).then(|| room.title.clone()),
                     time,
                     sender,
                     body,
@@ -118,37 +119,37 @@ impl Model {
         while room.messages.len() > MESSAGES_MAX {
             room.messages.pop_first();
         }
-        if live && !here && !mine {
+        if live && !is_current && !is_own {
             room.unread += 1;
         }
-        view_is_stale || self.rooms.len() > known
+        view_is_stale || self.rooms.len() > room_count
     }
 
     /// Shows the messages of a thread.
-    pub(in super::super) fn thread(&mut self, page: &HistoryResponse) {
+    pub(in super::super) fn show_thread(&mut self, page: &HistoryResponse) {
         for message in &page.messages {
-            let (time, sender) = (self.clock(message.ts_ms), sanitize(&message.sender));
-            let begins = if message.content.thread.is_none() { "thread" } else { "     ↳" };
-            self.aside(format!("{begins} {time} {sender}: {}", body_of(message)));
+            let (time, sender) = (self.format_time(message.ts_ms), sanitize(&message.sender));
+            let prefix = if message.content.thread.is_none() { "thread" } else { "     ↳" };
+            self.show_status(format!("{prefix} {time} {sender}: {}", body_of(message)));
         }
         if page.has_more {
-            self.aside("(older messages not shown)".into());
+            self.show_status("(older messages not shown)".into());
         }
     }
 
     /// Returns the members of the current room that `body` mentions, such as `@bob`.
-    pub(in super::super) fn mentioned(&self, body: &str) -> Vec<String> {
+    pub(in super::super) fn find_mentions(&self, body: &str) -> Vec<String> {
         let Some(room) = self.room() else { return Vec::new() };
         let names = body.split_whitespace().filter_map(|word| word.strip_prefix('@'));
         let named = names.filter_map(|name| {
-            let bare = name.trim_end_matches(|c: char| c.is_ascii_punctuation());
-            [name, bare].into_iter().find(|name| room.members.contains_key(*name))
+            let trimmed = name.trim_end_matches(|c: char| c.is_ascii_punctuation());
+            [name, trimmed].into_iter().find(|name| room.members.contains_key(*name))
         });
         named.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Records the user's own message as in flight. Returns its message ID.
-    pub(in super::super) fn sending(
+    pub(in super::super) fn add_pending(
         &mut self,
         id: ConversationId,
         client_msg_id: &ClientMsgId,
@@ -167,20 +168,20 @@ impl Model {
     }
 
     /// Records the ack or error for the user's own message.
-    pub(in super::super) fn sent(
+    pub(in super::super) fn on_send_result(
         &mut self,
         id: ConversationId,
         message_id: &str,
         outcome: Result<&Ack, String>,
     ) {
-        let time = outcome.as_ref().ok().map(|ack| self.clock(ack.ts_ms)).unwrap_or_default();
+        let time = outcome.as_ref().ok().map(|ack| self.format_time(ack.ts_ms)).unwrap_or_default();
         let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
         // The message may have been delivered back to this client before its ack.
-        let at = room.pending.iter().position(|pending| pending.message_id == message_id);
-        let Some(at) = at else { return };
+        let index = room.pending.iter().position(|pending| pending.message_id == message_id);
+        let Some(index) = index else { return };
         match outcome {
             Ok(ack) => {
-                let pending = &mut room.pending[at];
+                let pending = &mut room.pending[index];
                 let (seq, durability) = (ack.seq, ack.durability);
                 pending.state = Delivery::Durable { seq, durability };
                 self.output.push_back(OutputLine::Delivered {
@@ -190,11 +191,11 @@ impl Model {
                     durability,
                 });
             }
-            Err(why) => {
-                let body = sanitize(&room.pending.remove(at).body);
-                let text = format!("✗ not sent: {body} ({})", sanitize(&why));
-                room.aside(text.clone());
-                self.output.push_back(OutputLine::Aside(text));
+            Err(reason) => {
+                let body = sanitize(&room.pending.remove(index).body);
+                let text = format!("✗ not sent: {body} ({})", sanitize(&reason));
+                room.show_status(text.clone());
+                self.output.push_back(OutputLine::Status(text));
             }
         }
     }

@@ -9,7 +9,7 @@ use wire::limits::PRESENCE_WATCHES;
 use super::Model;
 
 impl Model {
-    pub(in super::super) fn presence(&mut self, presence: PresencePayload) {
+    pub(in super::super) fn on_presence(&mut self, presence: PresencePayload) {
         self.presences.insert(presence.user_id, presence.state);
     }
 

@@ -35,38 +35,42 @@ pub(in super::super) enum ReceiptStatus {
 
 impl Model {
     /// Applies a read or delivery receipt, which may come from another of the user's own devices.
-    pub(in super::super) fn receipt(&mut self, id: ConversationId, receipt: &ReceiptPayload) {
+    pub(in super::super) fn on_receipt(&mut self, id: ConversationId, receipt: &ReceiptPayload) {
         let is_own = receipt.user_id == self.me.as_str();
         let Some(room) = self.room_mut(id) else { return };
         let read = if receipt.kind == ReceiptKind::Read { receipt.seq } else { 0 };
         if is_own {
             room.read_up_to(read);
         } else {
-            room.reading.raise(&receipt.user_id, read, receipt.seq);
+            room.read_state.advance(&receipt.user_id, read, receipt.seq);
         }
     }
 
     /// Applies the receipts fetched when the room was opened.
-    pub(in super::super) fn receipts(&mut self, id: ConversationId, receipts: &ReceiptsResponse) {
+    pub(in super::super) fn apply_receipts(
+        &mut self,
+        id: ConversationId,
+        receipts: &ReceiptsResponse,
+    ) {
         let me = self.me.clone();
         let Some(room) = self.room_mut(id) else { return };
         for member in receipts.members.iter().filter(|member| member.user_id != me.as_str()) {
             let read = member.read_seq.unwrap_or(0);
-            room.reading.raise(&member.user_id, read, member.delivered_seq);
+            room.read_state.advance(&member.user_id, read, member.delivered_seq);
         }
     }
 
     /// Marks the current room as read. Returns the new read position if it advanced.
-    pub(in super::super) fn seen(&mut self) -> Option<(ConversationId, u64)> {
+    pub(in super::super) fn mark_read(&mut self) -> Option<(ConversationId, u64)> {
         let room = self.rooms.get_mut(self.current?)?;
-        let last = room.last_seq().filter(|last| *last > room.reading.own)?;
-        room.reading.own = last;
+        let last = room.last_seq().filter(|last| *last > room.read_state.own)?;
+        room.read_state.own = last;
         Some((room.id, last))
     }
 }
 
 impl ReadState {
-    fn raise(&mut self, user: &str, read: u64, delivered: u64) {
+    fn advance(&mut self, user: &str, read: u64, delivered: u64) {
         let cursors = self.others.entry(user.to_owned()).or_default();
         cursors.read = cursors.read.max(read);
         cursors.delivered = cursors.delivered.max(delivered).max(cursors.read);
@@ -75,17 +79,17 @@ impl ReadState {
 
 impl Room {
     fn read_up_to(&mut self, seq: u64) {
-        if seq > self.reading.own {
-            self.reading.own = seq;
+        if seq > self.read_state.own {
+            self.read_state.own = seq;
             let later = self.messages.range(seq + 1..).count();
             self.unread = self.unread.min(later as u64);
         }
     }
 
     /// Returns the receipt status of the user's own message with this seq.
-    pub(in super::super) fn tick(&self, seq: u64) -> ReceiptStatus {
+    pub(in super::super) fn receipt_status(&self, seq: u64) -> ReceiptStatus {
         let others =
-            self.reading.others.iter().filter(|(user, _)| self.members.contains_key(*user));
+            self.read_state.others.iter().filter(|(user, _)| self.members.contains_key(*user));
         let (mut by, mut delivered) = (0, false);
         for (_, cursors) in others {
             by += usize::from(cursors.read >= seq);
@@ -126,25 +130,28 @@ mod tests {
                 "message_id": format!("m{seq}"), "seq": seq, "ver": seq, "epoch": 1,
                 "sender": "bob", "device_id": "", "ts_ms": 0, "body": "hi"}))
             .unwrap();
-            model.message(id, &message, true);
+            model.add_message(id, &message, true);
         };
         (1..=3).for_each(|seq| say(&mut model, seq));
         let receipt = |model: &mut Model, user: &str, kind, seq| {
-            model.receipt(id, &ReceiptPayload { user_id: user.into(), kind, seq });
+            model.on_receipt(id, &ReceiptPayload { user_id: user.into(), kind, seq });
         };
-        assert_eq!((model.rooms[n].unread, model.rooms[n].tick(2)), (3, ReceiptStatus::Sent));
+        assert_eq!(
+            (model.rooms[n].unread, model.rooms[n].receipt_status(2)),
+            (3, ReceiptStatus::Sent)
+        );
         receipt(&mut model, "bob", ReceiptKind::Delivered, 3);
-        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Delivered);
+        assert_eq!(model.rooms[n].receipt_status(2), ReceiptStatus::Delivered);
         receipt(&mut model, "bob", ReceiptKind::Read, 2);
         receipt(&mut model, "bob", ReceiptKind::Read, 1);
-        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Read { by: 1, all: false });
-        assert_eq!(model.rooms[n].tick(3), ReceiptStatus::Delivered);
+        assert_eq!(model.rooms[n].receipt_status(2), ReceiptStatus::Read { by: 1, all: false });
+        assert_eq!(model.rooms[n].receipt_status(3), ReceiptStatus::Delivered);
         receipt(&mut model, "cem", ReceiptKind::Read, 3);
-        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Read { by: 2, all: true });
+        assert_eq!(model.rooms[n].receipt_status(2), ReceiptStatus::Read { by: 2, all: true });
 
         receipt(&mut model, "ann", ReceiptKind::Read, 2);
         assert_eq!(model.rooms[n].unread, 1);
         model.switch(n);
-        assert_eq!((model.seen(), model.seen()), (Some((id, 3)), None));
+        assert_eq!((model.mark_read(), model.mark_read()), (Some((id, 3)), None));
     }
 }

@@ -14,43 +14,46 @@ impl Room {
 
     /// Applies a settings update and returns a description of each change.
     pub(super) fn apply_update(&mut self, update: &UpdatedPayload) -> Vec<String> {
-        let mut words = Vec::new();
+        let mut notices = Vec::new();
         if let Some(name) = &update.name {
             let title = format!("#{}", sanitize(name));
-            words.push(format!("renamed to {title}"));
+            notices.push(format!("renamed to {title}"));
             self.title = title;
         }
         if let Some(topic) = &update.topic {
             self.topic = (!topic.is_empty()).then(|| sanitize(topic));
-            words.push(format!("topic: {}", self.topic.as_deref().unwrap_or("none")));
+            notices.push(format!("topic: {}", self.topic.as_deref().unwrap_or("none")));
         }
         if let Some(pins) = &update.pins {
-            let known = std::mem::replace(&mut self.pins, pins.clone());
-            let who = sanitize(update.by.as_deref().unwrap_or("someone"));
-            let (new, gone) = (
-                pins.iter().find(|pin| !known.contains(pin)),
-                known.iter().find(|pin| !pins.contains(pin)),
+            let previous = std::mem::replace(&mut self.pins, pins.clone());
+            let user = sanitize(update.by.as_deref().unwrap_or("someone"));
+            let (added, removed) = (
+                pins.iter().find(|pin| !previous.contains(pin)),
+                previous.iter().find(|pin| !pins.contains(pin)),
             );
-            words.extend(new.map(|seq| format!("{who} pinned: {}", self.line(*seq))));
-            words.extend(gone.map(|seq| format!("{who} unpinned: {}", self.line(*seq))));
+            notices
+                .extend(added.map(|seq| format!("{user} pinned: {}", self.format_message(*seq))));
+            notices.extend(
+                removed.map(|seq| format!("{user} unpinned: {}", self.format_message(*seq))),
+            );
         }
-        words
+        notices
     }
 
-    /// Returns the seq of the last message that contains `text`. If `mine` is set, only the user's
-    /// own messages match.
-    pub(in super::super) fn last_with(&self, text: &str, mine: bool) -> Option<u64> {
-        let is_meant = |shown: &DisplayedMessage| {
+    /// Returns the seq of the last message that contains `text`. If `own_only` is set, only the
+    /// user's own messages match.
+    pub(in super::super) fn find_message(&self, text: &str, own_only: bool) -> Option<u64> {
+        let is_match = |shown: &DisplayedMessage| {
             !shown.amendments.is_deleted()
                 && shown.body.contains(text)
-                && (!mine || shown.delivery.is_some())
+                && (!own_only || shown.delivery.is_some())
         };
         let mut latest = self.messages.iter().rev();
-        latest.find(|(_, shown)| is_meant(shown)).map(|(seq, _)| *seq)
+        latest.find(|(_, shown)| is_match(shown)).map(|(seq, _)| *seq)
     }
 
     /// Returns the seq of the last message from another user.
-    pub(in super::super) fn last_of_others(&self) -> Option<u64> {
+    pub(in super::super) fn last_incoming(&self) -> Option<u64> {
         let mut latest = self.messages.iter().rev();
         latest.find(|(_, shown)| shown.delivery.is_none()).map(|(seq, _)| *seq)
     }
@@ -61,7 +64,7 @@ impl Room {
         let (seq, _) = self.messages.iter().rfind(|(_, shown)| {
             shown.delivery.is_none() && !shown.amendments.is_deleted() && shown.body.contains(text)
         })?;
-        Some((*seq, self.line(*seq)))
+        Some((*seq, self.format_message(*seq)))
     }
 
     /// Returns the seq of the first message in this message's thread, or `seq` itself if it is not
@@ -72,18 +75,18 @@ impl Room {
 
     /// Returns one line per pinned message.
     pub(in super::super) fn pinned(&self) -> Vec<String> {
-        self.pins.iter().map(|seq| self.line(*seq)).collect()
+        self.pins.iter().map(|seq| self.format_message(*seq)).collect()
     }
 
     /// Returns a shortened quote of a message, to show before a reply to it.
     pub(super) fn quote(&self, seq: u64) -> String {
-        const SHOWN: usize = 40;
-        let line = self.line(seq).replace('\n', " ");
-        let end = if line.chars().count() > SHOWN { "…" } else { "" };
-        format!("↳ {}{end} ·", line.chars().take(SHOWN).collect::<String>())
+        const QUOTE_CHARS: usize = 40;
+        let line = self.format_message(seq).replace('\n', " ");
+        let end = if line.chars().count() > QUOTE_CHARS { "…" } else { "" };
+        format!("↳ {}{end} ·", line.chars().take(QUOTE_CHARS).collect::<String>())
     }
 
-    fn line(&self, seq: u64) -> String {
+    fn format_message(&self, seq: u64) -> String {
         match self.messages.get(&seq) {
             Some(shown) => format!("{}: {}", shown.sender, shown.body),
             None => format!("message {seq} (not loaded)"),

@@ -50,24 +50,24 @@ fn an_own_message_is_printed_once_whether_ack_or_delivery_comes_first() {
     for ack_first in [true, false] {
         let mut model = model();
         let cmid = ClientMsgId::new("x").unwrap();
-        let message_id = model.sending(id(1), &cmid, "hi");
+        let message_id = model.add_pending(id(1), &cmid, "hi");
         assert_eq!(model.rooms[0].pending[0].state, Delivery::Sending);
-        let shown_back = message(1, "ann", &message_id, "hi");
+        let echo = message(1, "ann", &message_id, "hi");
         if ack_first {
-            model.sent(id(1), &message_id, Ok(&ack(1)));
-            model.message(id(1), &shown_back, true);
+            model.on_send_result(id(1), &message_id, Ok(&ack(1)));
+            model.add_message(id(1), &echo, true);
         } else {
-            model.message(id(1), &shown_back, true);
-            model.sent(id(1), &message_id, Ok(&ack(1)));
+            model.add_message(id(1), &echo, true);
+            model.on_send_result(id(1), &message_id, Ok(&ack(1)));
         }
-        let told: Vec<_> = model.output().collect();
+        let output: Vec<_> = model.take_output().collect();
         let delivered = OutputLine::Delivered {
             seq: 1,
             time: "12:30".into(),
             body: "hi".into(),
             durability: Durability::MultiRegion,
         };
-        assert_eq!(told, [delivered]);
+        assert_eq!(output, [delivered]);
         let room = model.room().unwrap();
         assert!(room.pending.is_empty() && room.messages[&1].delivery.is_some());
     }
@@ -76,12 +76,12 @@ fn an_own_message_is_printed_once_whether_ack_or_delivery_comes_first() {
 #[test]
 fn a_message_in_another_room_is_unread_until_that_room_is_opened() {
     let mut model = model();
-    model.message(id(2), &message(1, "cid", "a", "psst\x1b[2J"), true);
-    model.message(id(2), &message(1, "cid", "a", "psst"), true);
+    model.add_message(id(2), &message(1, "cid", "a", "psst\x1b[2J"), true);
+    model.add_message(id(2), &message(1, "cid", "a", "psst"), true);
     assert_eq!(model.rooms[1].unread, 1);
-    let told: Vec<_> = model.output().collect();
+    let output: Vec<_> = model.take_output().collect();
     assert!(
-        matches!(&told[..], [OutputLine::Message { room: Some(room), body, .. }] if room == "#room2" && !body.contains('\x1b'))
+        matches!(&output[..], [OutputLine::Message { room: Some(room), body, .. }] if room == "#room2" && !body.contains('\x1b'))
     );
     let n = model.find("room2").unwrap();
     assert_eq!((Some(n), Some(n)), (model.find("2"), model.find("#room2")));
@@ -95,43 +95,45 @@ fn member_changes_are_shown_and_a_left_room_is_removed() {
     let mut model = model();
     let update = json!({"ver": 5, "epoch": 1, "by": "ann", "removed": ["bob"],
         "added": [{"user_id": "cid", "role": "member"}], "member_count": 2});
-    model.updated(id(1), &serde_json::from_value(update).unwrap());
+    model.on_updated(id(1), &serde_json::from_value(update).unwrap());
     assert_eq!(model.rooms[0].members.keys().collect::<Vec<_>>(), ["ann", "cid"]);
-    assert!(model.output().any(|output| output == OutputLine::Aside("#room1: +cid -bob".into())));
-    model.left(id(1));
+    assert!(
+        model.take_output().any(|output| output == OutputLine::Status("#room1: +cid -bob".into()))
+    );
+    model.on_left(id(1));
     assert_eq!((model.current, model.rooms.len()), (None, 1));
-    model.left(id(1));
+    model.on_left(id(1));
 }
 
 #[test]
 fn a_rejected_message_is_replaced_by_its_error() {
     let mut model = model();
-    let message_id = model.sending(id(1), &ClientMsgId::new("x").unwrap(), "hi");
-    model.sent(id(1), &message_id, Err("not_a_member: no".into()));
-    model.message(id(1), &message(1, "bob", "a", "later"), true);
+    let message_id = model.add_pending(id(1), &ClientMsgId::new("x").unwrap(), "hi");
+    model.on_send_result(id(1), &message_id, Err("not_a_member: no".into()));
+    model.add_message(id(1), &message(1, "bob", "a", "later"), true);
     let room = model.room().unwrap();
     assert!(room.pending.is_empty());
-    assert_eq!(room.asides[0], (0, "✗ not sent: hi (not_a_member: no)".into()));
+    assert_eq!(room.status_lines[0], (0, "✗ not sent: hi (not_a_member: no)".into()));
 }
 
 #[test]
 fn a_reply_quotes_its_parent_and_mentions_match_members() {
     let mut model = model();
-    model.message(id(1), &message(1, "bob", "a", "who lights\nthe lamp?"), true);
+    model.add_message(id(1), &message(1, "bob", "a", "who lights\nthe lamp?"), true);
     let mut reply = message(2, "ann", "b", "I do");
     reply.content.reply_to = Some(1);
-    model.message(id(1), &reply, true);
+    model.add_message(id(1), &reply, true);
     let room = model.room().unwrap();
     let quote = Some("↳ bob: who lights the lamp? ·".to_owned());
     assert_eq!(room.messages[&2].replies_to, quote);
-    assert_eq!((room.last_with("", true), room.last_of_others()), (Some(2), Some(1)));
-    assert_eq!(model.mentioned("thanks, @bob! and @nobody"), ["bob"]);
+    assert_eq!((room.find_message("", true), room.last_incoming()), (Some(2), Some(1)));
+    assert_eq!(model.find_mentions("thanks, @bob! and @nobody"), ["bob"]);
 }
 
 #[test]
 fn a_pinned_room_moves_to_the_top_and_the_current_room_stays_open() {
     let mut model = model();
-    model.put_first(id(2));
+    model.move_to_top(id(2));
     let titles: Vec<_> = model.rooms.iter().map(|room| room.title.as_str()).collect();
     assert_eq!((titles, model.current), (vec!["#room2", "#room1"], Some(1)));
 }
@@ -140,39 +142,39 @@ fn a_pinned_room_moves_to_the_top_and_the_current_room_stays_open() {
 fn a_higher_epoch_triggers_one_refresh_of_the_room() {
     let mut model = model();
     let mut taken_over = message(1, "bob", "a", "hi");
-    assert!(!model.message(id(1), &taken_over, true), "nothing has changed");
+    assert!(!model.add_message(id(1), &taken_over, true), "nothing has changed");
     (taken_over.seq, taken_over.epoch) = (2, 7);
-    assert!(model.message(id(1), &taken_over, true));
+    assert!(model.add_message(id(1), &taken_over, true));
     taken_over.seq = 3;
-    assert!(!model.message(id(1), &taken_over, true), "the refresh was already requested");
+    assert!(!model.add_message(id(1), &taken_over, true), "the refresh was already requested");
 }
 
 #[test]
 fn edits_and_reactions_are_shown_with_their_message() {
     let mut model = model();
-    model.message(id(1), &message(1, "bob", "m1", "helo"), true);
-    let change = |more: serde_json::Value| {
+    model.add_message(id(1), &message(1, "bob", "m1", "helo"), true);
+    let change = |extra: serde_json::Value| {
         let mut change = json!({"seq": 1, "ver": 5, "epoch": 1, "sender": "bob", "ts_ms": 0});
-        change.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        change.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         change
     };
-    model.edited(id(1), &serde_json::from_value(change(json!({"body": "hello"}))).unwrap());
+    model.on_edit(id(1), &serde_json::from_value(change(json!({"body": "hello"}))).unwrap());
     for (active, count) in [(true, 1), (true, 2), (false, 1)] {
         let reaction = change(json!({"emoji": "👍", "active": active, "count": count}));
-        model.reacted(id(1), &serde_json::from_value(reaction).unwrap());
+        model.on_reaction(id(1), &serde_json::from_value(reaction).unwrap());
     }
     let shown = &model.rooms[0].messages[&1];
     assert_eq!(
-        (shown.body.as_str(), shown.amendments.words()),
+        (shown.body.as_str(), shown.amendments.summary()),
         ("hello", Some("edited 👍 1".into()))
     );
-    model.deleted(id(1), &serde_json::from_value(change(json!({}))).unwrap());
+    model.on_delete(id(1), &serde_json::from_value(change(json!({}))).unwrap());
     let shown = &model.rooms[0].messages[&1];
-    assert_eq!((shown.body.as_str(), shown.amendments.words()), ("", Some("deleted".into())));
+    assert_eq!((shown.body.as_str(), shown.amendments.summary()), ("", Some("deleted".into())));
     assert!(
         model
-            .output()
-            .any(|output| output == OutputLine::Aside("bob edited message 1: hello".into()))
+            .take_output()
+            .any(|output| output == OutputLine::Status("bob edited message 1: hello".into()))
     );
 }
 
@@ -184,23 +186,23 @@ fn a_typing_indicator_ends_on_send_or_expiry() {
         let typing = json!({"user_id": user, "state": "start", "expires_ms": 6_000});
         serde_json::from_value(typing).unwrap()
     };
-    model.typing(id(1), &typing("bob"), now);
-    model.typing(id(1), &typing("cid"), now);
-    assert_eq!(model.writing(now).as_deref(), Some("bob and cid are typing…"));
-    model.message(id(1), &message(1, "bob", "m1", "hi"), true);
-    assert_eq!(model.writing(now).as_deref(), Some("cid is typing…"));
-    let until = model.writing_until(now).unwrap();
-    assert_eq!((model.writing(until), model.writing_until(until)), (None, None));
+    model.on_typing(id(1), &typing("bob"), now);
+    model.on_typing(id(1), &typing("cid"), now);
+    assert_eq!(model.typing_indicator(now).as_deref(), Some("bob and cid are typing…"));
+    model.add_message(id(1), &message(1, "bob", "m1", "hi"), true);
+    assert_eq!(model.typing_indicator(now).as_deref(), Some("cid is typing…"));
+    let until = model.typing_expiry(now).unwrap();
+    assert_eq!((model.typing_indicator(until), model.typing_expiry(until)), (None, None));
 }
 
 #[test]
 fn a_mention_rings_once_in_a_burst_and_never_in_a_muted_room() {
     let mut model = model();
     model.rooms[1].muted_until_ms = u64::MAX;
-    let said = [(1, "cid", 0), (2, "ann", 0), (1, "ann", 0), (1, "ann", 10), (1, "ann", 9_000)];
-    let rings = said.map(|(room, named, ts_ms)| {
+    let mentions = [(1, "cid", 0), (2, "ann", 0), (1, "ann", 0), (1, "ann", 10), (1, "ann", 9_000)];
+    let rings = mentions.map(|(room, user, ts_ms)| {
         let mut message = MessagePayload { ts_ms, ..message(1, "bob", "m", "hi") };
-        message.content.mentions.push(named.into());
+        message.content.mentions.push(user.into());
         model.ring_for(id(room), &message);
         std::mem::take(&mut model.bell.is_due)
     });

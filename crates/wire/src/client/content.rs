@@ -76,7 +76,7 @@ impl AttachmentPayload {
 
     /// Converts a stored attachment to its client representation.
     #[must_use]
-    pub fn of(attachment: &Attachment) -> Self {
+    pub fn from_attachment(attachment: &Attachment) -> Self {
         let Attachment { media_id, name, content_type, bytes, width, height } = attachment;
         let is_resolved = !content_type.is_empty();
         Self {
@@ -130,14 +130,14 @@ impl MessageContent {
 
     /// Converts a draft to its client representation.
     #[must_use]
-    pub fn of(draft: &Draft) -> Self {
+    pub fn from_draft(draft: &Draft) -> Self {
         Self {
             body: draft.body.text().unwrap_or_default().to_owned(),
             reply_to: draft.reply_to,
             thread: draft.thread,
             mentions: draft.mentions.iter().map(ToString::to_string).collect(),
             meta: draft.meta.clone().and_then(Meta::new),
-            attachments: draft.attachments.iter().map(AttachmentPayload::of).collect(),
+            attachments: draft.attachments.iter().map(AttachmentPayload::from_attachment).collect(),
         }
     }
 
@@ -166,8 +166,10 @@ impl MessageContent {
             .collect::<Result<_, _>>()
             .map_err(|e| (ErrorCode::BadRequest, format!("mentions: {e}")))?;
         let meta = meta.map(|meta| meta.text().to_owned());
-        let attachments: Vec<_> =
-            attachments.into_iter().map(|named| Attachment::unresolved(named.media_id)).collect();
+        let attachments: Vec<_> = attachments
+            .into_iter()
+            .map(|attachment| Attachment::unresolved(attachment.media_id))
+            .collect();
         Attachment::check_all(&attachments)?;
         let draft = Draft::text(client_msg_id, body);
         Ok(Draft { reply_to, thread, mentions, meta, attachments, ..draft })
@@ -186,12 +188,12 @@ pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Formats an error from parsing the remaining fields. For an unknown field, the content fields are
 /// added to the list of expected names.
-pub(super) fn explain(error: &serde_json::Error) -> String {
-    let why = error.to_string();
-    if !why.starts_with("unknown field") {
-        return why;
+pub(super) fn describe_error(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    if !message.starts_with("unknown field") {
+        return message;
     }
-    format!("{why}, or a message field: `{}`", MessageContent::FIELDS.join("`, `"))
+    format!("{message}, or a message field: `{}`", MessageContent::FIELDS.join("`, `"))
 }
 
 /// Implements serde's traits for structs that derive them with `#[serde(remote = "Self")]` and have
@@ -213,7 +215,7 @@ macro_rules! with_content {
                     $crate::client::content::split(object.get()).map_err(D::Error::custom)?;
                 let fields = MapDeserializer::new(fields.into_iter());
                 let this = $type::deserialize(fields)
-                    .map_err(|error| D::Error::custom($crate::client::content::explain(&error)))?;
+                    .map_err(|error| D::Error::custom($crate::client::content::describe_error(&error)))?;
                 Ok(Self { content, ..this })
             }
         }

@@ -58,7 +58,7 @@ impl<P: Serialize> Envelope<P> {
 
     /// Creates the envelope for a change. Its id is the same at every edge.
     #[must_use]
-    pub fn of_change(change: &Change, kind: &str, payload: P) -> Self {
+    pub fn for_change(change: &Change, kind: &str, payload: P) -> Self {
         let conversation_id = change.conversation.to_string();
         let id = Some(format!("{conversation_id}.{}", change.ver));
         Self { id, conversation_id: Some(conversation_id), ..Self::new(kind, payload) }
@@ -122,7 +122,7 @@ pub enum TypingState {
 impl TypingState {
     /// Returns `Start` if `active`, otherwise `Stop`.
     #[must_use]
-    pub fn of(active: bool) -> Self {
+    pub fn from_active(active: bool) -> Self {
         if active { Self::Start } else { Self::Stop }
     }
 }

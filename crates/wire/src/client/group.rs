@@ -200,15 +200,15 @@ impl UpdatedPayload {
     /// `ver` and `epoch` are set.
     #[must_use]
     pub fn new(change: &Change) -> Self {
-        let place = Self { ver: change.ver, epoch: change.epoch.0, ..Self::default() };
+        let base = Self { ver: change.ver, epoch: change.epoch.0, ..Self::default() };
         if let Event::MembersChanged(changed) = &change.event {
-            place.with_members(change.conversation.kind, changed)
+            base.with_members(change.conversation.kind, changed)
         } else if let Event::SettingsChanged(changed) = &change.event {
-            Self { by: Some(changed.by.to_string()), ..place }.with_settings(&changed.settings)
+            Self { by: Some(changed.by.to_string()), ..base }.with_settings(&changed.settings)
         } else if let Event::Pinned(pinned) = &change.event {
-            Self { by: Some(pinned.by.to_string()), pins: Some(pinned.pins.clone()), ..place }
+            Self { by: Some(pinned.by.to_string()), pins: Some(pinned.pins.clone()), ..base }
         } else {
-            place
+            base
         }
     }
 

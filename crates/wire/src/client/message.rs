@@ -133,8 +133,8 @@ impl MessagePayload {
             username: message.username().map(str::to_owned),
             device_id: device.map(ToString::to_string).unwrap_or_default(),
             ts_ms: *ts_ms,
-            content: MessageContent::of(draft),
-            body_kind: draft.body.unreadable().map(str::to_owned),
+            content: MessageContent::from_draft(draft),
+            body_kind: draft.body.unreadable_kind().map(str::to_owned),
             client_msg_id: draft.client_msg_id.to_string(),
             recovered: *recovered,
             edited_ts_ms: edit.map(|edit| edit.ts_ms),
@@ -147,8 +147,8 @@ impl MessagePayload {
     }
 
     /// Adds the reactions and thread counters that history pages include.
-    pub fn add_notes(&mut self, notes: MessageAnnotations) {
-        let MessageAnnotations { seq: _, reactions, thread_replies, thread_last_seq } = notes;
+    pub fn add_annotations(&mut self, annotations: MessageAnnotations) {
+        let MessageAnnotations { seq: _, reactions, thread_replies, thread_last_seq } = annotations;
         let entry = |reaction: crate::command::Reaction| ReactionEntry {
             emoji: reaction.emoji.to_string(),
             count: reaction.count,
@@ -199,8 +199,8 @@ impl EditedPayload {
             epoch: change.epoch.0,
             sender: message.sender.to_string(),
             ts_ms: change.ts_ms,
-            content: MessageContent::of(&message.draft),
-            body_kind: message.draft.body.unreadable().map(str::to_owned),
+            content: MessageContent::from_draft(&message.draft),
+            body_kind: message.draft.body.unreadable_kind().map(str::to_owned),
         }
     }
 }

@@ -207,7 +207,7 @@ impl MePayload {
     /// Builds the payload from a user stream's response. Returns `None` if the private part is
     /// missing.
     #[must_use]
-    pub fn of(user: &UserId, person: &PersonView) -> Option<Self> {
+    pub fn from_view(user: &UserId, person: &PersonView) -> Option<Self> {
         let PrivateData { settings, .. } = person.private.as_ref()?;
         Some(Self::new(user, &person.profile, settings))
     }
@@ -255,9 +255,9 @@ mod tests {
         let change =
             |json: &str| ProfileChange::from(serde_json::from_str::<PatchMe>(json).unwrap());
         assert_eq!(change("{}"), ProfileChange::default());
-        let taken_back = change(r#"{"display_name":null,"settings":{"read_receipts":false}}"#);
-        assert_eq!(taken_back.display_name.as_deref(), Some(""));
-        assert_eq!((taken_back.status_text, taken_back.read_receipts), (None, Some(false)));
+        let cleared = change(r#"{"display_name":null,"settings":{"read_receipts":false}}"#);
+        assert_eq!(cleared.display_name.as_deref(), Some(""));
+        assert_eq!((cleared.status_text, cleared.read_receipts), (None, Some(false)));
         let patch: PatchConversationSettings =
             serde_json::from_str(r#"{"muted_until_ms":null}"#).unwrap();
         assert_eq!(ConversationSettingsChange::from(patch).muted_until_ms, Some(0));
@@ -271,8 +271,8 @@ mod tests {
         assert_eq!(patch("null").unwrap(), PatchMe::default());
         let settings = patch(r#"{"push_preview":"none"}"#).unwrap().settings.unwrap();
         assert_eq!(settings.push_preview, Some(PushPreview::None));
-        for wrong in ["[null,null]", "[]", "1", r#"{"colour":"red"}"#] {
-            assert!(patch(wrong).is_err(), "{wrong}");
+        for invalid in ["[null,null]", "[]", "1", r#"{"colour":"red"}"#] {
+            assert!(patch(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -68,7 +68,7 @@ pub struct PresenceWatchPayload {
 }
 
 impl PresenceWatchPayload {
-    pub(super) fn of(users: &[UserId]) -> Self {
+    pub(super) fn from_users(users: &[UserId]) -> Self {
         Self { user_ids: users.iter().map(ToString::to_string).collect() }
     }
 }

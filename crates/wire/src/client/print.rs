@@ -18,32 +18,32 @@ impl Request {
     pub fn to_json(&self) -> String {
         let id = self.id.as_deref();
         match &self.body {
-            RequestBody::Send { conversation, draft } => print(&Out {
+            RequestBody::Send { conversation, draft } => print(&OutgoingFrame {
                 id,
                 r#type: "message.send",
                 conversation_id: Some(*conversation),
                 client_msg_id: Some(&draft.client_msg_id),
-                payload: MessageContent::of(draft),
+                payload: MessageContent::from_draft(draft),
             }),
             RequestBody::Amend { conversation, client_msg_id, seq, amendment } => {
                 let (conversation_id, client_msg_id) = (Some(*conversation), Some(client_msg_id));
                 let seq = *seq;
                 match amendment {
-                    Amendment::Edit(draft) => print(&Out {
+                    Amendment::Edit(draft) => print(&OutgoingFrame {
                         id,
                         r#type: "message.edit",
                         conversation_id,
                         client_msg_id,
-                        payload: EditPayload { seq, content: MessageContent::of(draft) },
+                        payload: EditPayload { seq, content: MessageContent::from_draft(draft) },
                     }),
-                    Amendment::Delete => print(&Out {
+                    Amendment::Delete => print(&OutgoingFrame {
                         id,
                         r#type: "message.delete",
                         conversation_id,
                         client_msg_id,
                         payload: DeletePayload { seq },
                     }),
-                    Amendment::React { emoji, active } => print(&Out {
+                    Amendment::React { emoji, active } => print(&OutgoingFrame {
                         id,
                         r#type: "reaction.set",
                         conversation_id,
@@ -52,14 +52,14 @@ impl Request {
                     }),
                 }
             }
-            RequestBody::Typing { conversation, active } => print(&Out {
+            RequestBody::Typing { conversation, active } => print(&OutgoingFrame {
                 id,
                 r#type: "typing.send",
                 conversation_id: Some(*conversation),
                 client_msg_id: None,
-                payload: TypingSendPayload { state: TypingState::of(*active) },
+                payload: TypingSendPayload { state: TypingState::from_active(*active) },
             }),
-            RequestBody::Receipt { conversation, kind, seq } => print(&Out {
+            RequestBody::Receipt { conversation, kind, seq } => print(&OutgoingFrame {
                 id,
                 r#type: "receipt.send",
                 conversation_id: Some(*conversation),
@@ -67,31 +67,33 @@ impl Request {
                 payload: ReceiptSendPayload { kind: *kind, seq: *seq },
             }),
             RequestBody::SetPresence(state) => {
-                bare(id, "presence.set", PresenceSetPayload { state: *state })
+                session_frame(id, "presence.set", PresenceSetPayload { state: *state })
             }
             RequestBody::WatchPresence(users) => {
-                bare(id, "presence.watch", PresenceWatchPayload::of(users))
+                session_frame(id, "presence.watch", PresenceWatchPayload::from_users(users))
             }
             RequestBody::UnwatchPresence(users) => {
-                bare(id, "presence.unwatch", PresenceWatchPayload::of(users))
+                session_frame(id, "presence.unwatch", PresenceWatchPayload::from_users(users))
             }
-            RequestBody::Sync { after } => bare(id, "sync", SyncPayload::of(after)),
+            RequestBody::Sync { after } => {
+                session_frame(id, "sync", SyncPayload::from_positions(after))
+            }
             RequestBody::Resume { ticket, after } => {
-                let SyncPayload { after, after_ver } = SyncPayload::of(after);
+                let SyncPayload { after, after_ver } = SyncPayload::from_positions(after);
                 let ticket = ticket.clone();
-                bare(id, "resume", ResumePayload { ticket, after, after_ver })
+                session_frame(id, "resume", ResumePayload { ticket, after, after_ver })
             }
             RequestBody::RenewToken { token } => {
-                bare(id, "token.renew", RenewTokenPayload { token: token.clone() })
+                session_frame(id, "token.renew", RenewTokenPayload { token: token.clone() })
             }
-            RequestBody::Ping => bare(id, "ping", serde_json::Map::new()),
+            RequestBody::Ping => session_frame(id, "ping", serde_json::Map::new()),
         }
     }
 }
 
 /// An outgoing client frame.
 #[derive(Serialize)]
-struct Out<'a, P> {
+struct OutgoingFrame<'a, P> {
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
     r#type: &'static str,
@@ -103,8 +105,8 @@ struct Out<'a, P> {
 }
 
 /// Serializes a frame that has no conversation.
-fn bare<P: Serialize>(id: Option<&str>, kind: &'static str, payload: P) -> String {
-    print(&Out { id, r#type: kind, conversation_id: None, client_msg_id: None, payload })
+fn session_frame<P: Serialize>(id: Option<&str>, kind: &'static str, payload: P) -> String {
+    print(&OutgoingFrame { id, r#type: kind, conversation_id: None, client_msg_id: None, payload })
 }
 
 fn print<T: Serialize>(value: &T) -> String {

@@ -201,7 +201,7 @@ pub struct ReceiptSendPayload {
 }
 
 impl SyncPayload {
-    pub(super) fn of(after: &BTreeMap<ConversationId, SyncAfter>) -> Self {
+    pub(super) fn from_positions(after: &BTreeMap<ConversationId, SyncAfter>) -> Self {
         let mut payload = Self::default();
         for (id, after) in after {
             match after {
@@ -276,7 +276,7 @@ impl Request {
     /// # Errors
     /// Returns the protocol error to send to the client.
     pub fn parse(text: &str) -> Result<Self, RequestError> {
-        let bare = |code, message: &str| RequestError {
+        let frame_error = |code, message: &str| RequestError {
             code,
             message: message.into(),
             re: None,
@@ -284,28 +284,29 @@ impl Request {
             client_msg_id: None,
         };
         if is_deeper_than(text, DEPTH_MAX) {
-            return Err(bare(ErrorCode::BadFrame, "nested too deeply"));
+            return Err(frame_error(ErrorCode::BadFrame, "nested too deeply"));
         }
-        let raw: RawEnvelope<'_> = serde_json::from_str(text)
-            .map_err(|_| bare(ErrorCode::BadFrame, "expected a JSON object with a type field"))?;
+        let raw: RawEnvelope<'_> = serde_json::from_str(text).map_err(|_| {
+            frame_error(ErrorCode::BadFrame, "expected a JSON object with a type field")
+        })?;
         let id = raw.id.as_deref().map(str::to_owned);
         if id.as_ref().is_some_and(|id| id.chars().count() > limits::REQUEST_ID_CHARS) {
-            return Err(bare(ErrorCode::BadFrame, "id is longer than 64 characters"));
+            return Err(frame_error(ErrorCode::BadFrame, "id is longer than 64 characters"));
         }
         raw.body().map(|body| Self { id: id.clone(), body }).map_err(|(code, message)| {
             RequestError {
                 code,
                 message,
                 re: id,
-                conversation_id: raw.conversation_id.as_deref().map(short),
-                client_msg_id: raw.client_msg_id.as_deref().map(short),
+                conversation_id: raw.conversation_id.as_deref().map(truncate_field),
+                client_msg_id: raw.client_msg_id.as_deref().map(truncate_field),
             }
         })
     }
 }
 
 /// Limits the length of a field that is echoed from an invalid frame.
-fn short(text: &str) -> String {
+fn truncate_field(text: &str) -> String {
     text.chars().take(limits::NAME_BYTES).collect()
 }
 
@@ -344,8 +345,8 @@ impl RawEnvelope<'_> {
                 let PresenceSetPayload { state } = self.payload()?;
                 Ok(RequestBody::SetPresence(state))
             }
-            "presence.watch" => Ok(RequestBody::WatchPresence(self.watched()?)),
-            "presence.unwatch" => Ok(RequestBody::UnwatchPresence(self.watched()?)),
+            "presence.watch" => Ok(RequestBody::WatchPresence(self.user_ids()?)),
+            "presence.unwatch" => Ok(RequestBody::UnwatchPresence(self.user_ids()?)),
             "sync" => Ok(RequestBody::Sync { after: self.payload::<SyncPayload>()?.into_after()? }),
             "resume" => {
                 let ResumePayload { ticket, after, after_ver } = self.payload()?;
@@ -361,7 +362,7 @@ impl RawEnvelope<'_> {
         }
     }
 
-    fn watched(&self) -> Result<Vec<UserId>, (ErrorCode, String)> {
+    fn user_ids(&self) -> Result<Vec<UserId>, (ErrorCode, String)> {
         let PresenceWatchPayload { user_ids } = self.payload()?;
         if user_ids.len() > limits::PRESENCE_WATCHES {
             let message = format!("more than {} users", limits::PRESENCE_WATCHES);

@@ -80,7 +80,7 @@ pub enum MeshCommand {
     /// shard.
     AcceptTransfer {
         /// The generation of the move ([`Home::generation`](crate::change::Home::generation)).
-        n: u64,
+        generation: u64,
         /// The `ver` of [`crate::change::Event::MovedOut`].
         ver: u64,
         /// The source shard.
@@ -123,7 +123,9 @@ impl MeshCommand {
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
             Self::Move { to } => pack(66, to, out),
-            Self::AcceptTransfer { n, ver, from } => pack(67, &(n, ver, from), out),
+            Self::AcceptTransfer { generation, ver, from } => {
+                pack(67, &(generation, ver, from), out)
+            }
         }
     }
 
@@ -139,8 +141,8 @@ impl MeshCommand {
             }
             66 => Self::Move { to: fields.fields()? },
             67 => {
-                let (n, ver, from) = fields.fields()?;
-                Self::AcceptTransfer { n, ver, from }
+                let (generation, ver, from) = fields.fields()?;
+                Self::AcceptTransfer { generation, ver, from }
             }
             80 => Self::NoteActive { conversations: fields.fields()? },
             125 => {

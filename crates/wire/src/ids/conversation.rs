@@ -132,7 +132,7 @@ impl ConversationId {
         };
         let durability =
             if bytes[0] & 1 == 0 { Durability::Region } else { Durability::MultiRegion };
-        let word = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+        let word = |offset: usize| u16::from_be_bytes([bytes[offset], bytes[offset + 1]]);
         let mut unique = [0; 16];
         unique.copy_from_slice(&bytes[7..]);
         let shard =

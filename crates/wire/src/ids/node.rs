@@ -57,8 +57,10 @@ impl FromStr for NodeId {
         else {
             return Err(err("expected the form r1/core/2"));
         };
-        let region =
-            region.strip_prefix('r').and_then(number).ok_or(err("invalid region number"))?;
+        let region = region
+            .strip_prefix('r')
+            .and_then(parse_canonical)
+            .ok_or(err("invalid region number"))?;
         let role = match role {
             "edge" => NodeRole::Edge,
             "core" => NodeRole::Core,
@@ -71,7 +73,7 @@ impl FromStr for NodeId {
 
 /// Parses a number in canonical form (no sign, no leading zeros), so that each node has one
 /// spelling.
-fn number(text: &str) -> Option<u16> {
+fn parse_canonical(text: &str) -> Option<u16> {
     let is_canonical = text == "0" || text.starts_with(|first| matches!(first, '1'..='9'));
     text.parse().ok().filter(|_| is_canonical)
 }

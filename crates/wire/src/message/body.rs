@@ -55,7 +55,7 @@ impl Body {
 
     /// Returns the `body_kind` for a body that cannot be shown as text.
     #[must_use]
-    pub fn unreadable(&self) -> Option<&'static str> {
+    pub fn unreadable_kind(&self) -> Option<&'static str> {
         match self {
             Self::Text(_) => None,
             Self::Sealed(_) => Some("sealed"),

@@ -158,8 +158,8 @@ impl Numbered for Notice {
             2 => {
                 let links: Vec<(NodeId, u32)> = fields.fields()?;
                 if links.len() > REPORTED_LINKS_MAX {
-                    let why = format!("too many links in one report: {}", links.len());
-                    return Err(CodecError::Fields(why));
+                    let reason = format!("too many links in one report: {}", links.len());
+                    return Err(CodecError::Fields(reason));
                 }
                 Self::Links(links)
             }

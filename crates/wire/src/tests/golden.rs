@@ -9,21 +9,21 @@ use data_encoding::HEXLOWER;
 
 use super::samples;
 
-pub(super) fn check<N: AsRef<str>>(family: &str, forms: impl IntoIterator<Item = (N, Vec<u8>)>) {
+pub(super) fn check<N: AsRef<str>>(family: &str, cases: impl IntoIterator<Item = (N, Vec<u8>)>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{family}.hex"));
-    let mut now = String::new();
-    for (name, bytes) in forms {
-        writeln!(now, "{} {}", name.as_ref(), HEXLOWER.encode(&bytes)).unwrap();
+    let mut actual = String::new();
+    for (name, bytes) in cases {
+        writeln!(actual, "{} {}", name.as_ref(), HEXLOWER.encode(&bytes)).unwrap();
     }
     if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
-        std::fs::write(&path, &now).unwrap();
+        std::fs::write(&path, &actual).unwrap();
     }
     let golden = std::fs::read_to_string(&path).unwrap();
-    for (golden, now) in golden.lines().zip(now.lines()) {
-        assert_eq!(now, golden, "an encoding in {family} changed");
+    for (golden, actual) in golden.lines().zip(actual.lines()) {
+        assert_eq!(actual, golden, "an encoding in {family} changed");
     }
     assert_eq!(
-        now.lines().count(),
+        actual.lines().count(),
         golden.lines().count(),
         "samples in {family} were added or removed"
     );
@@ -31,28 +31,31 @@ pub(super) fn check<N: AsRef<str>>(family: &str, forms: impl IntoIterator<Item =
 
 #[test]
 fn change_encoding_is_stable() {
-    check("change", samples::changes().into_iter().map(|(name, form)| (name, form.to_bytes())));
+    check("change", samples::changes().into_iter().map(|(name, sample)| (name, sample.to_bytes())));
 }
 
 #[test]
 fn to_owner_encoding_is_stable() {
-    let forms = samples::to_owner();
-    check("to_owner", forms.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
+    let cases = samples::to_owner();
+    check("to_owner", cases.into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec())));
 }
 
 #[test]
 fn from_owner_encoding_is_stable() {
-    let forms = samples::from_owner();
-    check("from_owner", forms.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
+    let cases = samples::from_owner();
+    check("from_owner", cases.into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec())));
 }
 
 #[test]
 fn control_frame_encoding_is_stable() {
     let requests = samples::node_requests();
-    let requests = requests.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
+    let requests = requests.into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec()));
     check("node_request", requests);
     let replies = samples::node_replies();
-    check("node_reply", replies.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
+    check(
+        "node_reply",
+        replies.into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec())),
+    );
 }
 
 #[test]

@@ -16,122 +16,127 @@ use crate::message::{Body, Draft, Message};
 use crate::stream::{FromOwner, NodeReply, NodeRequest, ToOwner, feed_frame};
 
 /// Trailing fields that the next minor version might append.
-fn later() -> Vec<u8> {
+fn future_fields() -> Vec<u8> {
     postcard::to_stdvec(&("a field of 1.1", 42u64)).unwrap()
 }
 
-pub(super) fn numbered_grows<T: Numbered + PartialEq + Debug>(forms: impl IntoIterator<Item = T>) {
-    for form in forms {
+pub(super) fn assert_numbered_compat<T: Numbered + PartialEq + Debug>(
+    cases: impl IntoIterator<Item = T>,
+) {
+    for sample in cases {
         let mut fields = Vec::new();
-        let head = form.pack(&mut fields);
-        assert_eq!(T::read(head, &fields).unwrap(), form);
+        let head = sample.pack(&mut fields);
+        assert_eq!(T::read(head, &fields).unwrap(), sample);
         let known = T::unpack(head.kind, &mut Reader::new(&fields)).unwrap().is_some();
         if known {
-            fields.extend(later());
+            fields.extend(future_fields());
             let read = T::read(head, &fields).unwrap();
-            let mut again = Vec::new();
-            read.pack(&mut again);
-            assert!(read == form || again == fields, "with fields from a newer version: {read:?}");
+            let mut reencoded = Vec::new();
+            read.pack(&mut reencoded);
+            assert!(
+                read == sample || reencoded == fields,
+                "with fields from a newer version: {read:?}"
+            );
         }
     }
 }
 
-pub(super) fn record_grows<T: Record + PartialEq + Debug>(record: &T) {
+pub(super) fn assert_record_compat<T: Record + PartialEq + Debug>(record: &T) {
     let mut fields = Vec::new();
     record.write_fields(&mut fields);
     assert_eq!(T::read_fields(&fields).as_ref(), Ok(record));
-    fields.extend(later());
+    fields.extend(future_fields());
     let read = T::read_fields(&fields).unwrap();
-    let mut again = Vec::new();
-    read.write_fields(&mut again);
-    assert!(read == *record || again == fields, "with fields from a newer version: {read:?}");
+    let mut reencoded = Vec::new();
+    read.write_fields(&mut reencoded);
+    assert!(read == *record || reencoded == fields, "with fields from a newer version: {read:?}");
 }
 
-fn second<N, T>(forms: Vec<(N, T)>) -> impl Iterator<Item = T> {
-    forms.into_iter().map(|(_, form)| form)
+fn values<N, T>(cases: Vec<(N, T)>) -> impl Iterator<Item = T> {
+    cases.into_iter().map(|(_, sample)| sample)
 }
 
 #[test]
 fn numbered_values_tolerate_fields_from_newer_versions() {
-    numbered_grows(second(samples::to_owner()));
-    numbered_grows(second(samples::from_owner()));
-    numbered_grows(second(samples::node_requests()));
-    numbered_grows(second(samples::node_replies()));
+    assert_numbered_compat(values(samples::to_owner()));
+    assert_numbered_compat(values(samples::from_owner()));
+    assert_numbered_compat(values(samples::node_requests()));
+    assert_numbered_compat(values(samples::node_replies()));
     // A newer node writes the attachments before its own fields, even when there are none.
     let is_send = |command: &Command| {
         matches!(command, Command::User(UserCommand::Send(_)) | Command::Mesh(MeshCommand::Post(_)))
     };
-    let others = second(samples::commands()).filter(|command| !is_send(command));
-    numbered_grows(others.chain([
+    let others = values(samples::commands()).filter(|command| !is_send(command));
+    assert_numbered_compat(others.chain([
         UserCommand::Send(samples::full_draft()).into(),
         MeshCommand::Post(samples::full_draft()).into(),
     ]));
-    numbered_grows(second(samples::queries()));
-    numbered_grows(second(samples::answers()));
-    numbered_grows(second(samples::ends()));
-    numbered_grows(second(samples::changes()).map(|change| change.event));
-    numbered_grows(second(samples::bodies()));
-    numbered_grows([Body::from("hello")]);
-    numbered_grows(samples::settings());
+    assert_numbered_compat(values(samples::queries()));
+    assert_numbered_compat(values(samples::answers()));
+    assert_numbered_compat(values(samples::stream_ends()));
+    assert_numbered_compat(values(samples::changes()).map(|change| change.event));
+    assert_numbered_compat(values(samples::bodies()));
+    assert_numbered_compat([Body::from("hello")]);
+    assert_numbered_compat(samples::settings());
 }
 
 #[test]
 fn records_tolerate_fields_from_newer_versions() {
     for (_, change) in samples::changes() {
-        record_grows(&change);
+        assert_record_compat(&change);
     }
-    record_grows(&samples::actor());
-    record_grows(&samples::full_draft());
-    record_grows(&samples::full_draft().attachments[0]);
-    record_grows(&samples::message());
-    record_grows(&samples::created());
-    record_grows(&samples::members_changed());
-    record_grows(&samples::joined());
-    record_grows(&samples::left());
-    record_grows(&samples::active());
-    record_grows(&samples::activity());
-    record_grows(&samples::moved_out());
-    record_grows(&samples::moved_in());
-    record_grows(&samples::tenure());
-    record_grows(&samples::revised());
-    record_grows(&samples::reacted());
-    record_grows(&samples::settings_changed());
-    record_grows(&samples::pinned());
-    record_grows(&samples::invite());
-    record_grows(&samples::invites_changed());
-    record_grows(&samples::notes());
-    record_grows(&samples::profile_changed());
-    record_grows(&samples::blocked());
-    record_grows(&samples::configured());
-    record_grows(&samples::listed());
-    record_grows(&samples::wishes());
-    record_grows(&samples::settings_change());
-    record_grows(&samples::profile_change());
-    record_grows(&samples::person());
-    record_grows(&samples::signalled());
-    record_grows(&samples::ack());
-    record_grows(&samples::view());
-    record_grows(&samples::member());
-    record_grows(&samples::line());
-    record_grows(&samples::inbox_preview());
-    record_grows(&samples::inbox_preview().last.unwrap());
-    record_grows(&samples::place());
-    record_grows(&samples::delivery());
-    record_grows(&samples::refusal());
-    record_grows(&samples::receipt());
-    record_grows(&samples::member_receipts());
+    assert_record_compat(&samples::actor());
+    assert_record_compat(&samples::full_draft());
+    assert_record_compat(&samples::full_draft().attachments[0]);
+    assert_record_compat(&samples::message());
+    assert_record_compat(&samples::created());
+    assert_record_compat(&samples::members_changed());
+    assert_record_compat(&samples::joined());
+    assert_record_compat(&samples::left());
+    assert_record_compat(&samples::active());
+    assert_record_compat(&samples::activity());
+    assert_record_compat(&samples::moved_out());
+    assert_record_compat(&samples::moved_in());
+    assert_record_compat(&samples::tenure());
+    assert_record_compat(&samples::revised());
+    assert_record_compat(&samples::reacted());
+    assert_record_compat(&samples::settings_changed());
+    assert_record_compat(&samples::pinned());
+    assert_record_compat(&samples::invite());
+    assert_record_compat(&samples::invites_changed());
+    assert_record_compat(&samples::annotations());
+    assert_record_compat(&samples::profile_changed());
+    assert_record_compat(&samples::blocked());
+    assert_record_compat(&samples::configured());
+    assert_record_compat(&samples::listed());
+    assert_record_compat(&samples::conversation_settings());
+    assert_record_compat(&samples::settings_change());
+    assert_record_compat(&samples::profile_change());
+    assert_record_compat(&samples::person());
+    assert_record_compat(&samples::signal_delivery());
+    assert_record_compat(&samples::ack());
+    assert_record_compat(&samples::view());
+    assert_record_compat(&samples::member());
+    assert_record_compat(&samples::inbox_item());
+    assert_record_compat(&samples::inbox_preview());
+    assert_record_compat(&samples::inbox_preview().last.unwrap());
+    assert_record_compat(&samples::inbox_cursor());
+    assert_record_compat(&samples::delivery());
+    assert_record_compat(&samples::refusal());
+    assert_record_compat(&samples::receipt());
+    assert_record_compat(&samples::member_receipts());
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-struct Today {
+struct OldRecord {
     name: String,
     n: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-struct Tomorrow {
+struct NewRecord {
     name: String,
     n: u64,
     #[serde(default)]
@@ -140,31 +145,31 @@ struct Tomorrow {
     sizes: Vec<u8>,
 }
 
-crate::record!(Today, Tomorrow);
+crate::record!(OldRecord, NewRecord);
 
 #[test]
 fn nested_records_tolerate_added_and_missing_fields() {
-    let today = |n| Today { name: "tea".into(), n };
-    let tomorrow = |n, color: Option<&str>| Tomorrow {
+    let old = |n| OldRecord { name: "tea".into(), n };
+    let new = |n, color: Option<&str>| NewRecord {
         name: "tea".into(),
         n,
         color: color.map(Into::into),
         sizes: vec![],
     };
-    let bytes = postcard::to_stdvec(&(vec![today(1), today(2)], Some(today(3)), 4u64)).unwrap();
-    let read: (Vec<Tomorrow>, Option<Tomorrow>, u64) = postcard::from_bytes(&bytes).unwrap();
-    assert_eq!(read, (vec![tomorrow(1, None), tomorrow(2, None)], Some(tomorrow(3, None)), 4));
+    let bytes = postcard::to_stdvec(&(vec![old(1), old(2)], Some(old(3)), 4u64)).unwrap();
+    let read: (Vec<NewRecord>, Option<NewRecord>, u64) = postcard::from_bytes(&bytes).unwrap();
+    assert_eq!(read, (vec![new(1, None), new(2, None)], Some(new(3, None)), 4));
 
-    let bytes =
-        postcard::to_stdvec(&(vec![tomorrow(1, Some("red"))], Some(tomorrow(3, None)), 4u64));
-    let read: (Vec<Today>, Option<Today>, u64) = postcard::from_bytes(&bytes.unwrap()).unwrap();
-    assert_eq!(read, (vec![today(1)], Some(today(3)), 4));
+    let bytes = postcard::to_stdvec(&(vec![new(1, Some("red"))], Some(new(3, None)), 4u64));
+    let read: (Vec<OldRecord>, Option<OldRecord>, u64) =
+        postcard::from_bytes(&bytes.unwrap()).unwrap();
+    assert_eq!(read, (vec![old(1)], Some(old(3)), 4));
 }
 
 #[test]
 fn missing_required_field_is_an_error() {
     let bytes = postcard::to_stdvec(&"tea").unwrap();
-    assert!(Today::read_fields(&bytes).is_err());
+    assert!(OldRecord::read_fields(&bytes).is_err());
     assert!(codec::read::<u64>(&[]).is_err());
 }
 
@@ -222,15 +227,15 @@ fn unknown_draft_fields_are_preserved_in_the_log() {
     samples::draft().write_fields(&mut fields);
     // No attachments.
     fields.push(0);
-    fields.extend(later());
+    fields.extend(future_fields());
     let draft = Draft::read_fields(&fields).unwrap();
-    assert_eq!(draft.unknown.bytes(), later());
+    assert_eq!(draft.unknown.bytes(), future_fields());
     assert_eq!(Draft { unknown: Default::default(), ..draft.clone() }, samples::draft());
     let message = Message { draft, recovered: true, ..samples::message() };
     let change = samples::change(Event::Message(message.clone()));
     let read = Change::from_bytes(&change.to_bytes()).unwrap();
     assert_eq!(read.event.message(), Some(&message));
-    assert_eq!(read.event.message().unwrap().draft.unknown.bytes(), later());
+    assert_eq!(read.event.message().unwrap().draft.unknown.bytes(), future_fields());
 }
 
 #[test]
@@ -292,10 +297,10 @@ proptest! {
     }
 
     #[test]
-    fn truncated_frames_never_panic(which in 0usize..17, cut in 0usize..400) {
-        let to = samples::to_owner()[which].1.to_bytes();
+    fn truncated_frames_never_panic(index in 0usize..17, cut in 0usize..400) {
+        let to = samples::to_owner()[index].1.to_bytes();
         let _ = ToOwner::from_bytes(&to[..cut.min(to.len())]);
-        let from = samples::from_owner()[which].1.to_bytes();
+        let from = samples::from_owner()[index].1.to_bytes();
         let _ = FromOwner::from_bytes(&from[..cut.min(from.len())]);
     }
 }

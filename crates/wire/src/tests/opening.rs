@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::golden::check;
-use super::growth::{numbered_grows, record_grows};
+use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
 use crate::codec::CodecError;
 use crate::ids::{NodeId, ZoneId};
@@ -58,11 +58,11 @@ fn world() -> WorldDigests {
 }
 
 fn notices() -> Vec<(&'static str, Notice)> {
-    let without =
+    let no_features =
         Hello { features: Features::default(), addr: "[::1]:7".parse().unwrap(), ..hello() };
     vec![
         ("hello", Notice::Hello(hello())),
-        ("hello_without_features", Notice::Hello(without)),
+        ("hello_without_features", Notice::Hello(no_features)),
         ("links", Notice::Links(vec![(node("r1/edge/2"), 1_500), (node("r3/core/1"), 88_000)])),
         ("world", Notice::World(world())),
         ("clock", Notice::Clock(1_700_000_000_000)),
@@ -72,17 +72,17 @@ fn notices() -> Vec<(&'static str, Notice)> {
 
 #[test]
 fn header_and_notice_encoding_is_stable() {
-    check("header", headers().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
-    check("notice", notices().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
+    check("header", headers().into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec())));
+    check("notice", notices().into_iter().map(|(name, sample)| (name, sample.to_bytes().to_vec())));
 }
 
 #[test]
 fn headers_and_notices_tolerate_fields_from_newer_versions() {
-    numbered_grows(purposes().into_iter().map(|(_, form)| form));
-    numbered_grows(headers().into_iter().map(|(_, form)| form));
-    numbered_grows(notices().into_iter().map(|(_, form)| form));
-    record_grows(&hello());
-    record_grows(&world());
+    assert_numbered_compat(purposes().into_iter().map(|(_, sample)| sample));
+    assert_numbered_compat(headers().into_iter().map(|(_, sample)| sample));
+    assert_numbered_compat(notices().into_iter().map(|(_, sample)| sample));
+    assert_record_compat(&hello());
+    assert_record_compat(&world());
 }
 
 #[test]

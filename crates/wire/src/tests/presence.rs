@@ -1,7 +1,7 @@
 //! Golden encodings and compatibility of presence frames.
 
 use super::golden::check;
-use super::growth::numbered_grows;
+use super::growth::assert_numbered_compat;
 use super::samples;
 use crate::change::StreamPosition;
 use crate::ids::{Epoch, TenantId, UserId};
@@ -17,7 +17,7 @@ fn privacy() -> Privacy {
     Privacy { since, hides_last_seen: true, blocked: vec![300] }
 }
 
-fn asked() -> Vec<(&'static str, ToPresenceHub)> {
+fn requests() -> Vec<(&'static str, ToPresenceHub)> {
     let users = vec![(ann(), Presence::Dnd), (ann(), Presence::Offline { last_seen_ms: 300 })];
     vec![
         ("tell", ToPresenceHub::Update { users, is_all: true, privacy: vec![(1, privacy())] }),
@@ -28,7 +28,7 @@ fn asked() -> Vec<(&'static str, ToPresenceHub)> {
     ]
 }
 
-fn answered() -> Vec<(&'static str, FromPresenceHub)> {
+fn responses() -> Vec<(&'static str, FromPresenceHub)> {
     let users = vec![(200, Presence::Online), (3, Presence::Away)];
     vec![
         ("changed", FromPresenceHub::Changed { users, privacy: vec![(200, privacy())] }),
@@ -39,16 +39,18 @@ fn answered() -> Vec<(&'static str, FromPresenceHub)> {
 
 #[test]
 fn presence_frame_encoding_is_stable() {
-    let asked = asked().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
-    check("to_presence_hub", asked);
-    let answered = answered().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
-    check("from_presence_hub", answered);
+    let encoded_requests =
+        requests().into_iter().map(|(name, frame)| (name, frame.to_bytes().to_vec()));
+    check("to_presence_hub", encoded_requests);
+    let encoded_responses =
+        responses().into_iter().map(|(name, frame)| (name, frame.to_bytes().to_vec()));
+    check("from_presence_hub", encoded_responses);
 }
 
 #[test]
 fn presence_frames_tolerate_fields_from_newer_versions() {
-    numbered_grows(asked().into_iter().map(|(_, frame)| frame));
-    numbered_grows(answered().into_iter().map(|(_, frame)| frame));
+    assert_numbered_compat(requests().into_iter().map(|(_, frame)| frame));
+    assert_numbered_compat(responses().into_iter().map(|(_, frame)| frame));
 }
 
 #[test]

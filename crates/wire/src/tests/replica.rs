@@ -1,7 +1,7 @@
 //! Golden encodings and compatibility of replica frames.
 
 use super::golden::check;
-use super::growth::{numbered_grows, record_grows};
+use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
 use crate::ids::Epoch;
 use crate::stream::{AsOf, ToReplica};
@@ -10,7 +10,7 @@ fn as_of() -> AsOf {
     AsOf { ver: 300, seq: 250, epoch: Epoch(7) }
 }
 
-fn asked() -> Vec<(String, ToReplica)> {
+fn requests() -> Vec<(String, ToReplica)> {
     let reads = samples::queries().into_iter().map(|(name, query)| {
         let (reader, conversation) = (samples::actor(), samples::conversation());
         let read = ToReplica::Read { rid: 1, reader, conversation, query, as_of: as_of() };
@@ -26,12 +26,12 @@ fn asked() -> Vec<(String, ToReplica)> {
 
 #[test]
 fn replica_frame_encoding_is_stable() {
-    let asked = asked().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
-    check("to_replica", asked);
+    let encoded = requests().into_iter().map(|(name, frame)| (name, frame.to_bytes().to_vec()));
+    check("to_replica", encoded);
 }
 
 #[test]
 fn replica_frames_tolerate_fields_from_newer_versions() {
-    numbered_grows(asked().into_iter().map(|(_, frame)| frame));
-    record_grows(&as_of());
+    assert_numbered_compat(requests().into_iter().map(|(_, frame)| frame));
+    assert_record_compat(&as_of());
 }

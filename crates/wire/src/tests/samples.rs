@@ -223,14 +223,14 @@ pub(super) fn listed() -> Listed {
 }
 
 pub(super) fn configured() -> Configured {
-    Configured { conversation: conversation(), settings: wishes(), since: since() }
+    Configured { conversation: conversation(), settings: conversation_settings(), since: since() }
 }
 
 fn since() -> StreamPosition {
     StreamPosition { epoch: Epoch(2), ver: 9 }
 }
 
-pub(super) fn wishes() -> ConversationSettings {
+pub(super) fn conversation_settings() -> ConversationSettings {
     let notify = Notify::Mentions;
     ConversationSettings { muted_until_ms: 900, notify, archived: false, pinned: true }
 }
@@ -331,7 +331,10 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("note-joined", MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver }.into()),
         ("note-left", MeshCommand::NoteLeft { conversation, at_ver }.into()),
         ("move", MeshCommand::Move { to: shard() }.into()),
-        ("accept-transfer", MeshCommand::AcceptTransfer { n: 2, ver: 9, from: shard() }.into()),
+        (
+            "accept-transfer",
+            MeshCommand::AcceptTransfer { generation: 2, ver: 9, from: shard() }.into(),
+        ),
         ("unknown", Command::Unknown(unknown())),
         ("note-active", MeshCommand::NoteActive { conversations: vec![activity()] }.into()),
         ("register", UserCommand::Register.into()),
@@ -363,7 +366,7 @@ pub(super) fn queries() -> Vec<(&'static str, Query)> {
         ("view", Query::View { members_after: Some(user("bob")) }),
         ("inbox", Query::Inbox { after: Some(conversation()), limit: 20 }),
         ("unknown", Query::Unknown(unknown())),
-        ("recent", Query::Recent { after: Some(place()), limit: 20 }),
+        ("recent", Query::Recent { after: Some(inbox_cursor()), limit: 20 }),
         ("conversation-count", Query::ConversationCount),
         ("receipts", Query::Receipts { seq: Some(7) }),
         ("thread", Query::Thread { root: 2, before: None, after: Some(3), limit: 20 }),
@@ -396,7 +399,7 @@ pub(super) fn view() -> View {
     }
 }
 
-pub(super) fn line() -> InboxItem {
+pub(super) fn inbox_item() -> InboxItem {
     InboxItem {
         conversation: conversation(),
         name: Some("tea".into()),
@@ -406,7 +409,7 @@ pub(super) fn line() -> InboxItem {
         read_seq: 10,
         last_ts_ms: 300,
         preview: inbox_preview(),
-        settings: wishes(),
+        settings: conversation_settings(),
     }
 }
 
@@ -415,7 +418,7 @@ pub(super) fn inbox_preview() -> InboxPreview {
     InboxPreview { last: Some(last), mentions: 1, counterpart: Some(user("bob")) }
 }
 
-pub(super) fn place() -> InboxCursor {
+pub(super) fn inbox_cursor() -> InboxCursor {
     InboxCursor { as_of_ms: 900, active_ms: 300, conversation: conversation(), is_pinned: true }
 }
 
@@ -428,7 +431,7 @@ pub(super) fn refusal() -> Refusal {
     Refusal { retry_after_ms: Some(500), ..Refusal::new(ErrorCode::Overloaded, "too much") }
 }
 
-pub(super) fn notes() -> MessageAnnotations {
+pub(super) fn annotations() -> MessageAnnotations {
     let reactions = vec![Reaction { emoji: "👍".into(), count: 2, me: true }];
     MessageAnnotations { seq: 8, reactions, thread_replies: 1, thread_last_seq: 9 }
 }
@@ -452,10 +455,16 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
         ("view", Answer::View { view: Box::new(view()), created: true }),
         (
             "history",
-            Answer::History { messages, head_seq, head_ver, has_more: true, notes: vec![notes()] },
+            Answer::History {
+                messages,
+                head_seq,
+                head_ver,
+                has_more: true,
+                notes: vec![annotations()],
+            },
         ),
         ("changes", Answer::Changes { changes: vec![delivery()], head_ver }),
-        ("inbox", Answer::Inbox { lines: vec![line()], next: None, head_ver }),
+        ("inbox", Answer::Inbox { lines: vec![inbox_item()], next: None, head_ver }),
         ("noted", Answer::Noted),
         (
             "watching",
@@ -471,13 +480,13 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
         ("moving", Answer::Moving(home())),
         ("transfer-accepted", Answer::TransferAccepted { everywhere: true }),
         ("unknown", Answer::Unknown(unknown())),
-        ("recent", Answer::Recent { lines: vec![line()], next: Some(place()) }),
+        ("recent", Answer::Recent { lines: vec![inbox_item()], next: Some(inbox_cursor()) }),
         ("conversation-count", Answer::ConversationCount(7)),
         ("receipts", Answer::Receipts { members: vec![member_receipts()], read_count: Some(2) }),
         ("invited", Answer::Invited { expires_at_ms: 900 }),
         ("person", Answer::Person(Box::new(person()))),
         ("blocked", Answer::Blocked { since: Some(since()) }),
-        ("configured", Answer::Configured(wishes())),
+        ("configured", Answer::Configured(conversation_settings())),
         ("people", Answer::People(vec![user("ann")])),
     ]
 }
@@ -517,11 +526,11 @@ fn read() -> Signal {
     Signal::Receipt { read: true, seq: 8, private: false }
 }
 
-pub(super) fn signalled() -> SignalDelivery {
+pub(super) fn signal_delivery() -> SignalDelivery {
     SignalDelivery { conversation: conversation(), user: user("ann"), signal: typing() }
 }
 
-pub(super) fn ends() -> Vec<(&'static str, StreamEnd)> {
+pub(super) fn stream_ends() -> Vec<(&'static str, StreamEnd)> {
     let owner: NodeId = "r1/core/2".parse().unwrap();
     vec![
         ("not-owner", StreamEnd::NotOwner { owner: Some(owner) }),
@@ -535,12 +544,13 @@ pub(super) fn from_owner() -> Vec<(String, FromOwner)> {
     let replies = answers().into_iter().map(|(name, answer)| {
         (format!("reply-{name}"), FromOwner::Reply { rid: 4, result: Ok(answer) })
     });
-    let ends = ends().into_iter().map(|(name, end)| (format!("end-{name}"), FromOwner::End(end)));
+    let ends =
+        stream_ends().into_iter().map(|(name, end)| (format!("end-{name}"), FromOwner::End(end)));
     let others = [
         ("reply-refused", FromOwner::Reply { rid: 4, result: Err(refusal()) }),
         ("feed", FromOwner::Feed { deliveries: vec![delivery()] }),
         ("lagged", FromOwner::Lagged { conversation }),
-        ("signal", FromOwner::Signal(signalled())),
+        ("signal", FromOwner::Signal(signal_delivery())),
         ("moved", FromOwner::Moved { rid: Some(6), conversation, placement: home() }),
         ("unsupported", FromOwner::Unsupported { kind: 99 }),
         ("unknown", FromOwner::Unknown(unknown())),

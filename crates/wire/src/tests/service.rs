@@ -1,12 +1,12 @@
 //! Golden encodings and compatibility of service calls and tables.
 
 use super::golden::check;
-use super::growth::{numbered_grows, record_grows};
+use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
 use crate::change::{Event, Stored, StreamPosition};
 use crate::codec::to_frame;
 use crate::command::{Answer, Command, MeshCommand, Query, Refusal, TableWrite};
-use crate::service::{CallHead, Caller, locate, locator};
+use crate::service::{CallHead, Caller, locator, parse_locator};
 use crate::stream::CallFrame;
 use crate::{ErrorCode, RegionId};
 
@@ -23,7 +23,7 @@ fn call_frame_encoding_is_stable_and_extensible() {
         ("unknown", CallFrame::Unknown(samples::unknown())),
     ];
     check("call", frames.iter().map(|(name, frame)| (name, frame.to_bytes().to_vec())));
-    numbered_grows(frames.into_iter().map(|(_, frame)| frame));
+    assert_numbered_compat(frames.into_iter().map(|(_, frame)| frame));
 }
 
 #[test]
@@ -44,22 +44,25 @@ fn table_encoding_is_stable_and_extensible() {
         etag,
         since: StreamPosition::default(),
     };
-    record_grows(&write);
-    record_grows(&stored);
-    let forms = [
+    assert_record_compat(&write);
+    assert_record_compat(&stored);
+    let cases = [
         ("write", to_frame(&Command::Mesh(MeshCommand::Write(write)))),
         ("stored", to_frame(&Event::Stored(stored.clone()))),
         ("query", to_frame(&Query::Entries { prefix: "k".into(), after: None, limit: 9 })),
         ("entries", to_frame(&Answer::Entries { entries: vec![stored], has_more: true })),
     ];
-    check("table", forms.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
+    check("table", cases.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
 }
 
 #[test]
 fn locator_round_trips() {
     for (name, region) in [("demo-eu", None), ("example.org/a b", Some(RegionId(2)))] {
         let tenant = crate::TenantId::new(name).unwrap();
-        assert_eq!(locate(&locator(&tenant, region, "a.b")), Some((tenant.clone(), region, "a.b")));
+        assert_eq!(
+            parse_locator(&locator(&tenant, region, "a.b")),
+            Some((tenant.clone(), region, "a.b"))
+        );
     }
-    assert_eq!((locate("demo.x.rest"), locate("demo.1")), (None, None));
+    assert_eq!((parse_locator("demo.x.rest"), parse_locator("demo.1")), (None, None));
 }

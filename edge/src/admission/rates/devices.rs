@@ -11,7 +11,7 @@ pub(crate) struct DeviceGroup {
 
 impl DeviceGroup {
     /// Returns the group of the actor's device.
-    pub(crate) fn of(actor: &Actor) -> Self {
+    pub(crate) fn for_actor(actor: &Actor) -> Self {
         let kind = device_type(actor.device.as_ref()).into();
         Self { tenant: actor.tenant.clone(), user: actor.user.clone(), kind }
     }

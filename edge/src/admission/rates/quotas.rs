@@ -27,7 +27,7 @@ pub(super) fn non_zero(n: u16) -> NonZeroU32 {
 }
 
 impl Quotas {
-    pub(super) fn of(limits: &TenantLimits) -> Self {
+    pub(super) fn from_limits(limits: &TenantLimits) -> Self {
         let sends = Quota::per_second(non_zero(limits.sends_per_second));
         let conversations = Quota::per_minute(non_zero(limits.conversations_per_minute));
         let frames = non_zero(limits.frames_per_second);
@@ -46,6 +46,6 @@ impl Quotas {
 /// Returns the cost of `count` tokens and the capacity of the regional bucket, both as refill
 /// times.
 pub(super) fn as_durations(quota: Quota, count: u32) -> (Duration, Duration) {
-    let each = quota.replenish_interval();
-    (each.saturating_mul(count), each.saturating_mul(quota.burst_size().get()) + SYNC_DELAY)
+    let interval = quota.replenish_interval();
+    (interval.saturating_mul(count), interval.saturating_mul(quota.burst_size().get()) + SYNC_DELAY)
 }

@@ -32,8 +32,8 @@ pub(crate) struct RegionalRates {
 #[derive(Default)]
 struct Account {
     /// Usage that has not been reported yet.
-    taken: u32,
-    refused_until: Option<Instant>,
+    unreported: u32,
+    blocked_until: Option<Instant>,
 }
 
 impl Default for RegionalRates {
@@ -53,7 +53,7 @@ impl RegionalRates {
     ///
     /// # Errors
     /// Returns the retry delay if the account is over the regional limit.
-    pub(super) fn take(
+    pub(super) fn acquire(
         &self,
         tenant: &TenantId,
         user: Option<&UserId>,
@@ -69,35 +69,35 @@ impl RegionalRates {
             return Ok(());
         }
         let account = accounts.entry(key).or_default();
-        let wait = account.refused_until.map(|until| until.duration_since(Instant::now()));
+        let wait = account.blocked_until.map(|until| until.duration_since(Instant::now()));
         match wait.filter(|wait| !wait.is_zero()) {
             Some(wait) => Err(wait),
             None => {
-                account.taken = account.taken.saturating_add(count);
+                account.unreported = account.unreported.saturating_add(count);
                 Ok(())
             }
         }
     }
 
     /// Takes the usage to report, and evicts the accounts that are not blocked.
-    pub(crate) fn taken(&self) -> Vec<Usage> {
+    pub(crate) fn drain_usage(&self) -> Vec<Usage> {
         let now = Instant::now();
         let mut accounts = self.accounts.lock();
-        let taken = accounts.iter_mut().filter(|(_, account)| account.taken > 0);
-        let taken = taken.map(|(key, account)| Usage {
+        let usage = accounts.iter_mut().filter(|(_, account)| account.unreported > 0);
+        let usage = usage.map(|(key, account)| Usage {
             key: key.clone(),
-            count: std::mem::take(&mut account.taken),
+            count: std::mem::take(&mut account.unreported),
         });
-        let taken = taken.collect();
-        accounts.retain(|_, account| account.refused_until.is_some_and(|until| until > now));
-        taken
+        let usage = usage.collect();
+        accounts.retain(|_, account| account.blocked_until.is_some_and(|until| until > now));
+        usage
     }
 
     /// Blocks an account for `wait`.
-    pub(crate) fn refuse(&self, key: Key, wait: Duration) {
+    pub(crate) fn block(&self, key: Key, wait: Duration) {
         if !wait.is_zero() {
             let until = Instant::now() + wait;
-            self.accounts.lock().entry(key).or_default().refused_until = Some(until);
+            self.accounts.lock().entry(key).or_default().blocked_until = Some(until);
         }
     }
 }

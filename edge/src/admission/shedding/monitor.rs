@@ -27,9 +27,9 @@ impl LoadMonitor {
 
     /// Takes one sample. `due` is when the calling task should have run.
     pub(crate) async fn measure(&mut self, admission: &Admission, due: Instant) {
-        let late = due.elapsed().max(run_queue_wait().await);
+        let lag = due.elapsed().max(run_queue_wait().await);
         let now_ms = admission.env.now_ms();
-        self.overload.waited(late, now_ms);
+        self.overload.on_dequeue(lag, now_ms);
         let (shed, delay) = (self.overload.shed(), self.overload.delay());
         admission.shedding.shed.store(shed.len(), Ordering::Relaxed);
         admission.rates.set_shedding(shed.contains(&Work::Messages));

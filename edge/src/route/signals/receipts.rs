@@ -77,8 +77,8 @@ impl Receipts {
     pub(super) fn take(&mut self, now: Instant) -> Vec<ToOwner> {
         let mut frames = Vec::new();
         self.0.retain(|(conversation, _), cursors| {
-            let since = cursors.sent_at.map(|at| now.saturating_duration_since(at));
-            if since.is_some_and(|since| since < SEND_INTERVAL) {
+            let elapsed = cursors.sent_at.map(|at| now.saturating_duration_since(at));
+            if elapsed.is_some_and(|elapsed| elapsed < SEND_INTERVAL) {
                 return true;
             }
             // A read receipt implies delivery, so it goes first and makes the other redundant. A
@@ -97,7 +97,7 @@ impl Receipts {
             if frames.len() > before {
                 cursors.sent_at = Some(now);
             }
-            frames.len() > before || since.is_some_and(|since| since < RETENTION)
+            frames.len() > before || elapsed.is_some_and(|elapsed| elapsed < RETENTION)
         });
         frames
     }
@@ -111,7 +111,7 @@ impl Receipts {
 
     /// Removes the receipts of a conversation that has moved to another shard.
     pub(super) fn take_conversation(&mut self, conversation: &ConversationId) -> Self {
-        let mut taken = Self(self.0.extract_if(|(of, _), _| of == conversation).collect());
+        let mut taken = Self(self.0.extract_if(|(id, _), _| id == conversation).collect());
         taken.begin_stream();
         taken
     }
@@ -144,7 +144,7 @@ mod tests {
         assert!(receipts.push(session, &actor, conversation(n), signal));
     }
 
-    fn taken(receipts: &mut Receipts, now: Instant) -> Vec<(u8, bool, u64)> {
+    fn take_sorted(receipts: &mut Receipts, now: Instant) -> Vec<(u8, bool, u64)> {
         let mut taken: Vec<_> = receipts
             .take(now)
             .into_iter()
@@ -164,31 +164,31 @@ mod tests {
         let (mut receipts, start) = (Receipts::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         push(&mut receipts, 1, 1, true, 5);
-        assert_eq!(taken(&mut receipts, at(0)), [(1, true, 5)]);
+        assert_eq!(take_sorted(&mut receipts, at(0)), [(1, true, 5)]);
         for seq in [6, 9, 7] {
             push(&mut receipts, 1, 1, true, seq);
         }
         push(&mut receipts, 2, 1, false, 3);
-        assert_eq!(taken(&mut receipts, at(999)), [(1, false, 3)], "another session");
-        assert_eq!(taken(&mut receipts, at(1_000)), [(1, true, 9)]);
+        assert_eq!(take_sorted(&mut receipts, at(999)), [(1, false, 3)], "another session");
+        assert_eq!(take_sorted(&mut receipts, at(1_000)), [(1, true, 9)]);
         push(&mut receipts, 1, 1, true, 9);
-        assert!(taken(&mut receipts, at(2_000)).is_empty());
+        assert!(take_sorted(&mut receipts, at(2_000)).is_empty());
         receipts.begin_stream();
-        assert_eq!(taken(&mut receipts, at(2_100)), [(1, false, 3), (1, true, 9)]);
-        assert!(taken(&mut receipts, at(12_099)).is_empty() && !receipts.is_empty());
-        assert!(taken(&mut receipts, at(12_100)).is_empty() && receipts.is_empty());
+        assert_eq!(take_sorted(&mut receipts, at(2_100)), [(1, false, 3), (1, true, 9)]);
+        assert!(take_sorted(&mut receipts, at(12_099)).is_empty() && !receipts.is_empty());
+        assert!(take_sorted(&mut receipts, at(12_100)).is_empty() && receipts.is_empty());
     }
 
     #[test]
     fn receipts_follow_a_conversation_that_moves() {
-        let (mut here, mut there) = (Receipts::default(), Receipts::default());
+        let (mut old_link, mut new_link) = (Receipts::default(), Receipts::default());
         let now = Instant::now();
-        push(&mut here, 1, 1, true, 5);
-        push(&mut here, 1, 2, true, 6);
-        here.take(now);
-        there.put(here.take_conversation(&conversation(1)));
-        assert_eq!(taken(&mut there, now), [(1, true, 5)]);
-        here.begin_stream();
-        assert_eq!(taken(&mut here, now), [(2, true, 6)]);
+        push(&mut old_link, 1, 1, true, 5);
+        push(&mut old_link, 1, 2, true, 6);
+        old_link.take(now);
+        new_link.put(old_link.take_conversation(&conversation(1)));
+        assert_eq!(take_sorted(&mut new_link, now), [(1, true, 5)]);
+        old_link.begin_stream();
+        assert_eq!(take_sorted(&mut old_link, now), [(2, true, 6)]);
     }
 }

@@ -24,14 +24,14 @@ pub(super) fn encode(actor: &Actor, cursor: &Cursor, now_ms: u64) -> String {
 
 /// # Errors
 /// `cursor_expired`, or `bad_request` if the text is not a cursor of this user.
-pub(super) fn read(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Refused> {
-    let unknown = || Refused::bad_request("the cursor is invalid or belongs to another user");
-    let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| unknown())?;
-    let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(unknown)?;
+pub(super) fn decode(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Refused> {
+    let invalid = || Refused::bad_request("the cursor is invalid or belongs to another user");
+    let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| invalid())?;
+    let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(invalid)?;
     if claimed != digest(actor, fields) {
-        return Err(unknown());
+        return Err(invalid());
     }
-    let (issued_ms, cursor): (u64, Cursor) = codec::read(fields).map_err(|_| unknown())?;
+    let (issued_ms, cursor): (u64, Cursor) = codec::read(fields).map_err(|_| invalid())?;
     if now_ms.saturating_sub(issued_ms) >= LIFETIME_MS {
         return Err(expired("the cursor is older than a day"));
     }
@@ -39,10 +39,10 @@ pub(super) fn read(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Ref
 }
 
 /// Returns the error that makes a client reload its inbox and continue without a cursor.
-pub(super) fn expired(why: &str) -> Refused {
+pub(super) fn expired(reason: &str) -> Refused {
     Refused::new(
         ErrorCode::CursorExpired,
-        format!("{why}; reload the inbox and reconnect without a cursor"),
+        format!("{reason}; reload the inbox and reconnect without a cursor"),
     )
 }
 
@@ -77,12 +77,12 @@ mod tests {
         let cursor = Tracker::begin(NOW_MS, std::iter::empty(), None).cursor();
         let text = encode(&ann, &cursor, NOW_MS);
         let day = LIFETIME_MS;
-        assert_eq!(read(&ann, &text, NOW_MS + day - 1).unwrap(), cursor);
+        assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), cursor);
         let code = |read: Result<Cursor, Refused>| read.err().map(|refused| refused.code);
-        assert_eq!(code(read(&ann, &text, NOW_MS + day)), Some(ErrorCode::CursorExpired));
-        assert_eq!(code(read(&bob, &text, NOW_MS)), Some(ErrorCode::BadRequest));
+        assert_eq!(code(decode(&ann, &text, NOW_MS + day)), Some(ErrorCode::CursorExpired));
+        assert_eq!(code(decode(&bob, &text, NOW_MS)), Some(ErrorCode::BadRequest));
         for wrong in ["", "x", "not base64!", &text[1..], &text[..text.len() - 2]] {
-            assert_eq!(code(read(&ann, wrong, NOW_MS)), Some(ErrorCode::BadRequest), "{wrong}");
+            assert_eq!(code(decode(&ann, wrong, NOW_MS)), Some(ErrorCode::BadRequest), "{wrong}");
         }
     }
 }

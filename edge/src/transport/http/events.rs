@@ -39,7 +39,8 @@ pub(crate) async fn events(
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
-    let from = last.map(|last| cursor::read(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
+    let from =
+        last.map(|last| cursor::decode(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
     let reader =
         Reader::begin(shared, user.claims, (device_id, presence), from.transpose()?).await?;
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conversation::delivery::Delivered as _;
+use conversation::delivery::Deliverable as _;
 use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
 use futures_util::future::join_all;
 use wire::change::Event;
@@ -28,15 +28,15 @@ pub(super) async fn since(
     since_ms: u64,
 ) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
     let mut ver = search(shared, stream, head_ver, ReceivedUpTo::Until { ts_ms: since_ms }).await?;
-    let mut noted = BTreeMap::new();
+    let mut leaves = BTreeMap::new();
     while ver < head_ver {
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;
         ver = page.last().map_or(head_ver, |last| last.change.ver);
         for Delivery { change, .. } in page.iter().filter(|it| it.change.ver <= head_ver) {
             if let Event::Left(left) = &change.event {
-                noted.insert(left.conversation, (left.at_ver, change.ts_ms));
+                leaves.insert(left.conversation, (left.at_ver, change.ts_ms));
             } else if let Event::Joined(joined) = &change.event {
-                noted.remove(&joined.conversation);
+                leaves.remove(&joined.conversation);
             }
         }
     }
@@ -50,8 +50,8 @@ pub(super) async fn since(
         let leave = page.pop().filter(|delivery| delivery.change.removes(user))?;
         // Use the timestamp from the user's stream, so that cursors track the leave for as long as
         // this search finds it.
-        let at = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
-        Some((id, Some((at, shared.dispatcher.encoder.encode(leave).seen_by(user)?))))
+        let position = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
+        Some((id, Some((position, shared.dispatcher.encoder.encode(leave).frame_for(user)?))))
     };
-    Ok(join_all(noted.into_iter().map(read)).await.into_iter().flatten().collect())
+    Ok(join_all(leaves.into_iter().map(read)).await.into_iter().flatten().collect())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use conversation::delivery::cursor::{ChangeAt, Cursor, Missing, NAMED_MAX, ReceivedUpTo};
+use conversation::delivery::cursor::{ChangeAt, Cursor, LISTED_MAX, Missing, ReceivedUpTo};
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::ConversationId;
@@ -27,7 +27,7 @@ const PAGE: u16 = 32;
 ///
 /// # Errors
 /// `cursor_expired` if too many conversations have changed.
-pub(super) async fn after(
+pub(super) async fn sync_positions(
     shared: &Arc<Shared>,
     memberships: &BTreeMap<ConversationId, Membership>,
     from: &Cursor,
@@ -43,14 +43,14 @@ pub(super) async fn after(
     let is_at_head =
         |id, missing| memberships[id].head.is_some_and(|head| missing == Missing::After(head.ver));
     let changed = behind.iter().filter(|(id, missing, _)| !is_at_head(id, *missing));
-    if changed.count() > 2 * NAMED_MAX {
+    if changed.count() > 2 * LISTED_MAX {
         return Err(expired("too many conversations have changed"));
     }
     let searches = behind.into_iter().map(|(id, missing, joined_after)| async move {
         let ver = match missing {
             Missing::Nothing => return (id, None),
             Missing::After(ver) => Ok(ver),
-            Missing::Search { up_to, has } => search(shared, id, up_to, has).await,
+            Missing::Search { up_to, received: has } => search(shared, id, up_to, has).await,
         };
         (id, ver.ok().map(|ver| SyncAfter::Ver(ver.max(joined_after))))
     });
@@ -71,7 +71,7 @@ pub(super) async fn search(
     shared: &Arc<Shared>,
     conversation: ConversationId,
     up_to: u64,
-    has: ReceivedUpTo,
+    received: ReceivedUpTo,
 ) -> Result<u64, Refusal> {
     let (mut last_seen, mut first_missing) = (0, up_to + 1);
     while last_seen + 1 < first_missing && up_to + 1 - first_missing <= SYNC_CHANGES {
@@ -83,8 +83,8 @@ pub(super) async fn search(
                 break;
             }
             has_progressed = true;
-            let at = ChangeAt { ver: change.ver, epoch: change.epoch, ts_ms: change.ts_ms };
-            if has.includes(at) {
+            let position = ChangeAt { ver: change.ver, epoch: change.epoch, ts_ms: change.ts_ms };
+            if received.includes(position) {
                 last_seen = change.ver;
             } else {
                 first_missing = change.ver;

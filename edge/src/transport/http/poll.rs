@@ -47,19 +47,19 @@ pub(crate) async fn poll(
     if wait_ms > WAIT_MS_MAX {
         return Err(Refused::bad_request(format!("wait_ms must be between 0 and {WAIT_MS_MAX}")));
     }
-    let from = cursor.map(|cursor| cursor::read(&user.actor, &cursor, unix_ms())).transpose()?;
+    let from = cursor.map(|cursor| cursor::decode(&user.actor, &cursor, unix_ms())).transpose()?;
     let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
     let events = collect_events(&mut reader, Duration::from_millis(wait_ms)).await;
-    let answer = PollResponse { events, cursor: reader.cursor() };
-    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(answer)))
+    let response = PollResponse { events, cursor: reader.cursor() };
+    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(response)))
 }
 
 async fn collect_events(reader: &mut Reader, wait: Duration) -> Vec<Box<RawValue>> {
     let (mut events, mut bytes) = (Vec::new(), 0);
-    let (mut presence_events, mut until) = (Vec::new(), Instant::now() + wait);
-    let missed_until = Instant::now() + CATCH_UP_WAIT;
+    let (mut presence_events, mut deadline) = (Vec::new(), Instant::now() + wait);
+    let catch_up_deadline = Instant::now() + CATCH_UP_WAIT;
     while events.len() < EVENTS_MAX && bytes < BYTES_MAX {
-        let next = timeout_at(until, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
+        let next = timeout_at(deadline, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
         match next {
             // Every new session gets a presence snapshot, so presence alone does not end the poll.
             Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
@@ -68,13 +68,15 @@ async fn collect_events(reader: &mut Reader, wait: Duration) -> Vec<Box<RawValue
             Ok(Some(Next::Event { kind, json })) if kind != "hello" => {
                 bytes += json.len();
                 events.extend(RawValue::from_string(json).ok());
-                until = Instant::now() + BATCH_WINDOW;
+                deadline = Instant::now() + BATCH_WINDOW;
             }
             // Skip `hello`, which every poll would repeat, and pings.
             Ok(Some(Next::Event { .. } | Next::Ping)) => {}
             // Keep waiting for missed events, even past `wait_ms`.
-            Err(_) if reader.is_behind && events.is_empty() && Instant::now() < missed_until => {
-                until = Instant::now() + BATCH_WINDOW;
+            Err(_)
+                if reader.is_behind && events.is_empty() && Instant::now() < catch_up_deadline =>
+            {
+                deadline = Instant::now() + BATCH_WINDOW;
             }
             Ok(None) | Err(_) => break,
         }

@@ -11,14 +11,14 @@ pub(super) const PING: Bytes = Bytes::from_static(&[0x89, 0]);
 
 /// Builds a close frame.
 pub(super) fn close(code: u16, reason: &str) -> Bytes {
-    let cut = (0..=reason.len().min(REASON_BYTES_MAX))
+    let len = (0..=reason.len().min(REASON_BYTES_MAX))
         .rev()
-        .find(|at| reason.is_char_boundary(*at))
+        .find(|index| reason.is_char_boundary(*index))
         .unwrap_or(0);
-    let mut out = Vec::with_capacity(4 + cut);
-    out.extend_from_slice(&[CLOSE, u8::try_from(2 + cut).expect("at most 125")]);
+    let mut out = Vec::with_capacity(4 + len);
+    out.extend_from_slice(&[CLOSE, u8::try_from(2 + len).expect("at most 125")]);
     out.extend_from_slice(&code.to_be_bytes());
-    out.extend_from_slice(&reason.as_bytes()[..cut]);
+    out.extend_from_slice(&reason.as_bytes()[..len]);
     out.into()
 }
 

@@ -28,11 +28,11 @@ pub(crate) fn accept<B>(request: &Request<B>) -> Result<Response, Box<Response>>
         && request.version() == Version::HTTP_11
         && has_token(headers, &CONNECTION, "upgrade")
         && has_token(headers, &UPGRADE, "websocket")
-        && only(headers, &SEC_WEBSOCKET_VERSION) == Some(&VERSION);
+        && single_header(headers, &SEC_WEBSOCKET_VERSION) == Some(&VERSION);
     if !is_handshake {
         return Err(Box::new(upgrade_required()));
     }
-    let key = only(headers, &SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
+    let key = single_header(headers, &SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
     let key = key.filter(|key| BASE64.decode(key).is_ok_and(|decoded| decoded.len() == KEY_BYTES));
     let Some(key) = key else {
         let refused = Refused::bad_request("Sec-WebSocket-Key must be 16 bytes in base64");
@@ -69,7 +69,7 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
 }
 
 /// Returns the value of a header that occurs exactly once.
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
+fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
     let mut values = headers.get_all(name).iter();
     values.next().filter(|_| values.next().is_none())
 }
@@ -78,45 +78,52 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue
 mod tests {
     use super::*;
 
-    const GOOD: [(&str, &str); 4] = [
+    const VALID_HEADERS: [(&str, &str); 4] = [
         ("connection", "keep-alive, Upgrade"),
         ("upgrade", "WebSocket"),
         ("sec-websocket-version", "13"),
         ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
     ];
 
-    fn answer(change: &[(&str, &str)]) -> (u16, HeaderMap) {
+    fn respond(overrides: &[(&str, &str)]) -> (u16, HeaderMap) {
         let mut request = Request::get("/v1/stream").version(Version::HTTP_11);
-        let kept = GOOD.iter().filter(|(name, _)| !change.iter().any(|(other, _)| other == name));
-        for (name, value) in kept.chain(change.iter().filter(|(_, value)| !value.is_empty())) {
+        let defaults = VALID_HEADERS
+            .iter()
+            .filter(|(name, _)| !overrides.iter().any(|(other, _)| other == name));
+        for (name, value) in defaults.chain(overrides.iter().filter(|(_, value)| !value.is_empty()))
+        {
             request = request.header(*name, *value);
         }
-        let answer = accept(&request.body(()).unwrap()).unwrap_or_else(|refused| *refused);
-        (answer.status().as_u16(), answer.headers().clone())
+        let response = accept(&request.body(()).unwrap()).unwrap_or_else(|refused| *refused);
+        (response.status().as_u16(), response.headers().clone())
     }
 
     #[test]
     fn the_example_of_the_rfc_is_accepted() {
-        let (status, headers) = answer(&[]);
+        let (status, headers) = respond(&[]);
         assert_eq!(status, 101);
         assert_eq!(headers["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
     }
 
     #[test]
     fn an_invalid_handshake_gets_426_with_the_supported_version() {
-        for change in [
+        for overrides in [
             [("connection", "keep-alive")],
             [("connection", "")],
             [("upgrade", "h2c")],
             [("sec-websocket-version", "8")],
             [("sec-websocket-version", "")],
         ] {
-            let (status, headers) = answer(&change);
-            assert_eq!((status, &headers["sec-websocket-version"]), (426, &VERSION), "{change:?}");
+            let (status, headers) = respond(&overrides);
+            assert_eq!(
+                (status, &headers["sec-websocket-version"]),
+                (426, &VERSION),
+                "{overrides:?}"
+            );
             assert_eq!(headers["upgrade"], "websocket");
         }
         let twice = [("sec-websocket-version", "13"), ("sec-websocket-version", "13")];
-        assert_eq!(answer(&twice).0, 426);
+        assert_eq!(respond(&twice).0, 426);
     }
 
     #[test]
@@ -124,7 +131,7 @@ mod tests {
         for key in
             ["", "x", "dGhlIHNhbXBsZQ==", "dGhlIHNhbXBsZSBub25jZQ", "dGhlIHNhbXBsZSBub25jZR=="]
         {
-            assert_eq!(answer(&[("sec-websocket-key", key)]).0, 400, "{key:?}");
+            assert_eq!(respond(&[("sec-websocket-key", key)]).0, 400, "{key:?}");
         }
     }
 }

@@ -69,21 +69,21 @@ fn throttle(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<
     if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
         return None;
     }
-    let begins = shared.admission.reserve_frame(&session.actor, bytes)?;
-    Some(Box::pin(tokio::time::sleep_until(begins)))
+    let allowed_at = shared.admission.reserve_frame(&session.actor, bytes)?;
+    Some(Box::pin(tokio::time::sleep_until(allowed_at)))
 }
 
 struct Pump<'a, S> {
     shared: &'a Arc<Shared>,
     session: &'a Arc<Session>,
     socket: &'a mut Socket<S>,
-    abuse: BadFrameCounter,
+    bad_frames: BadFrameCounter,
     /// Holds events back until the client's first frame, or until it fires.
     settle: Option<Pin<Box<Sleep>>>,
     /// Bounds how long queued responses may delay a close.
-    closing: Option<Pin<Box<Sleep>>>,
-    unhandled: Option<Box<Throttled<Utf8Bytes>>>,
-    unwritten: Option<Box<Throttled<Bytes>>>,
+    close_timer: Option<Pin<Box<Sleep>>>,
+    throttled_read: Option<Box<Throttled<Utf8Bytes>>>,
+    throttled_write: Option<Box<Throttled<Bytes>>>,
 }
 
 /// Runs until the session ends. Events are held back at first; see [`crate::Limits::settle`].
@@ -93,10 +93,19 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
 ) -> End {
     let settle = Some(Box::pin(tokio::time::sleep(shared.env.limits.settle)));
-    let (abuse, closing, unhandled, unwritten) = Default::default();
-    let mut pump = Pump { shared, session, socket, abuse, settle, closing, unhandled, unwritten };
+    let (bad_frames, close_timer, throttled_read, throttled_write) = Default::default();
+    let mut pump = Pump {
+        shared,
+        session,
+        socket,
+        bad_frames,
+        settle,
+        close_timer,
+        throttled_read,
+        throttled_write,
+    };
     let end = std::future::poll_fn(|cx| pump.poll(cx)).await;
-    pump.release();
+    pump.release_throttled();
     end
 }
 
@@ -104,7 +113,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.session.outbox.register(cx);
         // A throttled inbound frame may be the client's first, and may be a `sync`.
-        if self.unhandled.is_none()
+        if self.throttled_read.is_none()
             && self.settle.as_mut().is_some_and(|sleep| sleep.as_mut().poll(cx).is_ready())
         {
             self.settle();
@@ -135,10 +144,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// Returns the next inbound message once the byte-rate limit allows it.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
         loop {
-            if let Some(waiting) = &mut self.unhandled {
+            if let Some(waiting) = &mut self.throttled_read {
                 ready!(waiting.throttle.as_mut().poll(cx));
             }
-            if let Some(waiting) = self.unhandled.take() {
+            if let Some(waiting) = self.throttled_read.take() {
                 return Poll::Ready(Incoming::Text(waiting.frame));
             }
             let incoming = ready!(self.socket.poll_read(cx));
@@ -146,29 +155,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             let Some(throttle) = throttle(self.shared, self.session, frame.len()) else {
                 return Poll::Ready(Incoming::Text(frame));
             };
-            self.unhandled = Some(Box::new(Throttled { throttle, frame }));
+            self.throttled_read = Some(Box::new(Throttled { throttle, frame }));
         }
     }
 
     /// Ready only if the connection is lost. A closing session is not throttled.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         loop {
-            if let Some(waiting) = &mut self.unwritten
+            if let Some(waiting) = &mut self.throttled_write
                 && waiting.throttle.as_mut().poll(cx).is_pending()
                 && self.session.outbox.closing().is_none()
             {
                 return Poll::Pending;
             }
-            self.release();
+            self.release_throttled();
             let written = self.write_until_throttled(cx);
-            if written.is_ready() || self.unwritten.is_none() {
+            if written.is_ready() || self.throttled_write.is_none() {
                 return written;
             }
         }
     }
 
-    fn release(&mut self) {
-        if let Some(waiting) = self.unwritten.take() {
+    fn release_throttled(&mut self) {
+        if let Some(waiting) = self.throttled_write.take() {
             self.socket.write_next(waiting.frame);
         }
     }
@@ -176,7 +185,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// Writes until the outbox is empty, the socket is full, or a frame is throttled.
     fn write_until_throttled(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let bound = Bound::new(&self.shared.env.limits);
-        let (shared, session, waiting) = (self.shared, self.session, &mut self.unwritten);
+        let (shared, session, waiting) = (self.shared, self.session, &mut self.throttled_write);
         let next = || {
             let mut batch = Batch::default();
             session.outbox.take(bound, COALESCE_BYTES, |next| {
@@ -192,15 +201,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         };
         match self.socket.poll_write(cx, next) {
             Poll::Ready(Ok(())) => {
-                self.session.note_progress();
+                self.session.clear_stall();
                 Poll::Pending
             }
             Poll::Ready(Err(_)) => Poll::Ready(End::Disconnected),
             Poll::Pending => {
                 if self.socket.take_progress() {
-                    self.session.note_progress();
+                    self.session.clear_stall();
                 }
-                self.session.note_stalled(self.shared.env.now_ms());
+                self.session.mark_stalled(self.shared.env.now_ms());
                 Poll::Pending
             }
         }
@@ -213,19 +222,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             return Poll::Ready(());
         }
         let timer = || Box::pin(tokio::time::sleep(super::CLOSE_TIMEOUT));
-        self.closing.get_or_insert_with(timer).as_mut().poll(cx)
+        self.close_timer.get_or_insert_with(timer).as_mut().poll(cx)
     }
 
     /// Applies backpressure: the client is not read while too many of its requests or responses are
     /// pending. Responses wake this task.
     fn may_read(&self) -> bool {
-        self.session.requests() < self.shared.env.limits.requests_per_session
+        self.session.pending_requests() < self.shared.env.limits.requests_per_session
             && self.session.outbox.responses() < RESPONSES_MAX
     }
 
     fn handle(&mut self, incoming: Incoming) -> Option<End> {
         let now_ms = self.shared.env.now_ms();
-        self.session.note_alive(now_ms);
+        self.session.mark_alive(now_ms);
         match incoming {
             Incoming::Text(text) => {
                 let handled = requests::handle(&self.shared.sessions, self.session, &text);
@@ -237,7 +246,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 let limits = &self.shared.env.limits;
                 let is_malformed = handled == Handled::Malformed;
                 (is_malformed
-                    && self.abuse.exceeds_limit(now_ms, limits.abuse_window, limits.bad_frames))
+                    && self.bad_frames.exceeds_limit(
+                        now_ms,
+                        limits.abuse_window,
+                        limits.bad_frames,
+                    ))
                 .then_some(End::Close(ABUSE))
             }
             Incoming::Heartbeat => None,
@@ -249,7 +262,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
 
     fn settle(&mut self) {
         if self.settle.take().is_some() {
-            self.session.outbox.settle(Settling::pass);
+            self.session.outbox.settle(Settling::stop_waiting);
         }
     }
 }
@@ -263,9 +276,9 @@ mod tests {
     #[test]
     fn only_bad_frames_within_one_window_reach_the_limit() {
         let window = Duration::from_secs(10);
-        let mut abuse = BadFrameCounter::default();
-        assert!((0..19).all(|n| !abuse.exceeds_limit(1_000 + n, window, 20)));
-        assert!(abuse.exceeds_limit(2_000, window, 20));
+        let mut bad_frames = BadFrameCounter::default();
+        assert!((0..19).all(|n| !bad_frames.exceeds_limit(1_000 + n, window, 20)));
+        assert!(bad_frames.exceeds_limit(2_000, window, 20));
         let mut slow = BadFrameCounter::default();
         assert!((0..100).all(|n| !slow.exceeds_limit(n * 1_000, window, 20)));
     }

@@ -34,7 +34,7 @@ pub(crate) struct Socket<S> {
     io: S,
     parser: WebSocketContext,
     /// Unparsed input that arrived with the HTTP request or did not fit into the read buffer.
-    early: Bytes,
+    unparsed: Bytes,
     /// Pongs and close echoes that have not been written yet.
     controls: Vec<u8>,
     /// The unwritten part of the current buffer.
@@ -58,8 +58,8 @@ pub(crate) enum Incoming {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
-    /// Wraps an upgraded stream. `early` holds the bytes that were read past the HTTP request.
-    pub(crate) fn new(io: S, early: Bytes) -> Self {
+    /// Wraps an upgraded stream. `unparsed` holds the bytes that were read past the HTTP request.
+    pub(crate) fn new(io: S, unparsed: Bytes) -> Self {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .write_buffer_size(0)
@@ -67,9 +67,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             .max_message_size(Some(limits::FRAME_BYTES))
             .max_frame_size(Some(limits::FRAME_BYTES));
         // Even an empty slice would keep the request's whole buffer alive.
-        let early = if early.is_empty() { Bytes::new() } else { early };
+        let unparsed = if unparsed.is_empty() { Bytes::new() } else { unparsed };
         let parser = WebSocketContext::new(Role::Server, Some(config));
-        Self { io, parser, early, controls: Vec::new(), writing: Bytes::new(), progressed: false }
+        Self {
+            io,
+            parser,
+            unparsed,
+            controls: Vec::new(),
+            writing: Bytes::new(),
+            progressed: false,
+        }
     }
 
     /// Reads one message. Also pending while too many control frames are buffered.
@@ -77,8 +84,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         if self.controls.len() > CONTROL_BYTES_MAX {
             return Poll::Pending;
         }
-        let Self { io, parser, early, controls, .. } = self;
-        let mut parser_io = ParserIo { io, cx, early, controls };
+        let Self { io, parser, unparsed, controls, .. } = self;
+        let mut parser_io = ParserIo { io, cx, unparsed, controls };
         Poll::Ready(match parser.read(&mut parser_io) {
             Ok(Message::Text(text)) => Incoming::Text(text),
             Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
@@ -160,11 +167,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         self.io.shutdown().await?;
         let mut scratch = vec![0; 8 * 1024];
-        let mut left = LINGER_BYTES;
-        while left > 0 {
+        let mut remaining = LINGER_BYTES;
+        while remaining > 0 {
             match self.io.read(&mut scratch).await? {
                 0 => break,
-                n => left = left.saturating_sub(n),
+                n => remaining = remaining.saturating_sub(n),
             }
         }
         Ok(())
@@ -196,17 +203,17 @@ fn classify_error(error: &Error) -> Incoming {
 struct ParserIo<'a, 'b, S> {
     io: &'a mut S,
     cx: &'a mut Context<'b>,
-    early: &'a mut Bytes,
+    unparsed: &'a mut Bytes,
     controls: &'a mut Vec<u8>,
 }
 
 impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if !self.early.is_empty() {
-            let n = self.early.len().min(buf.len());
-            self.early.copy_to_slice(&mut buf[..n]);
-            if self.early.is_empty() {
-                *self.early = Bytes::new();
+        if !self.unparsed.is_empty() {
+            let n = self.unparsed.len().min(buf.len());
+            self.unparsed.copy_to_slice(&mut buf[..n]);
+            if self.unparsed.is_empty() {
+                *self.unparsed = Bytes::new();
             }
             return Ok(n);
         }
@@ -216,10 +223,10 @@ impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
             Poll::Ready(result) => result?,
             Poll::Pending => return Err(io::ErrorKind::WouldBlock.into()),
         }
-        let (now, later) = read.filled().split_at(read.filled().len().min(buf.len()));
-        buf[..now.len()].copy_from_slice(now);
-        *self.early = Bytes::copy_from_slice(later);
-        Ok(now.len())
+        let (head, rest) = read.filled().split_at(read.filled().len().min(buf.len()));
+        buf[..head.len()].copy_from_slice(head);
+        *self.unparsed = Bytes::copy_from_slice(rest);
+        Ok(head.len())
     }
 }
 
@@ -242,17 +249,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_is_not_ready_until_the_inner_stream_is_flushed() {
-        let (near, mut far) = duplex(64);
-        let mut socket = Socket::new(BufStream::new(near), Bytes::new());
+        let (server, mut client) = duplex(64);
+        let mut socket = Socket::new(BufStream::new(server), Bytes::new());
         let frame = Bytes::from(vec![7; 100]);
         let mut frames = Some(frame.clone());
         let mut waker = Context::from_waker(std::task::Waker::noop());
         assert!(socket.poll_write(&mut waker, || frames.take()).is_pending(), "64 of 100 fit");
         let mut read = vec![0; 64];
-        far.read_exact(&mut read).await.unwrap();
+        client.read_exact(&mut read).await.unwrap();
         assert!(socket.poll_write(&mut waker, || None).is_ready());
         read.resize(100, 0);
-        far.read_exact(&mut read[64..]).await.unwrap();
+        client.read_exact(&mut read[64..]).await.unwrap();
         assert_eq!(read, frame);
     }
 }

@@ -57,7 +57,7 @@ pub(crate) async fn stream(
             .headers_mut()
             .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(SUBPROTOCOL));
     }
-    if let Some(number) = claims.number
+    if let Some(number) = claims.token_id
         && !shared.auth.spent_tokens.spend(number, claims.exp_ms)
     {
         let detail = "this stream token has already been used; request a new one";
@@ -81,7 +81,7 @@ async fn admit_stream(
     extensions: &Extensions,
 ) -> Result<auth::Claims, Refused> {
     let claims = authenticate(shared, Endpoint::Stream, headers, extensions).await?;
-    Parameters::<NoParams>::of(uri)?;
+    Parameters::<NoParams>::from_uri(uri)?;
     match headers.get(ORIGIN) {
         Some(origin) if !allows_origin(&shared.origins, origin) => {
             let detail = "this origin is not allowed";
@@ -104,8 +104,8 @@ async fn upgraded(
     let session = shared.sessions.create(claims, &starting);
     let tasks = shared.env.tasks.clone();
     match into_stream(upgraded) {
-        Ok((stream, early)) => {
-            let socket = Socket::new(stream.with_permit(address), early);
+        Ok((stream, unparsed)) => {
+            let socket = Socket::new(stream.with_permit(address), unparsed);
             tasks.spawn_unboxed("session", super::run(shared, session, socket, starting));
         }
         // A connection of unknown type works too, through one more layer.

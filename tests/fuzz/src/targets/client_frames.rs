@@ -5,20 +5,20 @@ use wire::client::request::{RequestBody, RequestError};
 use wire::command::Amendment;
 use wire::{ErrorCode, limits};
 
-use crate::{ERROR_BYTES_MAX, documented};
+use crate::{ERROR_BYTES_MAX, documented_frames};
 
-fuzz!(documented(), |input| {
+fuzz!(documented_frames(), |input| {
     let Ok(text) = str::from_utf8(input) else { return };
     match Request::parse(text) {
         Ok(request) => {
-            keeps_the_limits(&request, text);
+            check_limits(&request, text);
             assert_eq!(Request::parse(&request.to_json()), Ok(request));
         }
-        Err(error) => is_short(&error),
+        Err(error) => check_error(&error),
     }
 });
 
-fn keeps_the_limits(request: &Request, text: &str) {
+fn check_limits(request: &Request, text: &str) {
     let id = request.id.as_deref().unwrap_or_default();
     assert!(id.chars().count() <= limits::REQUEST_ID_CHARS);
     match &request.body {
@@ -48,7 +48,7 @@ fn keeps_the_limits(request: &Request, text: &str) {
     }
 }
 
-fn is_short(error: &RequestError) {
+fn check_error(error: &RequestError) {
     use ErrorCode::{BadFrame, BadRequest, TooLarge, UnknownType};
     assert!([BadFrame, BadRequest, TooLarge, UnknownType].contains(&error.code));
     assert!(error.message.len() <= ERROR_BYTES_MAX, "{}", error.message);

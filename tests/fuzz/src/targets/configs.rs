@@ -51,8 +51,8 @@ fuzz!([addresses::example(), SEED.to_owned(), ORIGIN.to_owned()], |input| {
         assert!(!errors.0.is_empty());
         assert!(errors.0.iter().all(|error| lines.contains(&error.line)), "{errors}");
     }
-    if let Ok(origins::Origin::Page(page)) = text.parse() {
-        assert_eq!(page.parse(), Ok(origins::Origin::Page(page)), "{text:?}");
+    if let Ok(origins::Origin::Exact(page)) = text.parse() {
+        assert_eq!(page.parse(), Ok(origins::Origin::Exact(page)), "{text:?}");
     }
     if let Ok(addresses) = Addresses::parse(text, &WORLD) {
         assert!(addresses.iter().all(|(_, address)| {

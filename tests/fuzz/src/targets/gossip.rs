@@ -2,7 +2,7 @@
 
 use mesh::fuzzing::{Listener, sample_datagrams};
 
-use crate::{joined, parts};
+use crate::{join_parts, parts};
 
 /// Maximum number of datagrams sent in response to one datagram. More would allow amplification
 /// attacks.
@@ -14,7 +14,7 @@ fuzz!(seeds(), |input| {
     let mut listener = Listener::new();
     for datagram in parts(input) {
         listener.receive_datagram(datagram);
-        let answers = listener.answers();
+        let answers = listener.outgoing();
         assert!(answers.len() <= RESPONSES_MAX, "{} datagrams in response", answers.len());
         assert!(answers.iter().all(|(_, answer)| answer.len() <= DATAGRAM_BYTES));
         assert!(listener.members().all(|member| member.to_string().starts_with("r1/")));
@@ -23,6 +23,6 @@ fuzz!(seeds(), |input| {
 
 fn seeds() -> Vec<Vec<u8>> {
     let samples = sample_datagrams();
-    let each = samples.iter().map(|datagram| joined([datagram]));
-    each.chain([joined(&samples)]).collect()
+    let each = samples.iter().map(|datagram| join_parts([datagram]));
+    each.chain([join_parts(&samples)]).collect()
 }

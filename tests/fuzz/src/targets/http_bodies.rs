@@ -24,13 +24,13 @@ const SEEDS: [&str; 7] = [
 ];
 
 fuzz!(SEEDS, |input| {
-    survives::<StreamTokenRequest>(input);
-    survives::<OpenConversation>(input);
-    survives::<CreateGroup>(input);
-    survives::<ChangeMembers>(input);
-    survives::<ChangeSettings>(input);
-    survives::<CreateInvite>(input);
-    survives::<PostMessage>(input);
+    check_round_trip::<StreamTokenRequest>(input);
+    check_round_trip::<OpenConversation>(input);
+    check_round_trip::<CreateGroup>(input);
+    check_round_trip::<ChangeMembers>(input);
+    check_round_trip::<ChangeSettings>(input);
+    check_round_trip::<CreateInvite>(input);
+    check_round_trip::<PostMessage>(input);
     if let Ok(post) = body::<PostMessage>(input)
         && let Some(meta) = post.content.meta
     {
@@ -40,16 +40,16 @@ fuzz!(SEEDS, |input| {
 });
 
 /// Checks that an accepted value survives a round trip, and that an error message is short.
-fn survives<T: DeserializeOwned + Serialize + PartialEq + Debug>(input: &[u8]) {
+fn check_round_trip<T: DeserializeOwned + Serialize + PartialEq + Debug>(input: &[u8]) {
     match body::<T>(input) {
         Ok(read) => {
             let printed =
                 serde_json::to_vec(&read).expect("plain data in memory always serializes");
             assert_eq!(body::<T>(&printed), Ok(read));
         }
-        Err((code, words)) => {
+        Err((code, detail)) => {
             assert_eq!(code, ErrorCode::BadRequest);
-            assert!(words.len() <= ERROR_BYTES_MAX, "{words}");
+            assert!(detail.len() <= ERROR_BYTES_MAX, "{detail}");
         }
     }
 }

@@ -53,8 +53,8 @@ mod embedded {
         ParsedJournal {
             commits: numbers(&journal.commits),
             valid_end: usize::try_from(journal.valid_end).expect("within the file"),
-            later: numbers(&journal.later),
-            rows: journal::salvaged(bytes, journal.valid_end, |_, _| true).len(),
+            later: numbers(&journal.after_damage),
+            rows: journal::salvage_bytes(bytes, journal.valid_end, |_, _| true).len(),
         }
     }
 

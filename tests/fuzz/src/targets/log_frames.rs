@@ -20,10 +20,10 @@ fuzz!(seeds(), |input| {
 fn seeds() -> Vec<Vec<u8>> {
     let frames = golden(include_str!("../../../../crates/conversation/tests/golden/log_frame.hex"));
     let changes = golden(include_str!("../../../../crates/wire/tests/golden/change.hex"));
-    let holding = |change: Vec<u8>| {
+    let to_frame = |change: Vec<u8>| {
         let fields = (4_u64, 300_u64, 1_002_u64, [change]);
         let fields = postcard::to_stdvec(&fields).expect("plain data in memory always serializes");
         [&[2], &fields[..]].concat()
     };
-    frames.into_iter().chain(changes.into_iter().map(holding)).collect()
+    frames.into_iter().chain(changes.into_iter().map(to_frame)).collect()
 }

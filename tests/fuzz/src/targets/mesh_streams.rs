@@ -3,7 +3,7 @@
 
 use mesh::fuzzing::frames;
 
-use crate::{joined, parts};
+use crate::{join_parts, parts};
 
 const LIMIT: usize = 64;
 
@@ -17,5 +17,5 @@ fuzz!(seeds(), |input| {
 
 fn seeds() -> [Vec<u8>; 2] {
     let stream = b"\0\0\0\x03one\0\0\0\0\0\0\0\x05three";
-    [joined(stream.chunks(3)), joined([stream, &b"\xff\xff\xff\xffx"[..]])]
+    [join_parts(stream.chunks(3)), join_parts([stream, &b"\xff\xff\xff\xffx"[..]])]
 }

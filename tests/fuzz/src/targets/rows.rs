@@ -11,16 +11,16 @@ use conversation::shard::{CoreLease, Fork, Lease};
 use crate::golden;
 
 fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex")), |input| {
-    survives::<FactsRow>(input);
-    survives::<HeadRow>(input);
-    survives::<LastMessageRow>(input);
-    survives::<MemberRow>(input);
-    survives::<InboxRow>(input);
-    survives::<ReadCursorRow>(input);
-    survives::<ReadReceiptRow>(input);
-    survives::<DeliveredRow>(input);
-    survives::<RoleRow>(input);
-    survives::<HomeRow>(input);
+    check_round_trip::<FactsRow>(input);
+    check_round_trip::<HeadRow>(input);
+    check_round_trip::<LastMessageRow>(input);
+    check_round_trip::<MemberRow>(input);
+    check_round_trip::<InboxRow>(input);
+    check_round_trip::<ReadCursorRow>(input);
+    check_round_trip::<ReadReceiptRow>(input);
+    check_round_trip::<DeliveredRow>(input);
+    check_round_trip::<RoleRow>(input);
+    check_round_trip::<HomeRow>(input);
     if let Some(change) = MessageRow::read(input) {
         assert_eq!(change.bytes(), input, "the bytes must be forwarded unchanged");
     }
@@ -39,7 +39,7 @@ fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex
     }
 });
 
-fn survives<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
+fn check_round_trip<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
     if let Some(row) = T::read(value) {
         assert_eq!(T::read(&row.value()).as_ref(), Some(&row));
     }

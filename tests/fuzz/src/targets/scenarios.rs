@@ -22,7 +22,7 @@ fuzz!(scenario::shipped::SHIPPED.map(|(_, text)| text), |input| {
         Ok(scenario) => {
             assert!(scenario.quiet_ms <= scenario.load_ms);
             let end = scenario.load_ms - scenario.quiet_ms;
-            let begins = |planned: &fault::Planned| planned.at_ms <= end;
+            let begins = |planned: &fault::ScheduledFault| planned.at_ms <= end;
             assert!(scenario.faults.iter().all(begins), "{scenario:?}");
         }
         Err(mistakes) => assert!(!mistakes.0.is_empty()),

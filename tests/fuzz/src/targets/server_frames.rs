@@ -4,9 +4,9 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use wire::client::event::{self, Envelope, Event};
 
-use crate::documented;
+use crate::documented_frames;
 
-fuzz!(documented(), |input| {
+fuzz!(documented_frames(), |input| {
     let Ok(text) = str::from_utf8(input) else { return };
     let Ok((envelope, event)) = event::parse(text) else { return };
     let Envelope { id, kind, conversation_id, client_msg_id, re, payload: () } = envelope.clone();

@@ -30,7 +30,7 @@ fn check(claims: Result<Claims, auth::AuthError>) {
         Ok(claims) => {
             assert!(claims.tenant == tenant() && claims.exp_ms > NOW_MS);
             assert!(VERIFIER.trusts(claims.signed_by));
-            assert_eq!(claims.kind == TokenKind::Stream, claims.number.is_some());
+            assert_eq!(claims.kind == TokenKind::Stream, claims.token_id.is_some());
         }
         Err(error) => {
             use ErrorCode::{Forbidden, TokenExpired, Unauthenticated};

@@ -3,7 +3,7 @@
 use edge::fuzzing::websocket;
 use wire::limits;
 
-use crate::documented;
+use crate::documented_frames;
 
 fuzz!(seeds(), |input| {
     let mut texts = 0;
@@ -18,7 +18,7 @@ fuzz!(seeds(), |input| {
 fn seeds() -> Vec<Vec<u8>> {
     let [text, binary, close, ping, pong] = [0x81, 0x82, 0x88, 0x89, 0x8a];
     let fragments = [frame(0x01, b"{\"type\":"), frame(ping, b""), frame(0x80, b"\"ping\"}")];
-    let mut seeds: Vec<_> = documented().map(|json| frame(text, json.as_bytes())).collect();
+    let mut seeds: Vec<_> = documented_frames().map(|json| frame(text, json.as_bytes())).collect();
     seeds.push(fragments.concat());
     seeds.push([frame(ping, b"?"), frame(pong, b"!"), frame(close, b"\x03\xe8bye")].concat());
     seeds.push(frame(binary, b"\0"));

@@ -8,7 +8,7 @@ use topology::Region;
 use wire::{NodeId, NodeRole, RegionId};
 
 use super::{BEGIN_MS, FAULT_MIN_MS, ScenarioRng};
-use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
+use crate::fault::{CutDirection, CutTraffic, Fault, ScheduledFault};
 
 /// Duration of an owner's outage, from just below the failure detection time to far above it.
 const OUTAGE_MS: RangeInclusive<u64> = 900..=5_000;
@@ -31,7 +31,7 @@ const SCENES: [Scene; 4] =
 
 impl ScenarioRng<'_> {
     /// Draws the faults of one scene, all of which end by `quiet_start_ms`.
-    pub(super) fn scene(&mut self, quiet_start_ms: u64) -> Vec<Planned> {
+    pub(super) fn scene(&mut self, quiet_start_ms: u64) -> Vec<ScheduledFault> {
         let scene = SCENES[self.index(SCENES.len())];
         let at_ms = self.inner.random_range(BEGIN_MS + 500..=quiet_start_ms - 4_000);
         let mut builder = SceneBuilder { quiet_start_ms, faults: Vec::new() };
@@ -48,17 +48,17 @@ impl ScenarioRng<'_> {
         let late = Fault::LateWrites {
             region: self.region(),
             share: self.hundredths(20..=80),
-            by_ms: self.inner.random_range(500..=4_000),
+            delay_ms: self.inner.random_range(500..=4_000),
         };
         builder.add(at_ms.saturating_sub(400), 1_500, late);
         let owner = self.core();
         let outage_ms = self.inner.random_range(OUTAGE_MS);
         builder.add(at_ms, outage_ms, Fault::Pause { node: owner.clone() });
         if self.inner.random_bool(0.4) {
-            let again_ms = self.inner.random_range(OUTAGE_MS);
+            let second_outage_ms = self.inner.random_range(OUTAGE_MS);
             builder.add(
                 at_ms + outage_ms + self.inner.random_range(100..=1_500),
-                again_ms,
+                second_outage_ms,
                 Fault::Pause { node: owner },
             );
         }
@@ -82,8 +82,8 @@ impl ScenarioRng<'_> {
         };
         builder.add(at_ms, outage_ms, outage);
         let second = Fault::Kill { node: self.core() };
-        let soon_ms = self.inner.random_range(1_500..=4_000);
-        builder.add(at_ms + soon_ms, self.inner.random_range(OUTAGE_MS), second);
+        let gap_ms = self.inner.random_range(1_500..=4_000);
+        builder.add(at_ms + gap_ms, self.inner.random_range(OUTAGE_MS), second);
     }
 
     fn competing_successors(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
@@ -96,17 +96,22 @@ impl ScenarioRng<'_> {
             self.world.regions.iter().map(|region| region.id).filter(|id| *id != lost).collect();
         for (n, a) in others.iter().enumerate() {
             for b in &others[n + 1..] {
-                let cut =
-                    Fault::Cut { a: *a, b: *b, ways: CutDirection::Both, what: CutTraffic::Mesh };
+                let cut = Fault::Cut {
+                    a: *a,
+                    b: *b,
+                    direction: CutDirection::Both,
+                    traffic: CutTraffic::Mesh,
+                };
                 builder.add(at_ms.saturating_sub(300), outage_ms + 1_000, cut);
             }
         }
         for region in self.two_regions() {
-            let (share, by_ms) = (self.hundredths(20..=60), self.inner.random_range(500..=3_000));
+            let (share, delay_ms) =
+                (self.hundredths(20..=60), self.inner.random_range(500..=3_000));
             builder.add(
                 at_ms.saturating_sub(500),
                 1_000,
-                Fault::LateWrites { region, share, by_ms },
+                Fault::LateWrites { region, share, delay_ms },
             );
         }
     }
@@ -118,8 +123,8 @@ impl ScenarioRng<'_> {
             let cut = Fault::Cut {
                 a: isolated_region,
                 b: region.id,
-                ways: CutDirection::Both,
-                what: CutTraffic::Mesh,
+                direction: CutDirection::Both,
+                traffic: CutTraffic::Mesh,
             };
             builder.add(at_ms, for_ms, cut);
         }
@@ -147,7 +152,7 @@ fn cores(region: Option<&Region>) -> Vec<NodeId> {
 
 struct SceneBuilder {
     quiet_start_ms: u64,
-    faults: Vec<Planned>,
+    faults: Vec<ScheduledFault>,
 }
 
 impl SceneBuilder {
@@ -155,7 +160,7 @@ impl SceneBuilder {
     fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
         let for_ms = for_ms.min(self.quiet_start_ms.saturating_sub(at_ms));
         if for_ms >= FAULT_MIN_MS {
-            self.faults.push(Planned { at_ms, for_ms: Some(for_ms), fault });
+            self.faults.push(ScheduledFault { at_ms, for_ms: Some(for_ms), fault });
         }
     }
 }

@@ -9,9 +9,9 @@ const SEEDS: u64 = 500;
 #[test]
 fn the_same_seed_generates_the_same_scenario() {
     for seed in [0, 7, u64::MAX] {
-        assert_eq!(format!("{:?}", of_seed(seed)), format!("{:?}", of_seed(seed)));
+        assert_eq!(format!("{:?}", from_seed(seed)), format!("{:?}", from_seed(seed)));
     }
-    assert_ne!(format!("{:?}", of_seed(1)), format!("{:?}", of_seed(2)));
+    assert_ne!(format!("{:?}", from_seed(1)), format!("{:?}", from_seed(2)));
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn both_worlds_are_drawn_and_the_small_one_is_more_common() {
 
 #[test]
 fn the_small_world_is_minimal_and_covers_every_guarantee() {
-    let world = World::parse(EXPLORE).unwrap();
+    let world = World::parse(SMALL_WORLD).unwrap();
     let cores: Vec<u16> = world.regions.iter().map(|region| region.cores).collect();
     assert_eq!(cores, [1, 2, 1]);
     assert!(world.regions.iter().all(|region| region.edges == 1));
@@ -41,7 +41,7 @@ fn the_small_world_is_minimal_and_covers_every_guarantee() {
 #[test]
 fn every_kind_of_fault_is_drawn() {
     let drawn: Vec<Fault> =
-        (0..SEEDS).flat_map(|seed| of_seed(seed).faults).map(|planned| planned.fault).collect();
+        (0..SEEDS).flat_map(|seed| from_seed(seed).faults).map(|planned| planned.fault).collect();
     let mut kinds = Vec::new();
     for fault in &drawn {
         if !kinds.contains(&discriminant(fault)) {
@@ -61,10 +61,10 @@ fn every_kind_of_fault_is_drawn() {
 #[test]
 fn every_drawn_scenario_is_within_bounds() {
     for seed in 0..SEEDS {
-        let scenario = of_seed(seed);
+        let scenario = from_seed(seed);
         assert_eq!(scenario.name, format!("random-{seed}"));
         assert!(LOAD_MS.contains(&scenario.load_ms), "seed {seed}");
-        assert!(FAULTS.contains(&plain(seed).faults.len()), "seed {seed}");
+        assert!(FAULTS.contains(&base_from_seed(seed).faults.len()), "seed {seed}");
         assert!(!scenario.faults.is_empty() && scenario.faults.len() < 12, "seed {seed}");
         load_is_within_bounds(&scenario.load, seed);
         for planned in &scenario.faults {
@@ -79,55 +79,58 @@ fn every_drawn_scenario_is_within_bounds() {
 #[test]
 fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
     let scene = |seed: u64| {
-        let is_drawn_apart = |fault: &Fault| {
-            matches!(fault, Fault::FailOver { .. } | Fault::ShutOut { .. } | Fault::Liar { .. })
+        let is_variation = |fault: &Fault| {
+            matches!(
+                fault,
+                Fault::FailOver { .. } | Fault::Isolate { .. } | Fault::FalseGossip { .. }
+            )
         };
-        let faults = of_seed(seed).faults.into_iter();
-        faults.filter(|planned| !is_drawn_apart(&planned.fault)).collect::<Vec<_>>()
+        let faults = from_seed(seed).faults.into_iter();
+        faults.filter(|planned| !is_variation(&planned.fault)).collect::<Vec<_>>()
     };
-    let with_scene = (0..SEEDS).filter(|seed| scene(*seed) != plain(*seed).faults).count();
+    let with_scene = (0..SEEDS).filter(|seed| scene(*seed) != base_from_seed(*seed).faults).count();
     assert!((150..250).contains(&with_scene), "{with_scene} of {SEEDS}");
     for seed in 0..SEEDS {
-        let drawn = of_seed(seed).load;
-        let apart = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
-        let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..apart };
-        assert_eq!(load, plain(seed).load, "seed {seed}");
+        let drawn = from_seed(seed).load;
+        let without_moves = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
+        let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..without_moves };
+        assert_eq!(load, base_from_seed(seed).load, "seed {seed}");
     }
 }
 
 #[test]
 fn one_seed_in_three_moves_multi_region_conversations() {
-    let moving = (0..SEEDS).filter(|seed| of_seed(*seed).load.moves_per_s > 0.0).count();
+    let moving = (0..SEEDS).filter(|seed| from_seed(*seed).load.moves_per_s > 0.0).count();
     assert!((120..220).contains(&moving), "{moving} of {SEEDS}");
-    assert!((0..SEEDS).all(|seed| plain(seed).load.moves_per_s == 0.0));
+    assert!((0..SEEDS).all(|seed| base_from_seed(seed).load.moves_per_s == 0.0));
 }
 
 #[test]
 fn one_seed_in_two_amends_messages() {
-    let amended = (0..SEEDS).filter(|seed| of_seed(*seed).load.amendments_per_s > 0.0).count();
+    let amended = (0..SEEDS).filter(|seed| from_seed(*seed).load.amendments_per_s > 0.0).count();
     assert!((200..300).contains(&amended), "{amended} of {SEEDS}");
-    assert!((0..SEEDS).all(|seed| plain(seed).load.amendments_per_s == 0.0));
+    assert!((0..SEEDS).all(|seed| base_from_seed(seed).load.amendments_per_s == 0.0));
 }
 
 #[test]
 fn one_seed_in_four_moves_single_region_conversations() {
-    let moving = (0..SEEDS).filter(|seed| of_seed(*seed).load.region_moves_per_s > 0.0).count();
+    let moving = (0..SEEDS).filter(|seed| from_seed(*seed).load.region_moves_per_s > 0.0).count();
     assert!((90..160).contains(&moving), "{moving} of {SEEDS}");
-    assert!((0..SEEDS).all(|seed| plain(seed).load.region_moves_per_s == 0.0));
+    assert!((0..SEEDS).all(|seed| base_from_seed(seed).load.region_moves_per_s == 0.0));
 }
 
 #[test]
 fn one_seed_in_five_fails_over_a_region() {
-    let is_failover = |planned: &Planned| matches!(planned.fault, Fault::FailOver { .. });
+    let is_failover = |planned: &ScheduledFault| matches!(planned.fault, Fault::FailOver { .. });
     let failed_over =
-        (0..SEEDS).filter(|seed| of_seed(*seed).faults.iter().any(is_failover)).count();
+        (0..SEEDS).filter(|seed| from_seed(*seed).faults.iter().any(is_failover)).count();
     assert!((70..130).contains(&failed_over), "{failed_over} of {SEEDS}");
 }
 
 #[test]
 fn one_seed_in_three_trims_logs() {
-    let longest = Duration::from_millis(*LOG_KEPT_MS.end());
-    let is_trimmed = |seed| of_seed(seed).world.zones.iter().all(|zone| zone.log_kept <= longest);
+    let longest = Duration::from_millis(*LOG_RETENTION_MS.end());
+    let is_trimmed = |seed| from_seed(seed).world.zones.iter().all(|zone| zone.log_kept <= longest);
     let trimmed = (0..SEEDS).filter(|seed| is_trimmed(*seed)).count();
     assert!((120..220).contains(&trimmed), "{trimmed} of {SEEDS}");
 }
@@ -136,12 +139,11 @@ fn one_seed_in_three_trims_logs() {
 fn two_regions_of_a_zone_are_rarely_lost_together() {
     let mut together = 0;
     for seed in 0..SEEDS {
-        let scenario = of_seed(seed);
+        let scenario = from_seed(seed);
         let rng = ScenarioRng { inner: SmallRng::seed_from_u64(0), world: &scenario.world };
         let faults = &scenario.faults;
         together += usize::from(
-            (0..faults.len())
-                .any(|n| faults[..n].iter().any(|a| rng.loses_quorum(a, &faults[n]))),
+            (0..faults.len()).any(|n| faults[..n].iter().any(|a| rng.loses_quorum(a, &faults[n]))),
         );
     }
     assert!(together < 15, "{together} of {SEEDS}");
@@ -188,8 +190,8 @@ fn fault_is_within_bounds(fault: &Fault, world: &World, seed: u64) {
         Fault::Kill { node }
         | Fault::PowerLoss { node }
         | Fault::Pause { node }
-        | Fault::ShutOut { node }
-        | Fault::Liar { node }
+        | Fault::Isolate { node }
+        | Fault::FalseGossip { node }
         | Fault::Drain { node } => {
             assert!(world.nodes().iter().any(|known| known == node), "seed {seed}");
         }
@@ -197,8 +199,8 @@ fn fault_is_within_bounds(fault: &Fault, world: &World, seed: u64) {
         Fault::Loss { a, b, share } => {
             assert!(a != b && (0.0..=1.0).contains(share), "seed {seed}: {fault:?}")
         }
-        Fault::LateWrites { share, by_ms, .. } => {
-            assert!((0.0..=1.0).contains(share) && *by_ms > 0, "seed {seed}: {fault:?}");
+        Fault::LateWrites { share, delay_ms, .. } => {
+            assert!((0.0..=1.0).contains(share) && *delay_ms > 0, "seed {seed}: {fault:?}");
         }
         Fault::Diverge { share, .. } => {
             assert!((0.0..=1.0).contains(share), "seed {seed}: {fault:?}")

@@ -27,7 +27,7 @@ pub(super) struct TimeAxis {
 impl TimeAxis {
     /// Creates an axis that covers the whole load and every fault. Faults that outlast the run are
     /// truncated.
-    pub(super) fn over(outcome: &Outcome) -> Self {
+    pub(super) fn covering(outcome: &Outcome) -> Self {
         let seconds = outcome.seconds.last().map_or(0, |second| second.at_ms.saturating_add(1_000));
         let faults =
             outcome.faults.iter().map(|fault| fault.to_ms.max(fault.from_ms)).max().unwrap_or(0);
@@ -72,12 +72,12 @@ impl ValueAxis {
     /// Zeros are ignored, because no real latency is zero.
     pub(super) fn log_if_wide(values: impl Iterator<Item = f64>, top: f64, bottom: f64) -> Self {
         let values: Vec<f64> = values.filter(|value| value.is_finite() && *value > 0.0).collect();
-        let least = values.iter().copied().fold(f64::INFINITY, f64::min);
+        let smallest = values.iter().copied().fold(f64::INFINITY, f64::min);
         let largest = values.iter().copied().fold(0.0, f64::max);
-        if values.is_empty() || largest / least < LOG_FROM_RATIO {
+        if values.is_empty() || largest / smallest < LOG_FROM_RATIO {
             return Self::linear(values.into_iter(), top, bottom);
         }
-        let low = 10_f64.powf(least.log10().floor());
+        let low = 10_f64.powf(smallest.log10().floor());
         let high = 10_f64.powf(largest.log10().ceil());
         Self { low, high, is_log: true, top, bottom }
     }

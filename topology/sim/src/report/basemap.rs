@@ -42,8 +42,8 @@ fn land() -> String {
                 // Zero-length dashes with round caps render as dots. The last one is drawn only if
                 // the path extends slightly past it.
                 let from = (column as f64 + 0.5) * LAND_STEP * SCALE;
-                let long = (land - 1) as f64 * LAND_STEP * SCALE + 0.1;
-                dots.push_str(&format!("M{} {}h{}", coord(from), coord(y), coord(long)));
+                let length = (land - 1) as f64 * LAND_STEP * SCALE + 0.1;
+                dots.push_str(&format!("M{} {}h{}", coord(from), coord(y), coord(length)));
             }
             column += run.len();
         }

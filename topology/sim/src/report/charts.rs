@@ -2,7 +2,9 @@
 //! them on the same axis.
 
 use super::axis::{LEFT, RIGHT, TimeAxis, ValueAxis, WIDTH};
-use super::text::{Escaped, coord, counted, grouped, moment, shortened, span, span_f64};
+use super::text::{
+    Escaped, coord, duration, duration_f64, grouped, pluralize, shortened, timestamp,
+};
 use super::{faults, labels, lanes};
 use crate::outcome::{Outcome, Second};
 
@@ -26,14 +28,14 @@ struct Point {
 
 /// Renders the chart, notes on omitted data, and the table of faults.
 pub(super) fn section(outcome: &Outcome) -> String {
-    let axis = TimeAxis::over(outcome);
+    let axis = TimeAxis::covering(outcome);
     let mut notes = String::new();
     if outcome.seconds.is_empty() {
         notes.push_str("<p class=\"quiet\">No load was recorded, so there is nothing to plot.</p>");
     }
-    let left_out = lanes::faults_left_out(outcome);
-    if left_out > 0 {
-        let rest = counted(left_out as u64, "more fault");
+    let omitted = lanes::omitted_faults(outcome);
+    if omitted > 0 {
+        let rest = pluralize(omitted as u64, "more fault");
         notes.push_str(&format!("<p class=\"quiet\">{rest} not drawn; see the table.</p>"));
     }
     format!(
@@ -49,7 +51,7 @@ fn drawing(outcome: &Outcome, axis: &TimeAxis) -> String {
     let mut body = String::new();
     let mut bottom = bars_end;
     if !points.is_empty() {
-        for plot in [acks, waits, backlog] {
+        for plot in [throughput_plot, latency_plot, backlog_plot] {
             let top = bottom + PLOT_GAP;
             bottom = top + PLOT_HEIGHT;
             body.push_str(&plot(&points, axis, top, bottom));
@@ -64,25 +66,25 @@ fn drawing(outcome: &Outcome, axis: &TimeAxis) -> String {
          id=\"time-desc\">{}</desc>{}{}{body}{bars}{}{}</svg>",
         coord(WIDTH),
         axis.end_ms,
-        Escaped(&described(outcome)),
-        shades(outcome, axis, bars_end + 8.0, bottom),
+        Escaped(&description(outcome)),
+        fault_shading(outcome, axis, bars_end + 8.0, bottom),
         time_grid(axis, bottom),
-        breach(outcome, axis, bottom),
-        steps(&points, axis, bars_end + 8.0, bottom)
+        violation_marker(outcome, axis, bottom),
+        hover_areas(&points, axis, bars_end + 8.0, bottom)
     )
 }
 
-fn described(outcome: &Outcome) -> String {
+fn description(outcome: &Outcome) -> String {
     let waiting = outcome.seconds.iter().max_by_key(|second| second.waiting);
-    let most = waiting.map_or_else(String::new, |second| {
-        format!(" Peak backlog: {} at {}.", grouped(second.waiting), moment(second.at_ms))
+    let peak = waiting.map_or_else(String::new, |second| {
+        format!(" Peak backlog: {} at {}.", grouped(second.waiting), timestamp(second.at_ms))
     });
-    let faults = counted(outcome.faults.len() as u64, "fault");
-    format!("{faults}; acks, latency and backlog for each second.{most}")
+    let faults = pluralize(outcome.faults.len() as u64, "fault");
+    format!("{faults}; acks, latency and backlog for each second.{peak}")
 }
 
 /// Shades the periods in which any fault was active.
-fn shades(outcome: &Outcome, axis: &TimeAxis, top: f64, bottom: f64) -> String {
+fn fault_shading(outcome: &Outcome, axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let mut spans: Vec<(f64, f64)> =
         outcome.faults.iter().map(|fault| (axis.x(fault.from_ms), axis.x(fault.to_ms))).collect();
     spans.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -111,7 +113,7 @@ fn time_grid(axis: &TimeAxis, bottom: f64) -> String {
             "<path class=\"grid\" d=\"M{x} 18V{}\"/><text class=\"tick\" x=\"{x}\" y=\"{}\" text-anchor=\"middle\">{}</text>",
             coord(bottom + 4.0),
             coord(bottom + 19.0),
-            if tick == 0 { "0".to_owned() } else { span(tick) }
+            if tick == 0 { "0".to_owned() } else { duration(tick) }
         ));
     }
     let (x, y) = (coord((LEFT + RIGHT) / 2.0), coord(bottom + 36.0));
@@ -124,7 +126,7 @@ fn time_grid(axis: &TimeAxis, bottom: f64) -> String {
 
 /// Marks the time of the first invariant violation. A violation after the load is beyond the axis
 /// and appears only in the headline.
-fn breach(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
+fn violation_marker(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
     let Some(first) = outcome.broken.first().filter(|first| first.at_ms <= axis.end_ms) else {
         return String::new();
     };
@@ -143,7 +145,7 @@ fn breach(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
 
 /// Draws an invisible rectangle for each interval. It provides the tooltip and the data for the
 /// time cursor.
-fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
+fn hover_areas(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let step = |point: &Point| {
         let (left, right) = (axis.x(point.from_ms), axis.x(point.to_ms));
         format!(
@@ -161,22 +163,26 @@ fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
 }
 
 fn summarize(point: &Point) -> String {
-    let waits = if point.acked > 0.0 {
-        format!("median latency {}, maximum {}", span_f64(point.p50_ms), span_f64(point.max_ms))
+    let latency = if point.acked > 0.0 {
+        format!(
+            "median latency {}, maximum {}",
+            duration_f64(point.p50_ms),
+            duration_f64(point.max_ms)
+        )
     } else {
         "no acks".to_owned()
     };
     format!(
-        "{} to {}: {:.0} sent and {:.0} acknowledged per second; {waits}; {:.0} unacknowledged",
-        moment(point.from_ms),
-        moment(point.to_ms),
+        "{} to {}: {:.0} sent and {:.0} acknowledged per second; {latency}; {:.0} unacknowledged",
+        timestamp(point.from_ms),
+        timestamp(point.to_ms),
         point.sent,
         point.acked,
         point.waiting
     )
 }
 
-fn acks(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
+fn throughput_plot(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let values =
         ValueAxis::linear(points.iter().flat_map(|point| [point.acked, point.sent]), top, bottom);
     let mut out = value_grid(
@@ -191,9 +197,9 @@ fn acks(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     out
 }
 
-fn waits(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
+fn latency_plot(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     // An interval without acks has no latency and leaves a gap in the line.
-    let wait = |point: &Point, ms: f64| (point.acked > 0.0 && ms.is_finite()).then_some(ms);
+    let latency = |point: &Point, ms: f64| (point.acked > 0.0 && ms.is_finite()).then_some(ms);
     let all = points
         .iter()
         .filter(|point| point.acked > 0.0)
@@ -205,14 +211,14 @@ fn waits(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
         heading,
         &[("longest", "longest"), ("median", "median")],
         top,
-        span_f64,
+        duration_f64,
     );
-    out.push_str(&line(points, axis, &values, "longest", |point| wait(point, point.max_ms)));
-    out.push_str(&line(points, axis, &values, "median", |point| wait(point, point.p50_ms)));
+    out.push_str(&line(points, axis, &values, "longest", |point| latency(point, point.max_ms)));
+    out.push_str(&line(points, axis, &values, "median", |point| latency(point, point.p50_ms)));
     out
 }
 
-fn backlog(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
+fn backlog_plot(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let values = ValueAxis::linear(points.iter().map(|point| point.waiting), top, bottom);
     let mut out =
         value_grid(&values, "Unacknowledged messages", &[], top, |value| grouped(value as u64));
@@ -224,14 +230,14 @@ fn backlog(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
 fn value_grid(
     values: &ValueAxis,
     heading: &str,
-    key: &[(&str, &str)],
+    legend: &[(&str, &str)],
     top: f64,
-    write: impl Fn(f64) -> String,
+    format_tick: impl Fn(f64) -> String,
 ) -> String {
     let mut out =
         format!("<text class=\"head\" x=\"0\" y=\"{}\">{heading}</text>", coord(top - 14.0));
     let mut x = LEFT + 110.0;
-    for (class, text) in key {
+    for (class, text) in legend {
         let (y, line) = (coord(top - 14.0), coord(top - 18.0));
         out.push_str(&format!(
             "<path class=\"line {class}\" d=\"M{} {line}h22\"/><text class=\"tick\" x=\"{}\" y=\"{y}\">{text}</text>",
@@ -246,7 +252,7 @@ fn value_grid(
             "<path class=\"grid\" d=\"M{LEFT} {}H{RIGHT}\"/><text class=\"tick\" x=\"138\" y=\"{}\" text-anchor=\"end\">{}</text>",
             coord(y),
             coord(y + 4.0),
-            write(tick)
+            format_tick(tick)
         ));
     }
     out
@@ -258,19 +264,19 @@ fn line(
     axis: &TimeAxis,
     values: &ValueAxis,
     class: &str,
-    of: impl Fn(&Point) -> Option<f64>,
+    value_of: impl Fn(&Point) -> Option<f64>,
 ) -> String {
     let mut path = String::new();
-    let mut is_down = false;
+    let mut is_drawing = false;
     for point in points {
-        let Some(value) = of(point) else {
-            is_down = false;
+        let Some(value) = value_of(point) else {
+            is_drawing = false;
             continue;
         };
-        let command = if is_down { 'L' } else { 'M' };
+        let command = if is_drawing { 'L' } else { 'M' };
         let (x, y) = (coord(axis.x(point.from_ms)), coord(values.y(value)));
         path.push_str(&format!("{command}{x} {y}H{}", coord(axis.x(point.to_ms))));
-        is_down = true;
+        is_drawing = true;
     }
     format!("<path class=\"line {class}\" d=\"{path}\"/>")
 }
@@ -280,18 +286,18 @@ fn area(
     axis: &TimeAxis,
     values: &ValueAxis,
     class: &str,
-    of: impl Fn(&Point) -> f64,
+    value_of: impl Fn(&Point) -> f64,
 ) -> String {
-    let ground = values.y(0.0);
+    let baseline = values.y(0.0);
     let mut path = String::new();
     for point in points {
-        let (x, y) = (coord(axis.x(point.from_ms)), coord(values.y(of(point))));
+        let (x, y) = (coord(axis.x(point.from_ms)), coord(values.y(value_of(point))));
         let command =
-            if path.is_empty() { format!("M{x} {}", coord(ground)) } else { String::new() };
+            if path.is_empty() { format!("M{x} {}", coord(baseline)) } else { String::new() };
         path.push_str(&format!("{command}L{x} {y}H{}", coord(axis.x(point.to_ms))));
     }
-    let outline = line(points, axis, values, class, |point| Some(of(point)));
-    format!("<path class=\"area {class}\" d=\"{path}V{}Z\"/>{outline}", coord(ground))
+    let outline = line(points, axis, values, class, |point| Some(value_of(point)));
+    format!("<path class=\"area {class}\" d=\"{path}V{}Z\"/>{outline}", coord(baseline))
 }
 
 /// Converts seconds to points. If a point covers several seconds, it has the mean of their rates
@@ -303,8 +309,8 @@ fn points(seconds: &[Second]) -> Vec<Point> {
 
 fn point(seconds: &[Second]) -> Point {
     let count = seconds.len() as f64;
-    let largest = |of: fn(&Second) -> f64| {
-        seconds.iter().map(of).filter(|ms| ms.is_finite()).fold(0.0, f64::max)
+    let largest = |value_of: fn(&Second) -> f64| {
+        seconds.iter().map(value_of).filter(|ms| ms.is_finite()).fold(0.0, f64::max)
     };
     Point {
         from_ms: seconds.first().map_or(0, |second| second.at_ms),

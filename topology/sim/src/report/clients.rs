@@ -1,6 +1,6 @@
 //! The table of ack latencies for each region's clients before, during and after the faults.
 
-use super::text::{Escaped, coord, counted, grouped, span, span_f64};
+use super::text::{Escaped, coord, duration, duration_f64, grouped, pluralize};
 use crate::outcome::{Latency, Outcome, RegionClients};
 
 /// Width of the longest bar.
@@ -14,7 +14,8 @@ pub(super) fn section(outcome: &Outcome) -> String {
         return "<p class=\"quiet\">This run had no clients.</p>".to_owned();
     }
     let all = outcome.clients.iter().flat_map(|clients| &clients.latency);
-    let longest = all.map(|wait| wait.p99_ms).filter(|ms| ms.is_finite()).fold(10.0, f64::max);
+    let longest =
+        all.map(|latency| latency.p99_ms).filter(|ms| ms.is_finite()).fold(10.0, f64::max);
     let bodies: String = outcome.clients.iter().map(|clients| body(clients, longest)).collect();
     format!(
         "<div class=\"wide\"><table class=\"clients\"><thead><tr><th scope=\"col\">Client \
@@ -27,7 +28,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
          during the faults and after the last one. The dark part of a bar ends at the \
          median and the light part at the 99th percentile, on a log scale from 1 ms to \
          {}.</p>",
-        span_f64(longest)
+        duration_f64(longest)
     )
 }
 
@@ -36,25 +37,25 @@ fn body(clients: &RegionClients, longest: f64) -> String {
     let mut out = format!(
         "<tbody><tr><th scope=\"rowgroup\" rowspan=\"{rows}\">{} <span class=\"quiet\">longest pause {}<br>{}</span></th>",
         Escaped(&clients.region),
-        span(clients.longest_pause_ms),
-        counted(clients.reconnects, "reconnect")
+        duration(clients.longest_pause_ms),
+        pluralize(clients.reconnects, "reconnect")
     );
     if clients.latency.is_empty() {
         out.push_str("<td colspan=\"6\" class=\"quiet\">nothing was measured</td>");
     }
-    for (index, wait) in clients.latency.iter().enumerate() {
+    for (index, latency) in clients.latency.iter().enumerate() {
         if index > 0 {
             out.push_str("</tr><tr>");
         }
-        out.push_str(&cells(wait, longest));
+        out.push_str(&cells(latency, longest));
     }
     out.push_str("</tr></tbody>");
     out
 }
 
-fn cells(wait: &Latency, longest: f64) -> String {
-    let phase = Escaped(&wait.phase);
-    if wait.count == 0 {
+fn cells(latency: &Latency, longest: f64) -> String {
+    let phase = Escaped(&latency.phase);
+    if latency.count == 0 {
         return format!(
             "<th scope=\"row\">{phase}</th><td class=\"num\">0</td><td colspan=\"4\" class=\"quiet\">nothing was sent</td>"
         );
@@ -62,16 +63,16 @@ fn cells(wait: &Latency, longest: f64) -> String {
     format!(
         "<th scope=\"row\">{phase}</th><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td>\
          <td>{}</td><td class=\"num\">{}</td>",
-        grouped(wait.count),
-        span_f64(wait.p50_ms),
-        span_f64(wait.p99_ms),
-        bar(wait, longest),
-        span_f64(wait.max_ms)
+        grouped(latency.count),
+        duration_f64(latency.p50_ms),
+        duration_f64(latency.p99_ms),
+        bar(latency, longest),
+        duration_f64(latency.max_ms)
     )
 }
 
 /// Draws a latency bar. It only repeats the adjacent numbers, so it is hidden from screen readers.
-fn bar(wait: &Latency, longest: f64) -> String {
+fn bar(latency: &Latency, longest: f64) -> String {
     let width = |ms: f64| {
         let share = (ms.max(BAR_FROM_MS) / BAR_FROM_MS).log10() / (longest / BAR_FROM_MS).log10();
         let share = if share.is_finite() { share.clamp(0.0, 1.0) } else { 0.0 };
@@ -80,7 +81,7 @@ fn bar(wait: &Latency, longest: f64) -> String {
     format!(
         "<svg class=\"bars\" viewBox=\"0 0 150 12\" width=\"150\" height=\"12\" aria-hidden=\"true\">\
          <rect class=\"p99\" y=\"1\" width=\"{}\" height=\"10\"/><rect class=\"p50\" y=\"1\" width=\"{}\" height=\"10\"/></svg>",
-        width(wait.p99_ms),
-        width(wait.p50_ms)
+        width(latency.p99_ms),
+        width(latency.p50_ms)
     )
 }

@@ -1,7 +1,7 @@
 //! The faults as a table, for screen readers and for copying.
 
 use super::lanes;
-use super::text::{Escaped, counted, exact, moment};
+use super::text::{Escaped, exact, pluralize, timestamp};
 use crate::outcome::{FaultSpan, Outcome};
 
 /// Maximum number of rows. A random scenario has few faults, but a file can have any number.
@@ -20,7 +20,7 @@ pub(super) fn table(outcome: &Outcome) -> String {
          scope=\"col\" class=\"num\">End</th><th scope=\"col\" \
          class=\"num\">Duration</th><th scope=\"col\" class=\"side\">Target</th><th \
          scope=\"col\">Fault</th></tr></thead><tbody>{rows}</tbody></table></div></details>",
-        counted(outcome.faults.len() as u64, "fault")
+        pluralize(outcome.faults.len() as u64, "fault")
     )
 }
 
@@ -28,10 +28,10 @@ fn row(outcome: &Outcome, fault: &FaultSpan) -> String {
     format!(
         "<tr><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"side\">{}</td>\
          <td class=\"words\">{}</td></tr>",
-        moment(fault.from_ms),
-        moment(fault.to_ms),
+        timestamp(fault.from_ms),
+        timestamp(fault.to_ms),
         exact(fault.to_ms.saturating_sub(fault.from_ms)),
-        Escaped(&lanes::place_names(outcome, fault)),
+        Escaped(&lanes::target_names(outcome, fault)),
         Escaped(&fault.what)
     )
 }

@@ -1,6 +1,6 @@
 //! The impact of each region outage in disaster recovery terms, with their definitions.
 
-use super::text::{Escaped, NOTHING, counted, exact, grouped, moment};
+use super::text::{Escaped, MISSING, exact, grouped, pluralize, timestamp};
 use crate::outcome::{ClassIncident, Incident, Outcome};
 
 /// The heading of each column, and whether the column is numeric.
@@ -58,12 +58,12 @@ pub(super) fn section(outcome: &Outcome) -> String {
     if outcome.incidents.is_empty() {
         return "<p class=\"quiet\">No region was lost or drained in this run.</p>".to_owned();
     }
-    let heads: String = COLUMNS
+    let headers: String = COLUMNS
         .iter()
-        .map(|(name, is_figure)| {
+        .map(|(name, is_numeric)| {
             format!(
                 "<th scope=\"col\" class=\"{}\">{name}</th>",
-                if *is_figure { "num" } else { "side" }
+                if *is_numeric { "num" } else { "side" }
             )
         })
         .collect();
@@ -73,7 +73,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
         .map(|(term, text)| format!("<div><dt>{term}</dt><dd>{text}</dd></div>"))
         .collect();
     format!(
-        "{}<div class=\"wide\"><table class=\"incidents\"><thead><tr>{heads}</tr></thead>{bodies}</table></div>\
+        "{}<div class=\"wide\"><table class=\"incidents\"><thead><tr>{headers}</tr></thead>{bodies}</table></div>\
          <dl class=\"terms\">{terms}</dl>",
         summarize(outcome)
     )
@@ -110,7 +110,7 @@ fn summary(incident: &Incident) -> String {
     let classes: String = incident.classes.iter().map(class_summary).collect();
     format!(
         "{region} was {kind} at {} and {ending}. {detection}; {takeover}.{classes}",
-        moment(*from_ms)
+        timestamp(*from_ms)
     )
 }
 
@@ -123,7 +123,7 @@ fn class_summary(class: &ClassIncident) -> String {
         0 => "no acknowledged message was at risk".to_owned(),
         count => format!(
             "at risk: {}, up to {} old",
-            counted(count, "acknowledged message"),
+            pluralize(count, "acknowledged message"),
             exact(class.rpo_ms)
         ),
     };
@@ -138,9 +138,9 @@ fn body(incident: &Incident) -> String {
          <td class=\"num\" rowspan=\"{rows}\">{}</td><td class=\"num\" rowspan=\"{rows}\">{}</td>",
         Escaped(&incident.region),
         Escaped(&incident.kind),
-        lasted(incident),
-        never(incident.detection_ms),
-        never(incident.takeover_ms)
+        time_range(incident),
+        exact_or_never(incident.detection_ms),
+        exact_or_never(incident.takeover_ms)
     );
     if incident.classes.is_empty() {
         out.push_str(
@@ -157,8 +157,8 @@ fn body(incident: &Incident) -> String {
     out
 }
 
-fn lasted(incident: &Incident) -> String {
-    let from = moment(incident.from_ms);
+fn time_range(incident: &Incident) -> String {
+    let from = timestamp(incident.from_ms);
     match incident.to_ms {
         Some(to_ms) => format!("at {from} for {}", exact(to_ms.saturating_sub(incident.from_ms))),
         None => format!("at {from}, did not return"),
@@ -171,14 +171,14 @@ fn class_cells(class: &ClassIncident) -> String {
         "<th scope=\"row\" class=\"side\">{}</th><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num{risk}\">{}</td>\
          <td class=\"num{risk}\">{}</td><td class=\"num\">{}</td>",
         Escaped(&class.durability),
-        class.pause_ms.map_or_else(|| NOTHING.to_owned(), exact),
+        class.pause_ms.map_or_else(|| MISSING.to_owned(), exact),
         grouped(class.backlog),
-        counted(class.at_risk, "message"),
+        pluralize(class.at_risk, "message"),
         exact(class.rpo_ms),
-        never(class.rto_ms)
+        exact_or_never(class.rto_ms)
     )
 }
 
-fn never(ms: Option<u64>) -> String {
+fn exact_or_never(ms: Option<u64>) -> String {
     ms.map_or_else(|| "<strong class=\"never\">never</strong>".to_owned(), exact)
 }

@@ -16,7 +16,7 @@ impl Area {
         width.max(0.0) * height.max(0.0)
     }
 
-    fn outside(&self, frame: &Self) -> f64 {
+    fn area_outside(&self, frame: &Self) -> f64 {
         let own = (self.right - self.left) * (self.bottom - self.top);
         own - self.overlap(frame)
     }
@@ -52,17 +52,17 @@ impl LabelLayout {
     }
 
     /// Marks an area as occupied.
-    pub(super) fn take(&mut self, area: Area) {
+    pub(super) fn occupy(&mut self, area: Area) {
         self.areas.push((area, 3.0));
     }
 
     /// Marks the line between two points as occupied.
-    pub(super) fn cross(&mut self, from: (f64, f64), to: (f64, f64)) {
-        let (wide, high) = (to.0 - from.0, to.1 - from.1);
-        let steps = (wide.hypot(high) / LINE_STEP).clamp(1.0, 400.0) as u32;
+    pub(super) fn occupy_line(&mut self, from: (f64, f64), to: (f64, f64)) {
+        let (dx, dy) = (to.0 - from.0, to.1 - from.1);
+        let steps = (dx.hypot(dy) / LINE_STEP).clamp(1.0, 400.0) as u32;
         for step in 0..steps {
             let share = f64::from(step) / f64::from(steps);
-            let (x, y) = (from.0 + wide * share, from.1 + high * share);
+            let (x, y) = (from.0 + dx * share, from.1 + dy * share);
             self.areas.push((
                 Area { left: x - 3.0, top: y - 3.0, right: x + 3.0, bottom: y + 3.0 },
                 LINE_COST,
@@ -72,15 +72,15 @@ impl LabelLayout {
 
     /// Occupies the candidate with the least overlap and returns its index. Ties go to the earlier
     /// candidate.
-    pub(super) fn take_best(&mut self, candidates: &[Area]) -> usize {
-        let (mut best, mut least) = (0, f64::INFINITY);
+    pub(super) fn occupy_best(&mut self, candidates: &[Area]) -> usize {
+        let (mut best, mut min_cost) = (0, f64::INFINITY);
         for (index, candidate) in candidates.iter().enumerate() {
-            let hidden: f64 =
+            let overlap_cost: f64 =
                 self.areas.iter().map(|(area, cost)| area.overlap(candidate) * cost).sum();
             // A label outside the frame is unreadable, so penalize it heavily.
-            let cost = hidden + 12.0 * candidate.outside(&self.frame);
-            if cost + 0.5 < least {
-                (best, least) = (index, cost);
+            let cost = overlap_cost + 12.0 * candidate.area_outside(&self.frame);
+            if cost + 0.5 < min_cost {
+                (best, min_cost) = (index, cost);
             }
         }
         if let Some(area) = candidates.get(best) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::axis::{RIGHT, TimeAxis};
 use super::labels;
-use super::text::{Escaped, coord, moment, shortened, span, span_or};
+use super::text::{Escaped, coord, duration, duration_or, shortened, timestamp};
 use crate::outcome::{FaultSpan, Incident, Outcome};
 
 /// Height of one row of bars.
@@ -21,7 +21,7 @@ const LABEL_CHARS_MAX: usize = 52;
 const FAULTS_SHOWN_MAX: usize = 200;
 
 /// Above this number of incidents, each gets a single bar instead of one per recovery step.
-const LANES_IN_FULL_MAX: usize = 4;
+const DETAILED_LANES_MAX: usize = 4;
 
 /// The bars of one region, link or incident.
 struct Lane {
@@ -66,7 +66,7 @@ pub(super) fn draw(outcome: &Outcome, axis: &TimeAxis, top: f64) -> (String, f64
         y = heading(&mut out, "Recovery", y + 6.0);
     }
     for incident in &outcome.incidents {
-        let lane = if outcome.incidents.len() > LANES_IN_FULL_MAX {
+        let lane = if outcome.incidents.len() > DETAILED_LANES_MAX {
             short_recovery
         } else {
             recovery_lane
@@ -77,13 +77,13 @@ pub(super) fn draw(outcome: &Outcome, axis: &TimeAxis, top: f64) -> (String, f64
 }
 
 /// Returns the number of faults that are not drawn.
-pub(super) fn faults_left_out(outcome: &Outcome) -> usize {
+pub(super) fn omitted_faults(outcome: &Outcome) -> usize {
     outcome.faults.len().saturating_sub(FAULTS_SHOWN_MAX)
 }
 
 /// Returns the names of a fault's targets, separated by commas.
-pub(super) fn place_names(outcome: &Outcome, fault: &FaultSpan) -> String {
-    let names: Vec<String> = places(outcome, fault).into_iter().map(|(_, name)| name).collect();
+pub(super) fn target_names(outcome: &Outcome, fault: &FaultSpan) -> String {
+    let names: Vec<String> = targets(outcome, fault).into_iter().map(|(_, name)| name).collect();
     names.join(", ")
 }
 
@@ -108,7 +108,7 @@ fn fault_lanes(outcome: &Outcome) -> Vec<Lane> {
     shown.sort_by_key(|fault| fault.from_ms);
     let mut lanes: Vec<(usize, Lane)> = Vec::new();
     for fault in shown {
-        for (order, name) in places(outcome, fault) {
+        for (order, name) in targets(outcome, fault) {
             let bar = Bar {
                 class: "fault",
                 label: fault.what.clone(),
@@ -126,17 +126,17 @@ fn fault_lanes(outcome: &Outcome) -> Vec<Lane> {
 }
 
 /// Returns the targets of a fault, each with the sort key of its lane.
-fn places(outcome: &Outcome, fault: &FaultSpan) -> Vec<(usize, String)> {
-    let world = outcome.regions.len();
+fn targets(outcome: &Outcome, fault: &FaultSpan) -> Vec<(usize, String)> {
+    let region_count = outcome.regions.len();
     if let (true, [a, b]) = (fault.is_link, fault.regions.as_slice()) {
         let (a, b) = if b < a { (b, a) } else { (a, b) };
-        return vec![(world + 2, link_name(a, b))];
+        return vec![(region_count + 2, link_name(a, b))];
     }
     if fault.regions.is_empty() {
         return vec![(0, "all regions".to_owned())];
     }
     let order = |name: &String| {
-        outcome.regions.iter().position(|region| region.name == *name).unwrap_or(world) + 1
+        outcome.regions.iter().position(|region| region.name == *name).unwrap_or(region_count) + 1
     };
     let names: BTreeSet<&String> = fault.regions.iter().collect();
     names.into_iter().map(|name| (order(name), name.clone())).collect()
@@ -145,16 +145,16 @@ fn places(outcome: &Outcome, fault: &FaultSpan) -> Vec<(usize, String)> {
 fn recovery_lane(incident: &Incident, axis: &TimeAxis) -> Lane {
     let from_ms = incident.from_ms;
     let until = |ms: Option<u64>| ms.map_or(axis.end_ms, |ms| from_ms.saturating_add(ms));
-    let known = span_or(incident.detection_ms, "never");
+    let detected = duration_or(incident.detection_ms, "never");
     let mut bars = vec![Bar {
         class: "detection",
-        label: format!("detected: {known}"),
+        label: format!("detected: {detected}"),
         from_ms,
         to_ms: until(incident.detection_ms),
     }];
     if let Some(detection) = incident.detection_ms {
         let after = incident.takeover_ms.map(|takeover| detection.saturating_add(takeover));
-        let label = format!("taken over: {}", span_or(incident.takeover_ms, "never"));
+        let label = format!("taken over: {}", duration_or(incident.takeover_ms, "never"));
         bars.push(Bar {
             class: "takeover",
             label,
@@ -164,7 +164,7 @@ fn recovery_lane(incident: &Incident, axis: &TimeAxis) -> Lane {
     }
     for class in &incident.classes {
         let label =
-            format!("{} acks resumed: {}", class.durability, span_or(class.rto_ms, "never"));
+            format!("{} acks resumed: {}", class.durability, duration_or(class.rto_ms, "never"));
         bars.push(Bar { class: "return", label, from_ms, to_ms: until(class.rto_ms) });
     }
     Lane { name: format!("{} {}", incident.region, incident.kind), bars }
@@ -175,10 +175,10 @@ fn short_recovery(incident: &Incident, axis: &TimeAxis) -> Lane {
     let after = incident
         .detection_ms
         .zip(incident.takeover_ms)
-        .map(|(known, served)| known.saturating_add(served));
-    let known = span_or(incident.detection_ms, "never");
+        .map(|(detected, served)| detected.saturating_add(served));
+    let detected = duration_or(incident.detection_ms, "never");
     let label =
-        format!("detected: {known}, taken over: {}", span_or(incident.takeover_ms, "never"));
+        format!("detected: {detected}, taken over: {}", duration_or(incident.takeover_ms, "never"));
     let to_ms = after.map_or(axis.end_ms, |after| incident.from_ms.saturating_add(after));
     let bars = vec![Bar { class: "takeover", label, from_ms: incident.from_ms, to_ms }];
     Lane { name: format!("{} {}", incident.region, incident.kind), bars }
@@ -202,14 +202,14 @@ fn draw_lane(out: &mut String, lane: &Lane, axis: &TimeAxis, top: f64) -> f64 {
 
 fn draw_bar(out: &mut String, placed: &Placed<'_>, top: f64) {
     let Bar { class, label, from_ms, to_ms } = placed.bar;
-    let length = span(to_ms.saturating_sub(*from_ms));
+    let length = duration(to_ms.saturating_sub(*from_ms));
     out.push_str(&format!(
         "<g class=\"bar {class}\" data-spans=\"{from_ms}-{to_ms}\"><title>{}: {} to {} ({length})</title>\
          <rect x=\"{}\" y=\"{}\" width=\"{}\" height=\"16\" rx=\"2\"/>\
          <text x=\"{}\" y=\"{}\" text-anchor=\"{}\">{}</text></g>",
         Escaped(label),
-        moment(*from_ms),
-        moment(*to_ms),
+        timestamp(*from_ms),
+        timestamp(*to_ms),
         coord(placed.left),
         coord(top + 3.0),
         coord(placed.width),
@@ -225,32 +225,32 @@ fn pack<'a>(lane: &'a Lane, axis: &TimeAxis) -> Vec<Placed<'a>> {
     let mut rows: Vec<Vec<(f64, f64)>> = Vec::new();
     let mut placed = Vec::with_capacity(lane.bars.len());
     for bar in &lane.bars {
-        let (mut put, (from, to)) = put(bar, axis);
+        let (mut positioned, (from, to)) = position_bar(bar, axis);
         let is_free =
             |row: &Vec<(f64, f64)>| row.iter().all(|(start, end)| to <= *start || from >= *end);
-        put.row = rows.iter().position(is_free).unwrap_or(rows.len());
-        if put.row == rows.len() {
+        positioned.row = rows.iter().position(is_free).unwrap_or(rows.len());
+        if positioned.row == rows.len() {
             rows.push(Vec::new());
         }
-        rows[put.row].push((from, to));
-        placed.push(put);
+        rows[positioned.row].push((from, to));
+        placed.push(positioned);
     }
     placed
 }
 
 /// Positions a bar. Its label goes inside it if it fits, otherwise after it, otherwise before it.
-fn put<'a>(bar: &'a Bar, axis: &TimeAxis) -> (Placed<'a>, (f64, f64)) {
+fn position_bar<'a>(bar: &'a Bar, axis: &TimeAxis) -> (Placed<'a>, (f64, f64)) {
     let left = axis.x(bar.from_ms).min(RIGHT - BAR_WIDTH_MIN);
     let width = (axis.x(bar.to_ms) - left).max(BAR_WIDTH_MIN);
     let label = shortened(&bar.label, LABEL_CHARS_MAX);
-    let wide = labels::width(&label, FONT) + 8.0;
+    let label_width = labels::width(&label, FONT) + 8.0;
     let right = left + width;
-    let (label_x, anchor, from, to) = if wide <= width {
+    let (label_x, anchor, from, to) = if label_width <= width {
         (left + 5.0, "start", left, right)
-    } else if right + wide <= RIGHT + 15.0 {
-        (right + 5.0, "start", left, right + wide)
+    } else if right + label_width <= RIGHT + 15.0 {
+        (right + 5.0, "start", left, right + label_width)
     } else {
-        (left - 5.0, "end", left - wide, right)
+        (left - 5.0, "end", left - label_width, right)
     };
     (Placed { bar, row: 0, left, width, label, label_x, anchor }, (from, to + 4.0))
 }

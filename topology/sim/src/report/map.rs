@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::basemap::{self, HEIGHT, WIDTH, point};
 use super::labels::{self, Area, LabelLayout};
 use super::lanes::link_name;
-use super::text::{Escaped, coord, counted, shortened, span_f64};
+use super::text::{Escaped, coord, duration_f64, pluralize, shortened};
 use crate::outcome::{LinkInfo, Outcome, RegionInfo};
 
 const FONT: f64 = 13.0;
@@ -34,41 +34,45 @@ pub(super) fn section(outcome: &Outcome) -> String {
 }
 
 fn drawing(outcome: &Outcome) -> String {
-    let affected = Affected::by(outcome);
+    let affected = Affected::from_outcome(outcome);
     let mut layout = LabelLayout::new(Area { left: 0.0, top: 0.0, right: WIDTH, bottom: HEIGHT });
     for region in &outcome.regions {
         let (x, y) = point(region);
-        layout.take(Area { left: x - 9.0, top: y - 9.0, right: x + 9.0, bottom: y + 9.0 });
+        layout.occupy(Area { left: x - 9.0, top: y - 9.0, right: x + 9.0, bottom: y + 9.0 });
     }
     for (from, to) in outcome.links.iter().filter_map(|link| line(outcome, link)).flatten() {
-        layout.cross(from, to);
+        layout.occupy_line(from, to);
     }
     // Region names take priority over delays, so position them first. Draw them last, so that no
     // line covers them.
     let zones = zones(outcome);
     let dots: String =
         outcome.regions.iter().map(|region| dot(region, &zones, &affected, &mut layout)).collect();
-    let (mut lines, mut figures) = (String::new(), String::new());
+    let (mut lines, mut delay_labels) = (String::new(), String::new());
     for link in &outcome.links {
-        draw_link(outcome, link, &affected, &mut layout, (&mut lines, &mut figures));
+        draw_link(outcome, link, &affected, &mut layout, (&mut lines, &mut delay_labels));
     }
     format!(
         "<svg class=\"map{}\" viewBox=\"0 0 {} {}\" role=\"img\" aria-labelledby=\"map-title map-desc\">\
-         <title id=\"map-title\">Map of the world {}</title><desc id=\"map-desc\">{}</desc>{}{lines}{figures}{dots}</svg>",
+         <title id=\"map-title\">Map of the world {}</title><desc id=\"map-desc\">{}</desc>{}{lines}{delay_labels}{dots}</svg>",
         if outcome.links.len() > LINK_LABELS_MAX { " many" } else { "" },
         coord(WIDTH),
         coord(HEIGHT),
         Escaped(&outcome.world),
-        Escaped(&described(outcome, &affected)),
+        Escaped(&description(outcome, &affected)),
         basemap::draw()
     )
 }
 
-fn described(outcome: &Outcome, affected: &Affected<'_>) -> String {
+fn description(outcome: &Outcome, affected: &Affected<'_>) -> String {
     let names: Vec<&str> = outcome.regions.iter().map(|region| region.name.as_str()).collect();
-    let hit: Vec<&str> = affected.regions.keys().copied().collect();
-    let hit = if hit.is_empty() { "no specific region".to_owned() } else { hit.join(", ") };
-    format!("Regions: {}. Faults affected {hit}.", names.join(", "))
+    let affected_names: Vec<&str> = affected.regions.keys().copied().collect();
+    let affected_names = if affected_names.is_empty() {
+        "no specific region".to_owned()
+    } else {
+        affected_names.join(", ")
+    };
+    format!("Regions: {}. Faults affected {affected_names}.", names.join(", "))
 }
 
 /// Draws a region's marker, with its name on the side where it overlaps least.
@@ -79,10 +83,10 @@ fn dot(
     layout: &mut LabelLayout,
 ) -> String {
     let (x, y) = point(region);
-    let hit = affected.regions.get(region.name.as_str());
-    let is_hit = hit.is_some();
+    let spans = affected.regions.get(region.name.as_str());
+    let is_affected = spans.is_some();
     let mut marks = String::new();
-    if is_hit {
+    if is_affected {
         marks.push_str(&format!(
             "<circle class=\"hit\" cx=\"{}\" cy=\"{}\" r=\"13\"/>",
             coord(x),
@@ -91,15 +95,15 @@ fn dot(
     }
     marks.push_str(&zone_marks(region, zones, x, y));
     let name = shortened(&region.name, NAME_CHARS_MAX);
-    let (text_x, text_y, anchor) = beside(x, y, labels::width_bold(&name, FONT), layout);
-    let is_hit = if is_hit { " is-hit" } else { "" };
+    let (text_x, text_y, anchor) = place_beside(x, y, labels::width_bold(&name, FONT), layout);
+    let is_affected = if is_affected { " is-hit" } else { "" };
     format!(
-        "<g class=\"region{is_hit}\"{}><title>{}: {}, {}; zones: {}</title>{marks}\
+        "<g class=\"region{is_affected}\"{}><title>{}: {}, {}; zones: {}</title>{marks}\
          <text x=\"{}\" y=\"{}\" text-anchor=\"{anchor}\">{}</text></g>",
-        spans_attribute(hit),
+        spans_attribute(spans),
         Escaped(&region.name),
-        counted(region.cores.into(), "core"),
-        counted(region.edges.into(), "edge"),
+        pluralize(region.cores.into(), "core"),
+        pluralize(region.edges.into(), "edge"),
         Escaped(&zone_list(region)),
         coord(text_x),
         coord(text_y),
@@ -125,7 +129,7 @@ fn zone_marks(region: &RegionInfo, zones: &[&str], x: f64, y: f64) -> String {
     marks
 }
 
-fn beside(x: f64, y: f64, wide: f64, layout: &mut LabelLayout) -> (f64, f64, &'static str) {
+fn place_beside(x: f64, y: f64, width: f64, layout: &mut LabelLayout) -> (f64, f64, &'static str) {
     let options = [
         (x + 19.0, y + 4.5, "start"),
         (x - 19.0, y + 4.5, "end"),
@@ -139,12 +143,12 @@ fn beside(x: f64, y: f64, wide: f64, layout: &mut LabelLayout) -> (f64, f64, &'s
     let areas = options.map(|(text_x, text_y, anchor)| {
         let left = match anchor {
             "start" => text_x,
-            "end" => text_x - wide,
-            _ => text_x - wide / 2.0,
+            "end" => text_x - width,
+            _ => text_x - width / 2.0,
         };
-        Area { left, top: text_y - FONT + 1.0, right: left + wide, bottom: text_y + 4.0 }
+        Area { left, top: text_y - FONT + 1.0, right: left + width, bottom: text_y + 4.0 }
     });
-    options[layout.take_best(&areas)]
+    options[layout.occupy_best(&areas)]
 }
 
 /// The two end points of a line segment.
@@ -158,8 +162,8 @@ fn line(outcome: &Outcome, link: &LinkInfo) -> Option<Vec<Line>> {
     if (bx - ax).abs() <= WIDTH / 2.0 {
         return Some(vec![((ax, ay), (bx, by))]);
     }
-    let turn = WIDTH.copysign(ax - bx);
-    Some(vec![((ax, ay), (bx + turn, by)), ((ax - turn, ay), (bx, by))])
+    let wrap = WIDTH.copysign(ax - bx);
+    Some(vec![((ax, ay), (bx + wrap, by)), ((ax - wrap, ay), (bx, by))])
 }
 
 fn draw_link(
@@ -167,45 +171,45 @@ fn draw_link(
     link: &LinkInfo,
     affected: &Affected<'_>,
     layout: &mut LabelLayout,
-    (lines, figures): (&mut String, &mut String),
+    (lines, delay_labels): (&mut String, &mut String),
 ) {
     let Some(parts) = line(outcome, link) else { return };
     let mut path = String::new();
     for ((ax, ay), (bx, by)) in &parts {
         path.push_str(&format!("M{} {}L{} {}", coord(*ax), coord(*ay), coord(*bx), coord(*by)));
     }
-    let hit = affected.links.get(&ordered(&link.a, &link.b));
-    let is_hit = hit.is_some();
-    let class = if is_hit { "link is-hit" } else { "link" };
-    let delay = span_f64(link.delay_ms);
+    let spans = affected.links.get(&ordered(&link.a, &link.b));
+    let is_affected = spans.is_some();
+    let class = if is_affected { "link is-hit" } else { "link" };
+    let delay = duration_f64(link.delay_ms);
     let name = link_name(&link.a, &link.b);
     lines.push_str(&format!(
         "<path class=\"{class}\" d=\"{path}\"{}><title>{}: {delay}</title></path>",
-        spans_attribute(hit),
+        spans_attribute(spans),
         Escaped(&name)
     ));
-    if !is_hit && outcome.links.len() > LINK_LABELS_MAX {
+    if !is_affected && outcome.links.len() > LINK_LABELS_MAX {
         return;
     }
     let Some((a, b)) = parts.first() else { return };
-    let (x, y) = along(*a, *b, labels::width(&delay, FONT - 1.5), layout);
+    let (x, y) = place_along(*a, *b, labels::width(&delay, FONT - 1.5), layout);
     let (x, y) = (coord(x), coord(y + 4.0));
-    figures.push_str(&format!(
+    delay_labels.push_str(&format!(
         "<text class=\"delay\" x=\"{x}\" y=\"{y}\" text-anchor=\"middle\">{delay}</text>"
     ));
 }
 
 /// Returns the point on a line at which a label overlaps least, preferring the middle.
-fn along(a: (f64, f64), b: (f64, f64), wide: f64, layout: &mut LabelLayout) -> (f64, f64) {
+fn place_along(a: (f64, f64), b: (f64, f64), width: f64, layout: &mut LabelLayout) -> (f64, f64) {
     let options = [0.5, 0.42, 0.58, 0.34, 0.66, 0.26, 0.74, 0.18, 0.82]
         .map(|share| (a.0 + (b.0 - a.0) * share, a.1 + (b.1 - a.1) * share));
     let areas = options.map(|(x, y)| Area {
-        left: x - wide / 2.0 - 2.0,
+        left: x - width / 2.0 - 2.0,
         top: y - 8.0,
-        right: x + wide / 2.0 + 2.0,
+        right: x + width / 2.0 + 2.0,
         bottom: y + 8.0,
     });
-    options[layout.take_best(&areas)]
+    options[layout.occupy_best(&areas)]
 }
 
 fn legend(outcome: &Outcome) -> String {
@@ -226,7 +230,7 @@ fn legend(outcome: &Outcome) -> String {
 
 /// Renders a table of the regions with their zones, node counts and delays to each other.
 fn delays(outcome: &Outcome) -> String {
-    let heads: String = outcome
+    let headers: String = outcome
         .regions
         .iter()
         .map(|region| format!("<th scope=\"col\" class=\"num\">{}</th>", Escaped(&region.name)))
@@ -235,7 +239,7 @@ fn delays(outcome: &Outcome) -> String {
     format!(
         "<details><summary>Regions and the delays between them</summary><div class=\"wide\"><table>\
          <thead><tr><th scope=\"col\">Region</th><th scope=\"col\">Zones</th><th scope=\"col\" class=\"num\">Cores</th>\
-         <th scope=\"col\" class=\"num\">Edges</th>{heads}</tr></thead><tbody>{rows}</tbody></table></div></details>"
+         <th scope=\"col\" class=\"num\">Edges</th>{headers}</tr></thead><tbody>{rows}</tbody></table></div></details>"
     )
 }
 
@@ -246,7 +250,7 @@ fn delay_row(outcome: &Outcome, region: &RegionInfo) -> String {
             .links
             .iter()
             .find(|link| ordered(&link.a, &link.b) == ordered(&region.name, &other.name));
-        let delay = link.map_or_else(|| "·".to_owned(), |link| span_f64(link.delay_ms));
+        let delay = link.map_or_else(|| "·".to_owned(), |link| duration_f64(link.delay_ms));
         cells.push_str(&format!("<td class=\"num\">{delay}</td>"));
     }
     format!(
@@ -259,7 +263,7 @@ fn delay_row(outcome: &Outcome, region: &RegionInfo) -> String {
 }
 
 impl<'a> Affected<'a> {
-    fn by(outcome: &'a Outcome) -> Self {
+    fn from_outcome(outcome: &'a Outcome) -> Self {
         let mut affected = Self { regions: BTreeMap::new(), links: BTreeMap::new() };
         for fault in &outcome.faults {
             let span = (fault.from_ms, fault.to_ms);
@@ -267,17 +271,19 @@ impl<'a> Affected<'a> {
                 [a, b] if fault.is_link => {
                     affected.links.entry(ordered(a, b)).or_default().push(span)
                 }
-                names => names.iter().for_each(|name| affected.region(name, span)),
+                names => names.iter().for_each(|name| affected.add_region(name, span)),
             }
         }
         for incident in &outcome.incidents {
-            affected
-                .region(&incident.region, (incident.from_ms, incident.to_ms.unwrap_or(u64::MAX)));
+            affected.add_region(
+                &incident.region,
+                (incident.from_ms, incident.to_ms.unwrap_or(u64::MAX)),
+            );
         }
         affected
     }
 
-    fn region(&mut self, name: &'a str, span: (u64, u64)) {
+    fn add_region(&mut self, name: &'a str, span: (u64, u64)) {
         self.regions.entry(name).or_default().push(span);
     }
 }
@@ -286,8 +292,8 @@ impl<'a> Affected<'a> {
 /// elements.
 fn spans_attribute(spans: Option<&Spans>) -> String {
     let Some(spans) = spans else { return String::new() };
-    let written: Vec<String> = spans.iter().map(|(from, to)| format!("{from}-{to}")).collect();
-    format!(" data-spans=\"{}\"", written.join(" "))
+    let ranges: Vec<String> = spans.iter().map(|(from, to)| format!("{from}-{to}")).collect();
+    format!(" data-spans=\"{}\"", ranges.join(" "))
 }
 
 fn zones(outcome: &Outcome) -> Vec<&str> {

@@ -21,8 +21,8 @@ fn link(a: &str, b: &str, delay_ms: f64) -> LinkInfo {
     LinkInfo { a: a.into(), b: b.into(), delay_ms }
 }
 
-fn entry(at_ms: u64, who: &str, what: &str) -> Entry {
-    Entry { at_ms, who: who.into(), what: what.into() }
+fn entry(at_ms: u64, source: &str, text: &str) -> Entry {
+    Entry { at_ms, who: source.into(), what: text.into() }
 }
 
 fn class(durability: &str, figures: [u64; 5]) -> ClassIncident {
@@ -60,14 +60,14 @@ fn second(at_s: u64) -> Second {
 }
 
 fn region_loss() -> Outcome {
-    let fault = |what: &str, regions: &[&str], is_link| FaultSpan {
-        what: what.into(),
+    let fault = |text: &str, regions: &[&str], is_link| FaultSpan {
+        what: text.into(),
         regions: regions.iter().map(|name| (*name).into()).collect(),
         is_link,
         from_ms: 10_007,
         to_ms: 25_018,
     };
-    let wait = |phase: &str, count| Latency {
+    let latency = |phase: &str, count| Latency {
         phase: phase.into(),
         count,
         p50_ms: 61.0,
@@ -97,26 +97,26 @@ fn region_loss() -> Outcome {
         incidents: vec![incident()],
         clients: vec![RegionClients {
             region: "us-east".into(),
-            latency: vec![wait("before", 118), wait("during", 0)],
+            latency: vec![latency("before", 118), latency("during", 0)],
             longest_pause_ms: 15_820,
             reconnects: 1,
         }],
         seconds: (0..40).map(second).collect(),
         counts: Counts { sent: 480, acked: 479, packets: 1_204_733, ..Counts::default() },
-        timeline: (0..60).map(|at| entry(at * 500, "r1/core/1", &format!("step {at}."))).collect(),
+        timeline: (0..60).map(|i| entry(i * 500, "r1/core/1", &format!("step {i}."))).collect(),
         ..Outcome::default()
     }
 }
 
 fn broken() -> Outcome {
-    let found = |invariant: &str, at_ms| Violation {
+    let violation = |invariant: &str, at_ms| Violation {
         invariant: invariant.into(),
         at_ms,
         what: format!("{invariant} m-0193"),
     };
     Outcome {
         held: false,
-        broken: vec![found("lost", 20_250), found("gap", 30_000)],
+        broken: vec![violation("lost", 20_250), violation("gap", 30_000)],
         ..region_loss()
     }
 }
@@ -126,16 +126,16 @@ fn extreme() -> Outcome {
     let mut extreme = broken();
     let extreme_numbers =
         [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -1.0, f64::MAX, f64::MIN_POSITIVE];
-    let name = |at: usize| format!("{}-{at}", "a-region-with-a-long-name".repeat(4));
+    let name = |i: usize| format!("{}-{i}", "a-region-with-a-long-name".repeat(4));
     extreme.regions = (0..12)
-        .map(|at| region(&name(at), extreme_numbers[at % 6], extreme_numbers[(at + 1) % 6]))
+        .map(|i| region(&name(i), extreme_numbers[i % 6], extreme_numbers[(i + 1) % 6]))
         .collect();
     extreme.links =
-        (0..66).map(|at| link(&name(at % 12), &name(at % 11), extreme_numbers[at % 6])).collect();
+        (0..66).map(|i| link(&name(i % 12), &name(i % 11), extreme_numbers[i % 6])).collect();
     extreme.seconds = (0..4_000).map(second).collect();
-    for (at, second) in extreme.seconds.iter_mut().enumerate() {
-        (second.p50_ms, second.max_ms) = (extreme_numbers[at % 6], extreme_numbers[(at + 2) % 6]);
-        second.waiting = if at == 7 { u64::MAX } else { second.waiting };
+    for (i, second) in extreme.seconds.iter_mut().enumerate() {
+        (second.p50_ms, second.max_ms) = (extreme_numbers[i % 6], extreme_numbers[(i + 2) % 6]);
+        second.waiting = if i == 7 { u64::MAX } else { second.waiting };
     }
     for fault in &mut extreme.faults {
         (fault.from_ms, fault.to_ms) = (u64::MAX, 0);
@@ -158,7 +158,7 @@ fn extreme() -> Outcome {
     };
     extreme.virtual_ms = u64::MAX;
     extreme.counts.packets = u64::MAX;
-    extreme.timeline = (0..30_000).map(|at| entry(at, "ann", "sends")).collect();
+    extreme.timeline = (0..30_000).map(|i| entry(i, "ann", "sends")).collect();
     extreme
 }
 
@@ -208,18 +208,18 @@ fn samples() -> [(&'static str, Outcome); 5] {
 /// Returns the page without its style sheet and script, which are trusted and may contain `<`.
 fn markup(page: &str) -> String {
     let mut rest = page;
-    let mut kept = String::new();
+    let mut stripped = String::new();
     for element in ["style", "script"] {
         let (before, after) =
             rest.split_once(&format!("<{element}>")).expect("the page has this element");
-        kept.push_str(before);
+        stripped.push_str(before);
         rest = after.split_once(&format!("</{element}>")).expect("the element is closed").1;
     }
-    kept + rest
+    stripped + rest
 }
 
 /// Returns the first error in the nesting of tags or the quoting of attributes.
-fn flaw(page: &str) -> Option<String> {
+fn markup_error(page: &str) -> Option<String> {
     const VOID: [&str; 4] = ["!doctype", "meta", "br", "input"];
     let mut open: Vec<&str> = Vec::new();
     let mut rest = page;
@@ -248,15 +248,15 @@ fn flaw(page: &str) -> Option<String> {
 #[test]
 fn every_page_is_well_formed() {
     for (name, outcome) in samples() {
-        assert_eq!(flaw(&markup(&html(&outcome))), None, "of {name}");
+        assert_eq!(markup_error(&markup(&html(&outcome))), None, "of {name}");
     }
 }
 
 #[test]
 fn the_well_formedness_check_detects_errors() {
-    assert_eq!(flaw("<p>a<br>b <rect x=\"1\"/></p>"), None);
+    assert_eq!(markup_error("<p>a<br>b <rect x=\"1\"/></p>"), None);
     for page in ["<p>", "</p>", "<p><b></p></b>", "<p class=\"a>b</p>", "<p>a > b</p>"] {
-        assert!(flaw(page).is_some(), "in {page}");
+        assert!(markup_error(page).is_some(), "in {page}");
     }
 }
 
@@ -289,11 +289,11 @@ fn a_page_loads_no_external_resources() {
     for (name, outcome) in samples() {
         let page = html(&outcome);
         let page = page.replace(HOSTILE, "");
-        for loads in [
+        for pattern in [
             "http://", "https://", "@import", "url(", "<link", "<img", "<iframe", "fetch(",
             "import(",
         ] {
-            assert!(!page.contains(loads), "{loads} in {name}");
+            assert!(!page.contains(pattern), "{pattern} in {name}");
         }
         assert!(page.contains("default-src 'none'"), "no content security policy in {name}");
     }

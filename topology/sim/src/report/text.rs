@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter, Write as _};
 
 /// Placeholder for a missing value. The page explains its meaning wherever it can occur.
-pub(super) const NOTHING: &str = "–";
+pub(super) const MISSING: &str = "–";
 
 /// Displays text escaped for HTML content and double-quoted attributes.
 pub(super) struct Escaped<'a>(pub(super) &'a str);
@@ -45,7 +45,7 @@ pub(super) fn shortened(text: &str, chars_max: usize) -> String {
 }
 
 /// Formats a duration to about three digits: `850 ms`, `3.25 s`, `12 min 5 s`.
-pub(super) fn span(ms: u64) -> String {
+pub(super) fn duration(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..10_000 => format!("{} s", trimmed(ms as f64 / 1_000.0, 2)),
@@ -55,29 +55,29 @@ pub(super) fn span(ms: u64) -> String {
     }
 }
 
-/// Formats a fractional duration like [`span`]. Returns [`NOTHING`] if it is not finite.
-pub(super) fn span_f64(ms: f64) -> String {
+/// Formats a fractional duration like [`duration`]. Returns [`MISSING`] if it is not finite.
+pub(super) fn duration_f64(ms: f64) -> String {
     match ms {
-        ms if !ms.is_finite() => NOTHING.to_owned(),
+        ms if !ms.is_finite() => MISSING.to_owned(),
         ms if ms.abs() < 100.0 => format!("{} ms", trimmed(ms, 1)),
         // The cast saturates, and a latency is never negative.
-        ms => span(ms.round() as u64),
+        ms => duration(ms.round() as u64),
     }
 }
 
 /// Formats a duration to the millisecond, for values that are compared with an objective: `850 ms`,
 /// `3.421 s`.
 pub(super) fn exact(ms: u64) -> String {
-    if ms < 1_000 { format!("{ms} ms") } else { moment(ms) }
+    if ms < 1_000 { format!("{ms} ms") } else { timestamp(ms) }
 }
 
-/// Formats a duration, or returns `otherwise` if there is none.
-pub(super) fn span_or(ms: Option<u64>, otherwise: &str) -> String {
-    ms.map_or_else(|| otherwise.to_owned(), span)
+/// Formats a duration, or returns `fallback` if there is none.
+pub(super) fn duration_or(ms: Option<u64>, fallback: &str) -> String {
+    ms.map_or_else(|| fallback.to_owned(), duration)
 }
 
 /// Formats a time in seconds with three decimals, so that times align in a column: `5.000 s`.
-pub(super) fn moment(ms: u64) -> String {
+pub(super) fn timestamp(ms: u64) -> String {
     format!("{}.{:03} s", grouped(ms / 1_000), ms % 1_000)
 }
 
@@ -85,8 +85,8 @@ pub(super) fn moment(ms: u64) -> String {
 pub(super) fn grouped(count: u64) -> String {
     let digits = count.to_string();
     let mut out = String::with_capacity(digits.len() * 2);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             out.push('\u{202f}');
         }
         out.push(digit);
@@ -95,7 +95,7 @@ pub(super) fn grouped(count: u64) -> String {
 }
 
 /// Formats a count with a noun: `1 message`, `12 messages`.
-pub(super) fn counted(count: u64, noun: &str) -> String {
+pub(super) fn pluralize(count: u64, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{} {noun}{plural}", grouped(count))
 }
@@ -106,11 +106,11 @@ pub(super) fn coord(value: f64) -> String {
 }
 
 fn trimmed(value: f64, decimals: usize) -> String {
-    let written = format!("{value:.decimals$}");
-    if !written.contains('.') {
-        return written;
+    let formatted = format!("{value:.decimals$}");
+    if !formatted.contains('.') {
+        return formatted;
     }
-    let short = written.trim_end_matches('0').trim_end_matches('.');
+    let short = formatted.trim_end_matches('0').trim_end_matches('.');
     if short == "-0" { "0".to_owned() } else { short.to_owned() }
 }
 

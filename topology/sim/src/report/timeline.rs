@@ -1,6 +1,6 @@
 //! The event timeline, which is collapsed by default.
 
-use super::text::{Escaped, grouped, moment};
+use super::text::{Escaped, grouped, timestamp};
 use crate::outcome::{Entry, Outcome};
 
 /// Maximum number of rows. The latest entries are kept, as in the run's own timeline.
@@ -8,12 +8,12 @@ const ENTRIES_SHOWN_MAX: usize = 1_000;
 
 /// Renders the latest entries of the timeline.
 pub(super) fn section(outcome: &Outcome) -> String {
-    let left_out = outcome.timeline.len().saturating_sub(ENTRIES_SHOWN_MAX);
-    let shown = &outcome.timeline[left_out..];
+    let omitted = outcome.timeline.len().saturating_sub(ENTRIES_SHOWN_MAX);
+    let shown = &outcome.timeline[omitted..];
     if shown.is_empty() {
         return "<p class=\"quiet\">The timeline is empty.</p>".to_owned();
     }
-    let note = match left_out {
+    let note = match omitted {
         0 => String::new(),
         _ => format!(
             "<p class=\"quiet\">The last {} of {} entries. The JSON output has all of them.</p>",
@@ -23,7 +23,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
     };
     format!(
         "<details class=\"timeline\"><summary>{}</summary>{note}{}</details>",
-        entries_between(&outcome.timeline),
+        summary(&outcome.timeline),
         table(shown)
     )
 }
@@ -38,20 +38,20 @@ pub(super) fn table(entries: &[Entry]) -> String {
     )
 }
 
-fn entries_between(entries: &[Entry]) -> String {
+fn summary(entries: &[Entry]) -> String {
     let count = if entries.len() == 1 {
         "1 entry".to_owned()
     } else {
         format!("{} entries", grouped(entries.len() as u64))
     };
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return count };
-    format!("{count}, from {} to {}", moment(first.at_ms), moment(last.at_ms))
+    format!("{count}, from {} to {}", timestamp(first.at_ms), timestamp(last.at_ms))
 }
 
 fn row(entry: &Entry) -> String {
     format!(
         "<tr><td class=\"num\">{}</td><td>{}</td><td class=\"words\">{}</td></tr>",
-        moment(entry.at_ms),
+        timestamp(entry.at_ms),
         Escaped(&entry.who),
         Escaped(&entry.what)
     )

@@ -1,7 +1,7 @@
 //! The top of the page: the verdict, the replay command, and any violations with the events that
 //! preceded them.
 
-use super::text::{Escaped, NOTHING, counted, moment, span, span_or};
+use super::text::{Escaped, MISSING, duration, duration_or, pluralize, timestamp};
 use super::timeline;
 use crate::outcome::{ClassIncident, Outcome, Violation};
 
@@ -11,7 +11,7 @@ const ENTRIES_BEFORE: usize = 15;
 
 /// Renders the headline, the key statistics and the violations.
 pub(super) fn section(outcome: &Outcome, replay_command: &str) -> String {
-    format!("{}{}{}", headline(outcome, replay_command), figures(outcome), violations(outcome))
+    format!("{}{}{}", headline(outcome, replay_command), key_stats(outcome), violations(outcome))
 }
 
 /// Returns `PASSED` or `FAILED`.
@@ -20,7 +20,7 @@ pub(super) fn status(outcome: &Outcome) -> &'static str {
 }
 
 fn headline(outcome: &Outcome, replay_command: &str) -> String {
-    let (class, sign, meaning) = if outcome.held {
+    let (class, sign, summary) = if outcome.held {
         ("held", "✓", "All invariants held.".to_owned())
     } else {
         ("broken", "✕", first_violation(outcome))
@@ -34,12 +34,12 @@ fn headline(outcome: &Outcome, replay_command: &str) -> String {
         status(outcome),
         Escaped(name),
         Escaped(&outcome.about),
-        Escaped(&meaning),
+        Escaped(&summary),
         fact("World", &outcome.world),
         fact("Seed", &outcome.seed.to_string()),
         fact(
             "Virtual time",
-            &format!("{} ({} of CPU time)", span(outcome.virtual_ms), span(outcome.cpu_ms))
+            &format!("{} ({} of CPU time)", duration(outcome.virtual_ms), duration(outcome.cpu_ms))
         ),
         fact("Hash", &outcome.hash),
         Escaped(replay_command)
@@ -52,39 +52,39 @@ fn first_violation(outcome: &Outcome) -> String {
     };
     let more = match outcome.broken.len() - 1 {
         0 => String::new(),
-        count => format!("; {} below", counted(count as u64, "later violation")),
+        count => format!("; {} below", pluralize(count as u64, "later violation")),
     };
-    format!("First violation: {} at {}{more}.", first.invariant, moment(first.at_ms))
+    format!("First violation: {} at {}{more}.", first.invariant, timestamp(first.at_ms))
 }
 
 fn fact(name: &str, value: &str) -> String {
     format!(
         "<div><dt>{name}</dt><dd>{}</dd></div>",
-        Escaped(if value.is_empty() { NOTHING } else { value })
+        Escaped(if value.is_empty() { MISSING } else { value })
     )
 }
 
 /// Renders the key statistics, each as the worst value over all incidents.
-fn figures(outcome: &Outcome) -> String {
+fn key_stats(outcome: &Outcome) -> String {
     let mut tiles = String::new();
     if !outcome.incidents.is_empty() {
         let detection = worst(outcome.incidents.iter().map(|incident| incident.detection_ms));
         let takeover = worst(outcome.incidents.iter().map(|incident| incident.takeover_ms));
-        tiles.push_str(&tile("Detected in", &span_or(detection, "never"), ""));
-        tiles.push_str(&tile("Taken over in", &span_or(takeover, "never"), ""));
+        tiles.push_str(&tile("Detected in", &duration_or(detection, "never"), ""));
+        tiles.push_str(&tile("Taken over in", &duration_or(takeover, "never"), ""));
     }
     for durability in durabilities(outcome) {
         let classes = || classes(outcome).filter(|class| class.durability == durability);
         let rto = worst(classes().map(|class| class.rto_ms));
         let rpo = classes().map(|class| class.rpo_ms).max().unwrap_or(0);
-        let value = format!("{} / {}", span(rpo), span_or(rto, "never"));
+        let value = format!("{} / {}", duration(rpo), duration_or(rto, "never"));
         tiles.push_str(&tile("RPO / RTO", &value, durability));
     }
     let counts = &outcome.counts;
-    let wrong = [counts.lost, counts.duplicated, counts.reordered, counts.gaps];
+    let errors = [counts.lost, counts.duplicated, counts.reordered, counts.gaps];
     tiles.push_str(&tile(
         "Lost, duplicated, reordered, gaps",
-        &wrong.map(|count| count.to_string()).join(" · "),
+        &errors.map(|count| count.to_string()).join(" · "),
         "",
     ));
     format!("<ul class=\"tiles\" aria-label=\"Worst values over all incidents\">{tiles}</ul>")
@@ -119,12 +119,12 @@ fn violations(outcome: &Outcome) -> String {
     let Some(first) = outcome.broken.first() else { return String::new() };
     let rows: String =
         outcome.broken.iter().take(VIOLATIONS_SHOWN_MAX).map(violation_row).collect();
-    let left_out = outcome.broken.len().saturating_sub(VIOLATIONS_SHOWN_MAX) as u64;
-    let more = match left_out {
+    let omitted = outcome.broken.len().saturating_sub(VIOLATIONS_SHOWN_MAX) as u64;
+    let more = match omitted {
         0 => String::new(),
         _ => format!(
             "<p class=\"quiet\">{} not shown. The JSON output has all of them.</p>",
-            counted(left_out, "later violation")
+            pluralize(omitted, "later violation")
         ),
     };
     format!(
@@ -132,20 +132,20 @@ fn violations(outcome: &Outcome) -> String {
          class=\"wide\"><table><thead><tr><th scope=\"col\">Invariant</th><th scope=\"col\" \
          class=\"num\">Detected at</th><th \
          scope=\"col\">Details</th></tr></thead><tbody>{rows}</tbody></table></div>{more}{}</section>",
-        before(outcome, first)
+        preceding_events(outcome, first)
     )
 }
 
-fn violation_row(broken: &Violation) -> String {
+fn violation_row(violation: &Violation) -> String {
     format!(
         "<tr><th scope=\"row\"><code>{}</code></th><td class=\"num\">{}</td><td class=\"words\">{}</td></tr>",
-        Escaped(&broken.invariant),
-        moment(broken.at_ms),
-        Escaped(&broken.what)
+        Escaped(&violation.invariant),
+        timestamp(violation.at_ms),
+        Escaped(&violation.what)
     )
 }
 
-fn before(outcome: &Outcome, first: &Violation) -> String {
+fn preceding_events(outcome: &Outcome, first: &Violation) -> String {
     let end = outcome
         .timeline
         .iter()
@@ -155,7 +155,7 @@ fn before(outcome: &Outcome, first: &Violation) -> String {
     let heading = format!("<h3>Events before <code>{}</code></h3>", Escaped(&first.invariant));
     if entries.is_empty() {
         return format!(
-            "{heading}<p class=\"quiet\">{NOTHING} the timeline has no earlier events.</p>"
+            "{heading}<p class=\"quiet\">{MISSING} the timeline has no earlier events.</p>"
         );
     }
     format!("{heading}{}", timeline::table(entries))

@@ -12,7 +12,7 @@ use super::{PRESENCE_TIMEOUT, READ_TIMEOUT, Run, SETTLE_TIMEOUT};
 use crate::observe::millis;
 use crate::workload::agreements;
 use crate::workload::amendments::amend;
-use crate::workload::operations::{Edits, Invitations, ReadProgress};
+use crate::workload::operations::{Invitations, MemberChanges, ReadProgress};
 use crate::workload::population::Population;
 use crate::workload::setup::Created;
 use crate::workload::watcher::Watcher;
@@ -40,9 +40,9 @@ impl Run<'_> {
                 self.spawn(region, task);
             }
         }
-        let counted = created.clone();
+        let counter = created.clone();
         self.wait_until("the conversations are created", SETTLE_TIMEOUT, move |_| {
-            counted.count() >= expected
+            counter.count() >= expected
         })?;
         match created.snapshot() {
             (conversations, errors) if errors.is_empty() && !conversations.is_empty() => {
@@ -59,81 +59,87 @@ impl Run<'_> {
         invitations: &Invitations,
     ) {
         let load = &self.scenario.load;
-        let rate = SendRate::of(load, population.writers.len());
+        let rate = SendRate::per_writer(load, population.writers.len());
         let readers = population.writers.len() as f64;
-        for who in &population.writers {
+        for sim_user in &population.writers {
             let (Some(workload), seed) =
-                (self.workloads.get(&who.region).cloned(), self.rng.random())
+                (self.workloads.get(&sim_user.region).cloned(), self.rng.random())
             else {
                 continue;
             };
-            let writer = Writer::new(workload.clone(), who.clone(), conversations, rate, seed);
-            self.spawn(who.region, writer.run());
+            let writer = Writer::new(workload.clone(), sim_user.clone(), conversations, rate, seed);
+            self.spawn(sim_user.region, writer.run());
             if load.reads_per_s > 0.0 {
                 let reads = operations::read(
                     workload.clone(),
-                    who.clone(),
+                    sim_user.clone(),
                     conversations.to_vec(),
                     load.reads_per_s / readers,
                     seed,
                 );
-                self.spawn(who.region, reads);
+                self.spawn(sim_user.region, reads);
             }
             if load.amendments_per_s > 0.0 {
                 let per_s = load.amendments_per_s / readers;
                 let seed = seed.rotate_left(2);
                 self.spawn(
-                    who.region,
-                    amend(workload.clone(), who.clone(), conversations.to_vec(), per_s, seed),
+                    sim_user.region,
+                    amend(workload.clone(), sim_user.clone(), conversations.to_vec(), per_s, seed),
                 );
             }
-            let guest = population.guests.iter().find(|guest| guest.tenant == who.tenant);
+            let guest = population.guests.iter().find(|guest| guest.tenant == sim_user.tenant);
             let groups: Vec<_> = conversations
                 .iter()
-                .filter(|conversation| conversation.is_group && conversation.owner == who.user)
+                .filter(|conversation| conversation.is_group && conversation.owner == sim_user.user)
                 .collect();
             if let (Some(guest), true) = (guest, load.edits_per_s > 0.0 && !groups.is_empty()) {
                 let per_s = load.edits_per_s * groups.len() as f64 / f64::from(load.groups.max(1));
                 let groups: Vec<_> = groups.iter().map(|conversation| conversation.id).collect();
-                let agree = agreements::agree(
+                let settings_task = agreements::rename_and_pin(
                     workload.clone(),
-                    who.clone(),
+                    sim_user.clone(),
                     groups.clone(),
                     per_s,
                     seed.rotate_left(1),
                 );
-                self.spawn(who.region, agree);
-                let edits = Edits { per_s, seed, invitations: invitations.clone() };
+                self.spawn(sim_user.region, settings_task);
+                let edits = MemberChanges { per_s, seed, invitations: invitations.clone() };
                 self.spawn(
-                    who.region,
-                    operations::edit(workload, who.clone(), guest.user.clone(), groups, edits),
+                    sim_user.region,
+                    operations::change_members(
+                        workload,
+                        sim_user.clone(),
+                        guest.user.clone(),
+                        groups,
+                        edits,
+                    ),
                 );
             }
         }
-        for who in population.watchers.iter().chain(&population.guests) {
+        for sim_user in population.watchers.iter().chain(&population.guests) {
             let (Some(workload), seed) =
-                (self.workloads.get(&who.region).cloned(), self.rng.random())
+                (self.workloads.get(&sim_user.region).cloned(), self.rng.random())
             else {
                 continue;
             };
-            let is_guest = population.guests.iter().any(|guest| guest.user == who.user);
+            let is_guest = population.guests.iter().any(|guest| guest.user == sim_user.user);
             let watcher = if is_guest {
-                Watcher::guest(workload, who.clone(), seed)
+                Watcher::guest(workload, sim_user.clone(), seed)
             } else {
                 let writers = population.writers.iter();
-                let users = writers.filter(|writer| writer.tenant == who.tenant);
+                let users = writers.filter(|writer| writer.tenant == sim_user.tenant);
                 let users = users.map(|writer| writer.user.to_string()).collect();
-                Watcher::new(workload, who.clone(), conversations, users, seed)
+                Watcher::new(workload, sim_user.clone(), conversations, users, seed)
             };
-            self.spawn(who.region, watcher.run());
+            self.spawn(sim_user.region, watcher.run());
         }
     }
 
     /// Waits until every watcher has the correct presence of every user, or records a violation.
     pub(super) fn check_presence(&mut self) -> anyhow::Result<()> {
         if !self.poll_until(PRESENCE_TIMEOUT, |run| run.ledger.presence_mismatches().is_empty())? {
-            let what = self.ledger.presence_mismatches().join("; ");
-            self.ledger.record_violation("presence", millis(self.cluster.now()), what);
+            let detail = self.ledger.presence_mismatches().join("; ");
+            self.ledger.record_violation("presence", millis(self.cluster.now()), detail);
         }
         Ok(())
     }
@@ -144,7 +150,7 @@ impl Run<'_> {
         population: &Population,
         conversations: &[SimConversation],
     ) -> anyhow::Result<()> {
-        let reading = ReadProgress::default();
+        let progress = ReadProgress::default();
         let mut expected = 0;
         for watcher in &population.watchers {
             let Some(workload) = self.workloads.get(&watcher.region).cloned() else { continue };
@@ -159,17 +165,17 @@ impl Run<'_> {
                     watcher.clone(),
                     conversation.clone(),
                     seed,
-                    reading.clone(),
+                    progress.clone(),
                 );
                 self.spawn(watcher.region, task);
             }
         }
-        let counted = reading.clone();
-        let is_read = self.poll_until(READ_TIMEOUT, move |_| counted.snapshot().0 >= expected)?;
-        let (_, errors) = reading.snapshot();
+        let counter = progress.clone();
+        let is_read = self.poll_until(READ_TIMEOUT, move |_| counter.snapshot().0 >= expected)?;
+        let (_, errors) = progress.snapshot();
         if !is_read || !errors.is_empty() {
-            let what = format!("histories could not be read: {}", errors.join("; "));
-            self.ledger.record_violation("unreadable", millis(self.cluster.now()), what);
+            let detail = format!("histories could not be read: {}", errors.join("; "));
+            self.ledger.record_violation("unreadable", millis(self.cluster.now()), detail);
         }
         Ok(())
     }

@@ -12,31 +12,31 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
     let mut deleted = BTreeSet::new();
     let mut reactors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for change in log {
-        let at = || format!("{} at ver {}", change.conversation, change.ver);
+        let location = || format!("{} at ver {}", change.conversation, change.ver);
         let seq = match &change.event {
             Event::Revised(revised) => revised.message.seq,
             Event::Reacted(reacted) => reacted.seq,
             _ => continue,
         };
         if deleted.contains(&seq) {
-            return Some(format!("{} changes seq {seq}, which was deleted", at()));
+            return Some(format!("{} changes seq {seq}, which was deleted", location()));
         }
         match &change.event {
             Event::Revised(revised) if revised.message.is_deleted() => {
                 deleted.insert(seq);
             }
             Event::Reacted(reacted) => {
-                let by = reactors.entry((seq, &reacted.emoji)).or_default();
+                let users = reactors.entry((seq, &reacted.emoji)).or_default();
                 if reacted.active {
-                    by.insert(&reacted.by)
+                    users.insert(&reacted.by)
                 } else {
-                    by.remove(&reacted.by)
+                    users.remove(&reacted.by)
                 };
-                if by.len() != reacted.count as usize {
-                    let (count, expected) = (reacted.count, by.len());
+                if users.len() != reacted.count as usize {
+                    let (count, expected) = (reacted.count, users.len());
                     return Some(format!(
                         "{} has {count} reactions to seq {seq}, expected {expected}",
-                        at()
+                        location()
                     ));
                 }
             }

@@ -28,7 +28,7 @@ pub(super) async fn read(
     let store = replicas.store(shard.home);
     let starts = store.lease(shard).await?.starts;
     let mut from = store.trimmed(shard).await?.unwrap_or_default();
-    let trimmed = replicas.log_ever(shard).into_iter().filter(|row| row.at.slot < from);
+    let trimmed = replicas.full_log(shard).into_iter().filter(|row| row.at.slot < from);
     let mut frames: Vec<LogFrame> = trimmed
         .filter(|row| starts.owns(row.at))
         .filter_map(|row| LogFrame::from_row(&row).ok())
@@ -71,14 +71,14 @@ pub(super) fn check(
             }
         };
         let under_replicated =
-            frames.iter().find(|frame| store.copies(*shard, frame.at()) < needed);
+            frames.iter().find(|frame| store.replica_count(*shard, frame.at()) < needed);
         if let Some(frame) = under_replicated {
-            let copies = store.copies(*shard, frame.at());
-            let what = format!(
+            let copies = store.replica_count(*shard, frame.at());
+            let detail = format!(
                 "slot {} (epoch {}) of {shard} is on {copies} replicas, expected {needed}",
                 frame.slot.0, frame.epoch.0
             );
-            violations.push(("durable", what));
+            violations.push(("durable", detail));
         }
         for change in frames.iter().flat_map(|frame| &frame.changes) {
             logged.entry(change.conversation).or_default().push(change);
@@ -89,22 +89,22 @@ pub(super) fn check(
             logged.remove(id).unwrap_or_default().into_iter().cloned().collect();
         // The conversation may have moved between shards.
         logged.sort_by_key(|change| change.ver);
-        violations.extend(amendments::check(&logged).map(|what| ("amended", what)));
+        violations.extend(amendments::check(&logged).map(|detail| ("amended", detail)));
         let logged = amendments::as_read(logged);
         let differs = logged.iter().zip(projected).find(|(logged, projected)| logged != projected);
         if let Some((logged, projected)) = differs {
-            let what = format!(
+            let detail = format!(
                 "{id} differs between the log (ver {}, epoch {}) and the projections (ver {}, epoch {})",
                 logged.ver, logged.epoch.0, projected.ver, projected.epoch.0
             );
-            violations.push(("projected", what));
+            violations.push(("projected", detail));
         } else if logged.len() != projected.len() {
-            let what = format!(
+            let detail = format!(
                 "{id} has {} changes in the log and {} in the projections",
                 logged.len(),
                 projected.len()
             );
-            violations.push(("projected", what));
+            violations.push(("projected", detail));
         }
     }
     violations

@@ -17,7 +17,7 @@ use crate::outcome::{
 };
 
 /// Upper bound of the latency histogram in milliseconds.
-const WAIT_MAX_MS: u64 = 3_600_000;
+const LATENCY_MAX_MS: u64 = 3_600_000;
 
 /// Builds the outcome of a run.
 pub(super) fn outcome(
@@ -125,18 +125,18 @@ fn class_incident(
     scope: DurabilityScope,
     sends: &[SendRecord],
 ) -> ClassIncident {
-    let home = |sent: &&SendRecord| {
+    let is_in_scope = |sent: &&SendRecord| {
         let shard = sent.conversation.shard;
         shard.home == outage.region && (shard.durability, shard.zone) == scope
     };
-    let matching: Vec<&SendRecord> = sends.iter().filter(home).collect();
+    let matching: Vec<&SendRecord> = sends.iter().filter(is_in_scope).collect();
     let from = outage.from_ms;
     // The affected sends were in flight when the incident began or were started during it.
     let to = outage.to_ms.unwrap_or(u64::MAX);
     let affected = matching
         .iter()
         .filter(|sent| sent.sent_ms <= to && sent.acked_ms.is_none_or(|acked| acked >= from));
-    let waits = affected.clone().filter_map(|sent| wait_ms(sent));
+    let latencies = affected.clone().filter_map(|sent| latency_ms(sent));
     let after =
         matching.iter().filter(|sent| sent.sent_ms >= from).filter_map(|sent| sent.acked_ms);
     let (at_risk, rpo_ms) = outage.at_risk.get(&scope).copied().unwrap_or_default();
@@ -145,7 +145,7 @@ fn class_incident(
             Some(zone) => format!("{}, zone {}", scope.0, zone.name),
             None => scope.0.to_string(),
         },
-        pause_ms: waits.max(),
+        pause_ms: latencies.max(),
         backlog: peak_backlog(affected.copied()),
         at_risk,
         rpo_ms,
@@ -186,31 +186,35 @@ fn clients(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<RegionClients> 
                 phase("during", &|at| at >= first && at <= last),
                 phase("after", &|at| at > last),
             ],
-            longest_pause_ms: matching.iter().filter_map(|sent| wait_ms(sent)).max().unwrap_or(0),
+            longest_pause_ms: matching
+                .iter()
+                .filter_map(|sent| latency_ms(sent))
+                .max()
+                .unwrap_or(0),
             reconnects: reconnects.get(&region).copied().unwrap_or(0),
         }
     };
     evidence.scenario.world.regions.iter().map(|region| of_region(region.id)).collect()
 }
 
-fn wait_ms(sent: &SendRecord) -> Option<u64> {
+fn latency_ms(sent: &SendRecord) -> Option<u64> {
     Some(sent.acked_ms?.saturating_sub(sent.sent_ms))
 }
 
 fn latency<'a>(phase: &str, sends: impl Iterator<Item = &'a SendRecord>) -> Latency {
-    let mut waits = histogram();
-    sends.filter_map(wait_ms).for_each(|wait| waits.saturating_record(wait));
+    let mut latencies = histogram();
+    sends.filter_map(latency_ms).for_each(|wait| latencies.saturating_record(wait));
     Latency {
         phase: phase.into(),
-        count: waits.len(),
-        p50_ms: waits.value_at_quantile(0.5) as f64,
-        p99_ms: waits.value_at_quantile(0.99) as f64,
-        max_ms: waits.max() as f64,
+        count: latencies.len(),
+        p50_ms: latencies.value_at_quantile(0.5) as f64,
+        p99_ms: latencies.value_at_quantile(0.99) as f64,
+        max_ms: latencies.max() as f64,
     }
 }
 
 fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, WAIT_MAX_MS, 3)
+    Histogram::new_with_bounds(1, LATENCY_MAX_MS, 3)
         .expect("three significant digits are a valid precision")
 }
 
@@ -220,13 +224,13 @@ fn seconds(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<Second> {
         let within =
             |at: u64| (at_ms..at_ms + 1_000).contains(&at.saturating_sub(evidence.origin_ms));
         let acked = sends.iter().filter(|sent| sent.acked_ms.is_some_and(within));
-        let waits = latency("", acked);
+        let latencies = latency("", acked);
         Second {
             at_ms,
             sent: sends.iter().filter(|sent| within(sent.sent_ms)).count() as u64,
-            acked: waits.count,
-            p50_ms: waits.p50_ms,
-            max_ms: waits.max_ms,
+            acked: latencies.count,
+            p50_ms: latencies.p50_ms,
+            max_ms: latencies.max_ms,
             waiting: *waiting,
         }
     });

@@ -17,7 +17,7 @@ pub fn name(n: u32) -> String {
 }
 
 /// Renames groups and pins their early messages at random. Records the acknowledged renames.
-pub async fn agree(
+pub async fn rename_and_pin(
     workload: Workload,
     owner: SimUser,
     groups: Vec<ConversationId>,
@@ -26,20 +26,21 @@ pub async fn agree(
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let http = workload.http(&owner.tenant, &owner.user, rng.random());
-    let mut names = vec![0; groups.len()];
+    let mut rename_counts = vec![0; groups.len()];
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load && !groups.is_empty() {
         sleep(random_interval(per_s, &mut rng)).await;
         let n = rng.random_range(0..groups.len());
         let group = groups[n];
         if rng.random_bool(0.5) {
-            names[n] += 1;
-            let rename = ChangeSettings { name: Some(name(names[n])), ..ChangeSettings::default() };
+            rename_counts[n] += 1;
+            let rename =
+                ChangeSettings { name: Some(name(rename_counts[n])), ..ChangeSettings::default() };
             let is_done = http.change_settings(group, &rename).await.is_ok();
             // A rename that completes after the load may be missing from the logs that the verdict
             // reads.
             if is_done && *workload.phase.borrow() == Phase::Load {
-                workload.ledger.record_rename(group, names[n]);
+                workload.ledger.record_rename(group, rename_counts[n]);
             }
         } else {
             let (seq, pinned) = (rng.random_range(1..20), rng.random_bool(0.7));

@@ -20,35 +20,36 @@ const REACTIONS: [&str; 2] = ["+1", "-1"];
 /// an error.
 pub async fn amend(
     workload: Workload,
-    who: SimUser,
+    sim_user: SimUser,
     conversations: Vec<SimConversation>,
     per_s: f64,
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let http = workload.http(&who.tenant, &who.user, rng.random());
+    let http = workload.http(&sim_user.tenant, &sim_user.user, rng.random());
     let joined: Vec<SimConversation> = conversations
         .into_iter()
-        .filter(|conversation| conversation.members.contains(&who.user))
+        .filter(|conversation| conversation.members.contains(&sim_user.user))
         .collect();
-    let marker = marker(&workload.world, &who.tenant);
-    let mut named = 0;
+    let marker = marker(&workload.world, &sim_user.tenant);
+    let mut id_count = 0;
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load {
         sleep(random_interval(per_s, &mut rng)).await;
         let Some(id) = joined.choose(&mut rng).map(|conversation| conversation.id) else { return };
         let Ok(page) = http.history(id, None, None, NEWEST).await else { continue };
         let Some(message) = page.messages.choose(&mut rng) else { continue };
-        let mut name = |what: &str| {
-            named += 1;
-            format!("{what}-{named}")
+        let mut next_id = |prefix: &str| {
+            id_count += 1;
+            format!("{prefix}-{id_count}")
         };
-        let (seq, is_own) = (message.seq, message.sender == who.user.as_str());
-        let done = if is_own && rng.random_bool(0.7) {
-            let body = format!("{marker} {} thinks again", who.user);
-            let (client_msg_id, mentions) = (name("edit"), Vec::new());
+        let (seq, is_own) = (message.seq, message.sender == sim_user.user.as_str());
+        let result = if is_own && rng.random_bool(0.7) {
+            let body = format!("{marker} {} thinks again", sim_user.user);
+            let (client_msg_id, mentions) = (next_id("edit"), Vec::new());
             let edit = EditMessage { client_msg_id, body, mentions, meta: None };
-            let deletion = ClientMsgId::new(name("deletion")).expect("the ID is short and ASCII");
+            let deletion =
+                ClientMsgId::new(next_id("deletion")).expect("the ID is short and ASCII");
             if rng.random_bool(0.5) {
                 http.edit(id, seq, &edit).await
             } else {
@@ -59,7 +60,7 @@ pub async fn amend(
             let emoji = REACTIONS.choose(&mut rng).expect("REACTIONS is not empty");
             http.react(id, seq, emoji, rng.random_bool(0.8)).await
         };
-        match done {
+        match result {
             Ok(_) => workload.ledger.count(|counts| counts.amended += 1),
             Err(error) => tracing::debug!(%error, "failed to change a message"),
         }

@@ -17,7 +17,7 @@ use super::population::SimUser;
 use super::{Phase, SimConversation, Workload};
 
 /// Options for a group owner's membership changes.
-pub struct Edits {
+pub struct MemberChanges {
     /// Changes per second.
     pub per_s: f64,
     /// Seed for the random choices.
@@ -40,28 +40,28 @@ impl Invitations {
 
     /// Returns whether the user was invited to the conversation within the time range.
     #[must_use]
-    pub fn any(
+    pub fn was_invited(
         &self,
         user: &UserId,
         conversation: ConversationId,
         within_ms: std::ops::RangeInclusive<u64>,
     ) -> bool {
         let inner = self.inner.lock();
-        inner
-            .iter()
-            .any(|(who, which, at)| (who, which) == (user, &conversation) && within_ms.contains(at))
+        inner.iter().any(|(invitee, invited_to, at)| {
+            (invitee, invited_to) == (user, &conversation) && within_ms.contains(at)
+        })
     }
 }
 
 /// Adds the guest to the owner's groups and removes them again, at random.
-pub async fn edit(
+pub async fn change_members(
     workload: Workload,
     owner: SimUser,
     guest: UserId,
     groups: Vec<ConversationId>,
-    edits: Edits,
+    options: MemberChanges,
 ) {
-    let Edits { per_s, seed, invitations } = edits;
+    let MemberChanges { per_s, seed, invitations } = options;
     let mut rng = SmallRng::seed_from_u64(seed);
     let http = workload.http(&owner.tenant, &owner.user, rng.random());
     let mut is_member = vec![false; groups.len()];
@@ -69,12 +69,12 @@ pub async fn edit(
     while *workload.phase.borrow() == Phase::Load && !groups.is_empty() {
         sleep(random_interval(per_s, &mut rng)).await;
         let n = rng.random_range(0..groups.len());
-        let who = vec![guest.to_string()];
+        let guests = vec![guest.to_string()];
         let change = if is_member[n] {
-            ChangeMembers { remove: who, ..ChangeMembers::default() }
+            ChangeMembers { remove: guests, ..ChangeMembers::default() }
         } else {
             invitations.add(&guest, groups[n], workload.now_ms());
-            ChangeMembers { add: who, ..ChangeMembers::default() }
+            ChangeMembers { add: guests, ..ChangeMembers::default() }
         };
         match http.change_members(groups[n], &change).await {
             Ok(_) => {
@@ -90,18 +90,19 @@ pub async fn edit(
 /// Repeatedly reads a history page of a random conversation from the nearest available edge.
 pub async fn read(
     workload: Workload,
-    who: SimUser,
+    sim_user: SimUser,
     conversations: Vec<SimConversation>,
     per_s: f64,
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let http = workload.http(&who.tenant, &who.user, rng.random());
+    let http = workload.http(&sim_user.tenant, &sim_user.user, rng.random());
     workload.wait_for(Phase::Load).await;
     let mut n = 0;
     while *workload.phase.borrow() == Phase::Load {
         sleep(random_interval(per_s, &mut rng)).await;
-        let joined = |conversation: &&SimConversation| conversation.members.contains(&who.user);
+        let joined =
+            |conversation: &&SimConversation| conversation.members.contains(&sim_user.user);
         let joined: Vec<&SimConversation> = conversations.iter().filter(joined).collect();
         let Some(conversation) = joined.choose(&mut rng) else { return };
         let after = rng.random_bool(0.5).then(|| rng.random_range(0..20));
@@ -111,7 +112,7 @@ pub async fn read(
             workload.ledger.count(|counts| counts.reads += 1);
             for message in &page.messages {
                 workload.ledger.record_delivery(
-                    &format!("page {n} of {}", who.user),
+                    &format!("page {n} of {}", sim_user.user),
                     conversation.id,
                     message,
                     workload.now_ms(),
@@ -119,11 +120,11 @@ pub async fn read(
             }
         }
         if let Ok(receipts) = http.receipts(conversation.id).await {
-            let nothing = BTreeMap::new();
+            let no_previous = BTreeMap::new();
             workload.ledger.record_read_cursors(
                 conversation.id,
                 cursors(receipts),
-                &nothing,
+                &no_previous,
                 workload.now_ms(),
             );
         }
@@ -158,20 +159,20 @@ impl ReadProgress {
 /// every message.
 pub async fn read_all(
     workload: Workload,
-    who: SimUser,
+    sim_user: SimUser,
     conversation: SimConversation,
     seed: u64,
-    reading: ReadProgress,
+    progress: ReadProgress,
 ) {
-    let observer = format!("final history read by {}", who.user);
+    let observer = format!("final history read by {}", sim_user.user);
     workload.ledger.require_all_messages(&observer, conversation.id);
-    let http = workload.http(&who.tenant, &who.user, seed);
+    let http = workload.http(&sim_user.tenant, &sim_user.user, seed);
     // Snapshot the cursors first, because other clients may see newer ones while a slow response is
     // in flight.
     let before = workload.ledger.read_cursors(conversation.id);
     let (read, receipts) =
         (http.history_after(conversation.id, 0).await, http.receipts(conversation.id).await);
-    let mut inner = reading.inner.lock();
+    let mut inner = progress.inner.lock();
     inner.0 += 1;
     match read {
         Ok(messages) => {

@@ -121,9 +121,9 @@ fn plans(world: &World, load: &Load, writers: &[SimUser], rng: &mut impl Rng) ->
         let of_tenant: Vec<&SimUser> =
             writers.iter().filter(|writer| writer.tenant == *tenant).collect();
         let Some(a) = of_tenant.choose(rng) else { continue };
-        let far: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.region != a.region).collect();
-        let near: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.user != a.user).collect();
-        let Some(b) = far.choose(rng).or_else(|| near.choose(rng)) else { continue };
+        let remote: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.region != a.region).collect();
+        let others: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.user != a.user).collect();
+        let Some(b) = remote.choose(rng).or_else(|| others.choose(rng)) else { continue };
         plans.push(Plan::Direct { tenant: tenant.clone(), a: a.user.clone(), b: b.user.clone() });
     }
     plans

@@ -31,11 +31,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Interval between pings. The watcher disconnects from an edge that is silent for three intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of messages in each history page that the watcher reads.
-const PAGE: u16 = 5;
+const PAGE_SIZE: u16 = 5;
 
 pub struct Watcher {
     workload: Workload,
-    who: SimUser,
+    sim_user: SimUser,
     name: String,
     /// Whether this is a guest, who may see only some messages. The verdict checks which ones it
     /// received.
@@ -56,30 +56,31 @@ impl Watcher {
     #[must_use]
     pub fn new(
         workload: Workload,
-        who: SimUser,
+        sim_user: SimUser,
         conversations: &[SimConversation],
         users: Vec<String>,
         seed: u64,
     ) -> Self {
-        let conversations =
-            conversations.iter().filter(|conversation| conversation.members.contains(&who.user));
+        let conversations = conversations
+            .iter()
+            .filter(|conversation| conversation.members.contains(&sim_user.user));
         let seen: BTreeMap<_, _> =
             conversations.map(|conversation| (conversation.id, Vec::new())).collect();
-        let name = who.user.to_string();
+        let name = sim_user.user.to_string();
         for conversation in seen.keys() {
             workload.ledger.require_all_messages(&name, *conversation);
         }
         let rng = SmallRng::seed_from_u64(seed);
-        Self { workload, who, name, is_guest: false, rng, seen, users, ticket: None }
+        Self { workload, sim_user, name, is_guest: false, rng, seen, users, ticket: None }
     }
 
     /// Creates a watcher for a guest, which only records the messages that it receives.
     #[must_use]
-    pub fn guest(workload: Workload, who: SimUser, seed: u64) -> Self {
-        let name = who.user.to_string();
+    pub fn guest(workload: Workload, sim_user: SimUser, seed: u64) -> Self {
+        let name = sim_user.user.to_string();
         Self {
             workload,
-            who,
+            sim_user,
             name,
             is_guest: true,
             rng: SmallRng::seed_from_u64(seed),
@@ -91,30 +92,30 @@ impl Watcher {
 
     /// Runs forever, moving to the next edge whenever a session fails.
     pub async fn run(mut self) {
-        let mut at = 0;
+        let mut index = 0;
         loop {
-            let edges = self.workload.edges(&self.who.tenant);
-            let url = edges.get(at % edges.len().max(1)).cloned().unwrap_or_default();
-            let why = match timeout(DIAL_TIMEOUT, self.dial(&url)).await {
+            let edges = self.workload.edges(&self.sim_user.tenant);
+            let url = edges.get(index % edges.len().max(1)).cloned().unwrap_or_default();
+            let reason = match timeout(DIAL_TIMEOUT, self.dial(&url)).await {
                 Ok(Ok((socket, ticket))) => {
-                    let Err(why) = self.watch(&url, socket, ticket).await;
+                    let Err(reason) = self.watch(&url, socket, ticket).await;
                     self.workload.ledger.record_disconnect(
                         &self.name,
-                        self.who.region,
-                        &format!("{why:#}"),
+                        self.sim_user.region,
+                        &format!("{reason:#}"),
                     );
-                    why
+                    reason
                 }
-                Ok(Err(why)) => why,
+                Ok(Err(reason)) => reason,
                 Err(_) => anyhow::anyhow!("no hello within {} s", DIAL_TIMEOUT.as_secs()),
             };
             tracing::debug!(
                 who = self.name,
                 url,
-                why = format!("{why:#}"),
+                reason = format!("{reason:#}"),
                 "watcher has no session"
             );
-            at += 1;
+            index += 1;
             sleep(Duration::from_millis(self.rng.random_range(100..900))).await;
         }
     }
@@ -125,10 +126,10 @@ impl Watcher {
             url.trim_start_matches("http://").parse().context("invalid edge address")?;
         let tcp = SimNet.connect(host).await?;
         let mut request = format!("ws://{host}/v1/stream").into_client_request()?;
-        let token = self.workload.token(&self.who.tenant, &self.who.user, &device());
+        let token = self.workload.token(&self.sim_user.tenant, &self.sim_user.user, &device());
         request.headers_mut().insert(AUTHORIZATION, format!("Bearer {token}").parse()?);
         let (mut socket, _) = client_async(request, tcp).await?;
-        let hello = frame(&mut socket).await?;
+        let hello = read_frame(&mut socket).await?;
         if hello.kind != "hello" {
             bail!("expected hello as the first frame, got {}", hello.kind);
         }
@@ -149,14 +150,14 @@ impl Watcher {
         if !self.users.is_empty() {
             let users = self.users.iter().map(String::as_str);
             self.workload.ledger.record_presence_subscription(&self.name, users);
-            let wanted = serde_json::json!({ "user_ids": self.users });
-            send_frame(&mut socket, "presence.watch", wanted).await?;
+            let payload = serde_json::json!({ "user_ids": self.users });
+            send_frame(&mut socket, "presence.watch", payload).await?;
         }
         let mut last_frame = Instant::now();
         let mut ping = tokio::time::interval(PING_INTERVAL);
         loop {
             tokio::select! {
-                frame = frame(&mut socket) => {
+                frame = read_frame(&mut socket) => {
                     last_frame = Instant::now();
                     self.handle_frame(frame?, &mut session)?;
                 }
@@ -187,15 +188,17 @@ impl Watcher {
         });
         let Some((&id, seen)) = multi_region.choose(&mut self.rng) else { return };
         let seen = seen.len() as u64;
-        let http = self.workload.http(&self.who.tenant, &self.who.user, self.rng.random());
+        let http =
+            self.workload.http(&self.sim_user.tenant, &self.sim_user.user, self.rng.random());
         let http = http.at(client::fixed(vec![url.to_owned()]));
         let (workload, name) = (self.workload.clone(), self.name.clone());
         tokio::spawn(async move {
-            let Ok(page) = http.history(id, None, None, PAGE).await else { return };
+            let Ok(page) = http.history(id, None, None, PAGE_SIZE).await else { return };
             let last = page.messages.last().map_or(0, |message| message.seq);
             if last < seen {
-                let what = format!("{name} received seq {seen} of {id}, but a page ends at {last}");
-                workload.ledger.record_violation("seen-before", workload.now_ms(), what);
+                let detail =
+                    format!("{name} received seq {seen} of {id}, but a page ends at {last}");
+                workload.ledger.record_violation("seen-before", workload.now_ms(), detail);
             }
         });
     }
@@ -208,14 +211,14 @@ impl Watcher {
         session: &Session,
         ticket: Option<String>,
     ) -> anyhow::Result<()> {
-        let wanted = self.seen.iter().filter(|(id, _)| session.missing.contains(id));
+        let missing = self.seen.iter().filter(|(id, _)| session.missing.contains(id));
         // A failover may have lost single-region messages, so read all of them again.
         let after = |id: &ConversationId, seen: &[u64]| match id.shard.durability {
             Durability::Region => 0,
             Durability::MultiRegion => seen.len(),
         };
         let after: BTreeMap<String, usize> =
-            wanted.map(|(id, seen)| (id.to_string(), after(id, seen))).collect();
+            missing.map(|(id, seen)| (id.to_string(), after(id, seen))).collect();
         match ticket {
             Some(ticket) => {
                 let payload = serde_json::json!({ "ticket": ticket, "after": after });
@@ -234,7 +237,7 @@ impl Watcher {
             "message.new" => {
                 let id: ConversationId = frame.conversation_id.unwrap_or_default().parse()?;
                 let message: MessagePayload = serde_json::from_value(frame.payload)?;
-                self.message(id, &message, session);
+                self.on_message(id, &message, session);
             }
             "sync.done" => {
                 let done: SyncDonePayload = serde_json::from_value(frame.payload)?;
@@ -245,7 +248,7 @@ impl Watcher {
                             .known_epoch(conversation, message.seq)
                             .is_none_or(|known_epoch| known_epoch < message.epoch);
                         if is_new && message.epoch >= self.last_epoch(conversation) {
-                            self.message(conversation, message, session);
+                            self.on_message(conversation, message, session);
                         }
                     }
                 }
@@ -265,15 +268,15 @@ impl Watcher {
 
     /// Returns the epoch of the message received at `seq`.
     fn known_epoch(&self, conversation: ConversationId, seq: u64) -> Option<u64> {
-        let at = usize::try_from(seq.checked_sub(1)?).ok()?;
-        self.seen.get(&conversation)?.get(at).copied()
+        let index = usize::try_from(seq.checked_sub(1)?).ok()?;
+        self.seen.get(&conversation)?.get(index).copied()
     }
 
     fn last_epoch(&self, conversation: ConversationId) -> u64 {
         self.seen.get(&conversation).and_then(|seen| seen.last()).copied().unwrap_or(0)
     }
 
-    fn message(
+    fn on_message(
         &mut self,
         conversation: ConversationId,
         message: &MessagePayload,
@@ -282,7 +285,7 @@ impl Watcher {
         let now_ms = self.workload.now_ms();
         if self.is_guest {
             return self.workload.ledger.record_guest_delivery(
-                &self.who.user,
+                &self.sim_user.user,
                 conversation,
                 message,
                 now_ms,
@@ -292,10 +295,10 @@ impl Watcher {
         let Some(seen) = self.seen.get_mut(&conversation) else { return };
         let next = seen.len() as u64 + 1;
         let is_missing = session.missing.contains(&conversation);
-        let forks = conversation.shard.durability == Durability::Region;
+        let may_fork = conversation.shard.durability == Durability::Region;
         match known_epoch {
             // A newer message has replaced the one lost in a failover, and all that followed it.
-            Some(known_epoch) if forks && message.epoch > known_epoch => {
+            Some(known_epoch) if may_fork && message.epoch > known_epoch => {
                 seen.truncate(usize::try_from(message.seq - 1).unwrap_or(usize::MAX));
             }
             Some(_) if is_missing => return,
@@ -305,12 +308,12 @@ impl Watcher {
                 return session.early.entry(conversation).or_default().push(message.clone());
             }
             _ => {
-                let what = if message.seq > next { "skipped to" } else { "went back to" };
-                let what = format!(
-                    "a session of {} {what} seq {} in {conversation}, expected {next}",
+                let detail = if message.seq > next { "skipped to" } else { "went back to" };
+                let detail = format!(
+                    "a session of {} {detail} seq {} in {conversation}, expected {next}",
                     self.name, message.seq
                 );
-                return self.workload.ledger.record_violation("session-order", now_ms, what);
+                return self.workload.ledger.record_violation("session-order", now_ms, detail);
             }
         }
         seen.push(message.epoch);
@@ -348,11 +351,11 @@ impl Session {
     }
 }
 
-async fn frame(socket: &mut Socket) -> anyhow::Result<Envelope<Value>> {
+async fn read_frame(socket: &mut Socket) -> anyhow::Result<Envelope<Value>> {
     loop {
         match socket.next().await.context("the connection ended")?? {
             Message::Text(text) => return Ok(serde_json::from_str(&text)?),
-            Message::Close(why) => bail!("closed: {why:?}"),
+            Message::Close(reason) => bail!("closed: {reason:?}"),
             _ => {}
         }
     }

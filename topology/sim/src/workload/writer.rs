@@ -29,7 +29,7 @@ const UNACKED_MAX: usize = 30;
 
 pub struct Writer {
     workload: Workload,
-    who: SimUser,
+    sim_user: SimUser,
     conversations: Vec<SimConversation>,
     rate: SendRate,
     rng: SmallRng,
@@ -47,14 +47,14 @@ pub struct Writer {
 /// that it does not affect the messages that a seed sends.
 struct PresenceSchedule {
     rng: SmallRng,
-    now: PresenceChoice,
+    current: PresenceChoice,
     /// Time of the next change, or `None` if it is due immediately.
     next: Option<Instant>,
 }
 
 impl PresenceSchedule {
     fn new(seed: u64) -> Self {
-        Self { rng: SmallRng::seed_from_u64(!seed), now: PresenceChoice::Online, next: None }
+        Self { rng: SmallRng::seed_from_u64(!seed), current: PresenceChoice::Online, next: None }
     }
 
     fn change(&mut self) {
@@ -64,14 +64,14 @@ impl PresenceSchedule {
             PresenceChoice::Dnd,
             PresenceChoice::Invisible,
         ];
-        self.now =
+        self.current =
             *presence.choose(&mut self.rng).expect("the list of presence choices is not empty");
         let duration = Duration::from_millis(self.rng.random_range(500..6_000));
         self.next = Some(Instant::now() + duration);
     }
 
-    fn seen(&self) -> PresenceState {
-        match self.now {
+    fn visible_state(&self) -> PresenceState {
+        match self.current {
             PresenceChoice::Online => PresenceState::Online,
             PresenceChoice::Away => PresenceState::Away,
             PresenceChoice::Dnd => PresenceState::Dnd,
@@ -94,7 +94,7 @@ pub struct SendRate {
 impl SendRate {
     /// Divides `load` evenly among `clients` writers.
     #[must_use]
-    pub fn of(load: &Load, clients: usize) -> Self {
+    pub fn per_writer(load: &Load, clients: usize) -> Self {
         let messages_per_s = load.messages_per_s / clients.max(1) as f64;
         Self { messages_per_s, resend: load.resend, body_bytes: load.body_bytes }
     }
@@ -120,24 +120,24 @@ impl Writer {
     #[must_use]
     pub fn new(
         workload: Workload,
-        who: SimUser,
+        sim_user: SimUser,
         conversations: &[SimConversation],
         rate: SendRate,
         seed: u64,
     ) -> Self {
         let conversations: Vec<SimConversation> = conversations
             .iter()
-            .filter(|conversation| conversation.members.contains(&who.user))
+            .filter(|conversation| conversation.members.contains(&sim_user.user))
             .cloned()
             .collect();
         for conversation in &conversations {
-            workload.ledger.require_all_messages(who.user.as_str(), conversation.id);
+            workload.ledger.require_all_messages(sim_user.user.as_str(), conversation.id);
         }
         let seen = conversations.iter().map(|conversation| (conversation.id, 0)).collect();
         let (rng, presence) = (SmallRng::seed_from_u64(seed), PresenceSchedule::new(seed));
         Self {
             workload,
-            who,
+            sim_user,
             conversations,
             rate,
             rng,
@@ -154,8 +154,8 @@ impl Writer {
     pub async fn run(mut self) {
         loop {
             let options = self.workload.options(
-                &self.who.tenant,
-                &self.who.user,
+                &self.sim_user.tenant,
+                &self.sim_user.user,
                 &self.rotation,
                 self.rng.random(),
             );
@@ -166,8 +166,8 @@ impl Writer {
                 ConnectionEnd::Done => return,
                 ConnectionEnd::Flapped => {
                     self.rotation.fetch_add(1, Ordering::Relaxed);
-                    let away = Duration::from_millis(self.rng.random_range(50..1_500));
-                    sleep(away).await;
+                    let offline_for = Duration::from_millis(self.rng.random_range(50..1_500));
+                    sleep(offline_for).await;
                 }
             }
         }
@@ -195,7 +195,7 @@ impl Writer {
             let resend_at = self.resends.front().map(|(at, _)| *at);
             tokio::select! {
                 event = events.next() => match event {
-                    Some(event) => self.event(event, client),
+                    Some(event) => self.on_event(event, client),
                     None => return ConnectionEnd::Done,
                 },
                 Some((outgoing, result)) = pending_acks.next() => self.handle_result(outgoing, result),
@@ -224,9 +224,13 @@ impl Writer {
     }
 
     fn publish_presence(&self, client: &Client) {
-        client.set_presence(self.presence.now);
-        let Self { workload, who, .. } = self;
-        workload.ledger.record_presence(who.user.as_str(), self.presence.seen(), workload.now_ms());
+        client.set_presence(self.presence.current);
+        let Self { workload, sim_user, .. } = self;
+        workload.ledger.record_presence(
+            sim_user.user.as_str(),
+            self.presence.visible_state(),
+            workload.now_ms(),
+        );
     }
 
     fn next_disconnect(&mut self, every_ms: Option<u64>) -> Option<Instant> {
@@ -240,26 +244,26 @@ impl Writer {
     /// Returns the delay until the next send, which is exponentially distributed at the writer's
     /// rate.
     fn send_interval(&mut self) -> Duration {
-        let drawn: f64 = self.rng.random_range(0.001..1.0);
-        let seconds = -drawn.ln() / self.rate.messages_per_s.max(0.001);
+        let uniform: f64 = self.rng.random_range(0.001..1.0);
+        let seconds = -uniform.ln() / self.rate.messages_per_s.max(0.001);
         Duration::from_secs_f64(seconds.min(3_600.0))
     }
 
     fn send_next(&mut self, client: &Client) -> Option<PendingAck> {
         let conversation = self.conversations.choose(&mut self.rng)?.id;
         self.sent_count += 1;
-        let marker = marker(&self.workload.world, &self.who.tenant);
-        let mut body = format!("{marker} {} says {}", self.who.user, self.sent_count);
-        let room = usize::from(self.rate.body_bytes).saturating_sub(body.len());
-        body.extend(std::iter::repeat_n('.', room));
+        let marker = marker(&self.workload.world, &self.sim_user.tenant);
+        let mut body = format!("{marker} {} says {}", self.sim_user.user, self.sent_count);
+        let padding = usize::from(self.rate.body_bytes).saturating_sub(body.len());
+        body.extend(std::iter::repeat_n('.', padding));
         let outgoing = OutgoingMessage { conversation, id: client.new_message_id(), body };
         let pending = enqueue(client, outgoing.clone())?;
-        let Self { workload, who, .. } = self;
-        let lane = lane(&outgoing.conversation, who);
+        let Self { workload, sim_user, .. } = self;
+        let lane = lane(&outgoing.conversation, sim_user);
         workload.ledger.record_send(
-            (lane, who.region),
+            (lane, sim_user.region),
             outgoing.conversation,
-            &who.user,
+            &sim_user.user,
             &outgoing.id,
             &outgoing.body,
             workload.now_ms(),
@@ -269,12 +273,12 @@ impl Writer {
     }
 
     fn handle_result(&mut self, outgoing: OutgoingMessage, result: Result<Ack, SendError>) {
-        let Self { workload, who, .. } = self;
+        let Self { workload, sim_user, .. } = self;
         match result {
             Ok(ack) => {
                 workload.ledger.record_ack(
                     outgoing.conversation,
-                    &who.user,
+                    &sim_user.user,
                     &outgoing.id,
                     &ack,
                     workload.now_ms(),
@@ -282,19 +286,19 @@ impl Writer {
                 let is_first_ack = self.unacked.iter().any(|unacked| unacked.id == outgoing.id);
                 self.unacked.retain(|unacked| unacked.id != outgoing.id);
                 if is_first_ack && self.rng.random::<f64>() < self.rate.resend {
-                    let later =
+                    let resend_at =
                         Instant::now() + Duration::from_millis(self.rng.random_range(200..9_000));
-                    let at = self.resends.partition_point(|(at, _)| *at <= later);
-                    self.resends.insert(at, (later, outgoing));
+                    let index = self.resends.partition_point(|(index, _)| *index <= resend_at);
+                    self.resends.insert(index, (resend_at, outgoing));
                 }
             }
             Err(SendError::Refused { code, message }) => {
-                let why = format!("{code}: {message}");
+                let reason = format!("{code}: {message}");
                 workload.ledger.record_rejection(
                     outgoing.conversation,
-                    &who.user,
+                    &sim_user.user,
                     &outgoing.id,
-                    &why,
+                    &reason,
                     workload.now_ms(),
                 );
                 self.unacked.retain(|unacked| unacked.id != outgoing.id);
@@ -304,29 +308,29 @@ impl Writer {
         }
     }
 
-    fn event(&mut self, event: Event, client: &Client) {
-        let Self { workload, who, .. } = self;
+    fn on_event(&mut self, event: Event, client: &Client) {
+        let Self { workload, sim_user, .. } = self;
         match event {
             Event::Message { conversation, message } => {
                 if let Some(seen) = self.seen.get_mut(&conversation) {
                     *seen = message.seq.max(*seen);
                     client.read(conversation, message.seq);
                     workload.ledger.record_delivery(
-                        who.user.as_str(),
+                        sim_user.user.as_str(),
                         conversation,
                         &message,
                         workload.now_ms(),
                     );
                 }
             }
-            Event::Disconnected { why } => {
-                workload.ledger.record_disconnect(who.user.as_str(), who.region, &why)
+            Event::Disconnected { why: reason } => {
+                workload.ledger.record_disconnect(sim_user.user.as_str(), sim_user.region, &reason)
             }
-            Event::Closed { why } => {
+            Event::Closed { why: reason } => {
                 workload.ledger.record_violation(
                     "shut-out",
                     workload.now_ms(),
-                    format!("{}: {why}", who.user),
+                    format!("{}: {reason}", sim_user.user),
                 );
             }
             _ => {}
@@ -335,8 +339,8 @@ impl Writer {
 }
 
 /// Returns the checker's lane ID for a sender in a conversation. Sends in one lane are ordered.
-fn lane(conversation: &ConversationId, who: &SimUser) -> u64 {
-    xxhash_rust::xxh3::xxh3_64(format!("{conversation} {}", who.user).as_bytes())
+fn lane(conversation: &ConversationId, sim_user: &SimUser) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(format!("{conversation} {}", sim_user.user).as_bytes())
 }
 
 /// Queues a message in the client. Returns `None` without sending if the outbox is full or the

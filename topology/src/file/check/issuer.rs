@@ -11,7 +11,7 @@ const RESERVED: [&str; 2] = ["hearth-dev", "hearth-mesh"];
 
 /// Builds a provider from the short form, whose tokens have the audience `hearth` and name their
 /// tenant in the `tenant` claim.
-pub(super) fn of_tenant(
+pub(super) fn from_tenant(
     tenant: &str,
     issuer: Option<Text>,
     key_section: sections::Keys,

@@ -40,7 +40,7 @@ pub(super) fn tenant(
         errors.add(name.line, problem, "choose one of the zone's regions, or remove `home`");
     }
     let own_name = raw.name.as_ref().map_or("", |name| &name.value);
-    let provider = issuer::of_tenant(own_name, raw.issuer, raw.keys, raw.client, errors);
+    let provider = issuer::from_tenant(own_name, raw.issuer, raw.keys, raw.client, errors);
     let name = raw.name?;
     let id = TenantId::new(&name.value).map_err(|error| {
         errors.add(name.line, error.to_string(), "choose a name of 1 to 128 bytes")

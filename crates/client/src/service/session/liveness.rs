@@ -48,7 +48,7 @@ impl Liveness {
         self.last_received = now;
     }
 
-    pub(super) fn sent(&mut self, now: Instant) {
+    pub(super) fn record_sent(&mut self, now: Instant) {
         self.last_sent = now;
     }
 
@@ -65,7 +65,7 @@ impl Liveness {
 
     /// Records an acknowledgement, which clears the stall timer and resets its timeout to
     /// `stall_max`.
-    pub(super) fn acknowledged(&mut self, stall_max: Duration) {
+    pub(super) fn record_ack(&mut self, stall_max: Duration) {
         (self.stalled_since, self.stall_max) = (None, stall_max);
     }
 
@@ -124,7 +124,7 @@ mod tests {
         let start = Instant::now();
         let mut edge = liveness(start, 0);
         assert_eq!((edge.ping_at(), edge.lost_at()), (start + 10 * SECOND, start + 20 * SECOND));
-        edge.sent(start + 10 * SECOND);
+        edge.record_sent(start + 10 * SECOND);
         edge.record_received(start + 11 * SECOND);
         assert_eq!((edge.ping_at(), edge.lost_at()), (start + 20 * SECOND, start + 31 * SECOND));
     }
@@ -133,7 +133,7 @@ mod tests {
     fn an_edge_times_out_sooner_while_a_response_is_outstanding() {
         let start = Instant::now();
         let mut edge = liveness(start, 0);
-        edge.sent(start + SECOND);
+        edge.record_sent(start + SECOND);
         edge.set_outstanding(true, false, start + SECOND);
         assert_eq!((edge.ping_at(), edge.lost_at()), (start + 3 * SECOND, start + 5 * SECOND));
         edge.set_outstanding(true, false, start + 2 * SECOND);
@@ -153,7 +153,7 @@ mod tests {
         edge.set_outstanding(false, true, start + SECOND);
         assert_eq!(edge.stalled_at(), Some(start + 3 * SECOND));
         assert_eq!(edge.wakes_at(), start + 3 * SECOND);
-        edge.acknowledged(3 * SECOND);
+        edge.record_ack(3 * SECOND);
         assert_eq!(edge.stalled_at(), None);
         for (stalls, seconds) in [(1, 6), (3, 24), (9, 24)] {
             let mut next = liveness(start, stalls);

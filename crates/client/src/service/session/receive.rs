@@ -18,7 +18,7 @@ use crate::events::Event;
 use crate::handle::SendError;
 use crate::options::Read;
 use crate::order::MessageOrder;
-use crate::outbox::Refused;
+use crate::outbox::RejectOutcome;
 use crate::service::Service;
 
 impl Service {
@@ -26,23 +26,23 @@ impl Service {
     pub(super) fn receive(
         &mut self,
         message: Option<tungstenite::Result<Message>>,
-        live: &mut SessionState,
+        state: &mut SessionState,
     ) -> Result<(), SessionEnd> {
-        live.liveness.record_received(Instant::now());
+        state.liveness.record_received(Instant::now());
         match message {
             Some(Ok(Message::Text(text))) => {
-                self.receive_frame(&text, live);
+                self.receive_frame(&text, state);
                 Ok(())
             }
             Some(Ok(Message::Close(frame))) => {
                 let (code, reason) =
                     frame.map_or((1005, String::new()), |f| (f.code.into(), f.reason.to_string()));
-                let why =
+                let detail =
                     format!("the edge closed the session: {code} {reason}").trim_end().to_owned();
                 Err(if code == close::SESSION_MOVED {
-                    SessionEnd::Final(why)
+                    SessionEnd::Final(detail)
                 } else {
-                    SessionEnd::Lost(why)
+                    SessionEnd::Lost(detail)
                 })
             }
             Some(Ok(_)) => Ok(()),
@@ -51,7 +51,7 @@ impl Service {
         }
     }
 
-    fn receive_frame(&mut self, text: &str, live: &mut SessionState) {
+    fn receive_frame(&mut self, text: &str, state: &mut SessionState) {
         if self.options.read == Read::Acks && is_message(text) {
             return;
         }
@@ -63,7 +63,7 @@ impl Service {
             }
         };
         match frame {
-            Frame::Ack(ack) => self.receive_ack(&envelope, ack, live),
+            Frame::Ack(ack) => self.receive_ack(&envelope, ack, state),
             Frame::Message(message) => self.receive_message(&envelope, message),
             Frame::Edited(edit) => {
                 let at = ChangeVersion { epoch: edit.epoch, ver: edit.ver };
@@ -88,13 +88,22 @@ impl Service {
                 });
             }
             Frame::Typing(typing) => {
-                self.emit_of(&envelope, |conversation| Event::Typing { conversation, typing });
+                self.emit_unordered(&envelope, |conversation| Event::Typing {
+                    conversation,
+                    typing,
+                });
             }
             Frame::Receipt(receipt) => {
-                self.emit_of(&envelope, |conversation| Event::Receipt { conversation, receipt });
+                self.emit_unordered(&envelope, |conversation| Event::Receipt {
+                    conversation,
+                    receipt,
+                });
             }
             Frame::Settings(settings) => {
-                self.emit_of(&envelope, |conversation| Event::Settings { conversation, settings });
+                self.emit_unordered(&envelope, |conversation| Event::Settings {
+                    conversation,
+                    settings,
+                });
             }
             Frame::Me(me) => self.emit(Event::Me(Box::new(me))),
             Frame::Blocked(blocked) => self.emit(Event::Blocked(blocked)),
@@ -112,13 +121,15 @@ impl Service {
             Frame::SyncReset(_) => {
                 let conversation = conversation_of(&envelope);
                 let changes = conversation.and_then(|id| self.changes.get_mut(&id));
-                changes.into_iter().for_each(|changes| changes.cut());
+                changes.into_iter().for_each(|changes| changes.mark_truncated());
             }
-            Frame::SyncDone(done) => self.sync_done(number(&envelope, 's'), &done, live),
-            Frame::Error(error) => self.receive_error(&envelope, error, live),
+            Frame::SyncDone(done) => {
+                self.on_sync_done(request_number(&envelope, 's'), &done, state)
+            }
+            Frame::Error(error) => self.receive_error(&envelope, error, state),
             Frame::Goaway(goaway) => {
                 let at = Instant::now() + Duration::from_millis(goaway.reconnect_after_ms);
-                live.goaway.get_or_insert((at, goaway));
+                state.goaway.get_or_insert((at, goaway));
             }
             // `hello` was read while dialing. `behind` announces messages that follow in order.
             // `pong` only proves that the edge is alive. Frames of later protocol versions are
@@ -132,17 +143,21 @@ impl Service {
     }
 
     /// Emits an unordered event for the conversation in the envelope.
-    fn emit_of(&mut self, envelope: &Envelope<()>, event: impl FnOnce(ConversationId) -> Event) {
+    fn emit_unordered(
+        &mut self,
+        envelope: &Envelope<()>,
+        event: impl FnOnce(ConversationId) -> Event,
+    ) {
         if let Some(conversation) = conversation_of(envelope) {
             self.emit(event(conversation));
         }
     }
 
-    fn receive_ack(&mut self, envelope: &Envelope<()>, ack: Ack, live: &mut SessionState) {
+    fn receive_ack(&mut self, envelope: &Envelope<()>, ack: Ack, state: &mut SessionState) {
         self.stalls = 0;
-        live.liveness.acknowledged(self.options.stall_max);
-        if let Some(ticket) = number(envelope, 'm').and_then(|id| self.outbox.acked(id)) {
-            ticket.answer(Ok(ack));
+        state.liveness.record_ack(self.options.stall_max);
+        if let Some(waiter) = request_number(envelope, 'm').and_then(|id| self.outbox.on_ack(id)) {
+            waiter.complete(Ok(ack));
         }
     }
 
@@ -151,13 +166,13 @@ impl Service {
         if !self.orders.contains_key(&conversation) {
             // A cursor set by the application takes precedence over the first message to arrive.
             self.follow();
-            let class = conversation.shard.durability;
-            self.orders.entry(conversation).or_insert_with(|| MessageOrder::new(class, None));
+            let durability = conversation.shard.durability;
+            self.orders.entry(conversation).or_insert_with(|| MessageOrder::new(durability, None));
         }
-        let at = ChangeVersion { epoch: message.epoch, ver: message.ver };
-        self.changes.entry(conversation).or_default().note_message(at, message.seq);
-        self.settle(conversation, |order| {
-            order.take(message.seq, message.epoch, Box::new(message))
+        let version = ChangeVersion { epoch: message.epoch, ver: message.ver };
+        self.changes.entry(conversation).or_default().record_message(version, message.seq);
+        self.update_order(conversation, |order| {
+            order.receive(message.seq, message.epoch, Box::new(message))
         });
     }
 
@@ -165,12 +180,12 @@ impl Service {
     fn receive_change(
         &mut self,
         envelope: &Envelope<()>,
-        at: ChangeVersion,
+        version: ChangeVersion,
         event: impl FnOnce(ConversationId) -> Event,
     ) {
         let Some(conversation) = conversation_of(envelope) else { return };
         let changes = self.changes.entry(conversation).or_default();
-        if let Some(event) = changes.take(at, event(conversation)) {
+        if let Some(event) = changes.on_change(version, event(conversation)) {
             self.emit(event);
         }
     }
@@ -183,11 +198,11 @@ impl Service {
         }
         let joined_after = joined.joined_seq.saturating_sub(1);
         self.follow();
-        let class = conversation.shard.durability;
+        let durability = conversation.shard.durability;
         let order = self
             .orders
             .entry(conversation)
-            .or_insert_with(|| MessageOrder::new(class, Some(joined_after)));
+            .or_insert_with(|| MessageOrder::new(durability, Some(joined_after)));
         if order.last().is_some_and(|last| last < joined.head_seq) {
             order.retry_repair();
             self.pending_syncs.insert(conversation);
@@ -219,22 +234,22 @@ impl Service {
         &mut self,
         envelope: &Envelope<()>,
         error: ErrorPayload,
-        live: &mut SessionState,
+        state: &mut SessionState,
     ) {
         let retry_after = error.retry_after_ms.map(Duration::from_millis);
-        if let Some(id) = number(envelope, 'm') {
-            match self.outbox.refused(id, error.code, retry_after, Instant::now()) {
-                Refused::Failed(ticket) => {
+        if let Some(id) = request_number(envelope, 'm') {
+            match self.outbox.on_rejected(id, error.code, retry_after, Instant::now()) {
+                RejectOutcome::Failed(waiter) => {
                     let refused = SendError::Refused { code: error.code, message: error.message };
-                    ticket.answer(Err(refused));
+                    waiter.complete(Err(refused));
                 }
-                Refused::Retrying if error.code == ErrorCode::RateLimited => {
+                RejectOutcome::Retrying if error.code == ErrorCode::RateLimited => {
                     self.emit(Event::RateLimited { retry_after: retry_after.unwrap_or_default() });
                 }
-                Refused::Retrying | Refused::Unknown => {}
+                RejectOutcome::Retrying | RejectOutcome::Unknown => {}
             }
-        } else if let Some(id) = number(envelope, 's') {
-            self.sync_refused(id, envelope, &error, live);
+        } else if let Some(id) = request_number(envelope, 's') {
+            self.on_sync_rejected(id, envelope, &error, state);
         } else {
             self.emit(Event::Error(error));
         }
@@ -250,9 +265,9 @@ fn conversation_of(envelope: &Envelope<()>) -> Option<ConversationId> {
     conversation
 }
 
-/// Returns the request number in `re`, if it has the prefix `sort`.
-fn number(envelope: &Envelope<()>, sort: char) -> Option<u64> {
-    envelope.re.as_deref()?.strip_prefix(sort)?.parse().ok()
+/// Returns the request number in `re`, if it has the prefix `prefix`.
+fn request_number(envelope: &Envelope<()>, prefix: char) -> Option<u64> {
+    envelope.re.as_deref()?.strip_prefix(prefix)?.parse().ok()
 }
 
 /// Returns whether the frame is a new message, decoding only its type.

@@ -24,24 +24,24 @@ pub(super) fn renewals(
     token: &str,
     server_time_ms: u64,
 ) -> BoxStream<'static, String> {
-    let begun = Instant::now();
-    let now = move || Duration::from_millis(server_time_ms) + begun.elapsed();
-    let next = move |(tokens, end): (Arc<dyn Tokens>, Option<Duration>)| async move {
+    let started = Instant::now();
+    let now = move || Duration::from_millis(server_time_ms) + started.elapsed();
+    let next = move |(tokens, expiry): (Arc<dyn Tokens>, Option<Duration>)| async move {
         loop {
-            sleep((end?.checked_sub(now())? / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            sleep((expiry?.checked_sub(now())? / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             let Ok(token) = tokens.token().await else { continue };
-            let later = end_of(&token);
-            if later > end {
-                return Some((token, (tokens, later)));
+            let new_expiry = expiry_of(&token);
+            if new_expiry > expiry {
+                return Some((token, (tokens, new_expiry)));
             }
         }
     };
-    stream::unfold((tokens, end_of(token)), next).fuse().boxed()
+    stream::unfold((tokens, expiry_of(token)), next).fuse().boxed()
 }
 
 /// Returns a JWT's `exp` claim as the time since the Unix epoch. Does not verify the token; the
 /// edge does.
-fn end_of(token: &str) -> Option<Duration> {
+fn expiry_of(token: &str) -> Option<Duration> {
     #[derive(Deserialize)]
     struct Claims {
         exp: f64,

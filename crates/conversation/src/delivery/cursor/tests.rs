@@ -24,7 +24,7 @@ enum Step {
     Reconnect,
 }
 
-struct Bench {
+struct Harness {
     now_ms: u64,
     skews: [i64; CONVERSATIONS],
     logs: [Vec<ChangeAt>; CONVERSATIONS],
@@ -34,24 +34,24 @@ struct Bench {
     /// The last `ver` of each conversation when the session started.
     heads: [u64; CONVERSATIONS],
     /// The changes that the client has received in each conversation.
-    has: [Vec<u64>; CONVERSATIONS],
+    received: [Vec<u64>; CONVERSATIONS],
 }
 
-impl Bench {
+impl Harness {
     fn new(skews: [i64; CONVERSATIONS]) -> Self {
         let tracker = Tracker::begin(1_000_000_000, std::iter::empty(), None);
-        let mut bench = Self {
+        let mut harness = Self {
             now_ms: 1_000_000_000,
             skews,
             logs: Default::default(),
             tracker,
             next: [1; CONVERSATIONS],
             heads: [0; CONVERSATIONS],
-            has: Default::default(),
+            received: Default::default(),
         };
-        (0..CONVERSATIONS).for_each(|n| bench.commit(n));
-        bench.begin(None);
-        bench
+        (0..CONVERSATIONS).for_each(|n| harness.commit(n));
+        harness.begin(None);
+        harness
     }
 
     fn commit(&mut self, n: usize) {
@@ -75,9 +75,9 @@ impl Bench {
             self.next[n] = match missing {
                 Missing::Nothing => head.ver + 1,
                 Missing::After(ver) => ver + 1,
-                Missing::Search { up_to, has } => {
+                Missing::Search { up_to, received } => {
                     let searched = log.iter().take_while(|change| change.ver <= up_to);
-                    searched.take_while(|change| has.includes(**change)).count() as u64 + 1
+                    searched.take_while(|change| received.includes(**change)).count() as u64 + 1
                 }
             };
         }
@@ -98,7 +98,7 @@ impl Bench {
         if let Some(change) = self.logs[n].get(self.next[n] as usize - 1).copied() {
             assert!(self.tracker.send(&conversation(n), change), "{change:?} of {n} is new");
             self.next[n] += 1;
-            self.has[n].push(change.ver);
+            self.received[n].push(change.ver);
             self.note_caught_up();
         }
     }
@@ -130,18 +130,18 @@ proptest! {
         skews in proptest::array::uniform3(-60_000..60_000i64),
         steps in steps(),
     ) {
-        let mut bench = Bench::new(skews);
+        let mut harness = Harness::new(skews);
         for step in steps {
-            bench.step(step);
+            harness.step(step);
         }
-        bench.step(Step::Reconnect);
+        harness.step(Step::Reconnect);
         for n in 0..CONVERSATIONS {
             for _ in 0..100 {
-                bench.send(n);
+                harness.send(n);
             }
             // Each conversation had one change before the client first connected.
-            let expected: Vec<_> = (2..=bench.logs[n].len() as u64).collect();
-            prop_assert_eq!(&bench.has[n], &expected);
+            let expected: Vec<_> = (2..=harness.logs[n].len() as u64).collect();
+            prop_assert_eq!(&harness.received[n], &expected);
         }
     }
 }
@@ -157,7 +157,10 @@ fn a_quiet_conversation_is_not_listed_and_a_forked_one_is_searched() {
     let cursor = tracker.cursor();
     assert_eq!(cursor.missing(&quiet, change(900, 1, 5)), Missing::Nothing);
     assert_eq!(cursor.missing(&busy, change(9, 2, 1_000_001)), Missing::After(8));
-    let has = ReceivedUpTo::Term(Epoch(2));
-    assert_eq!(cursor.missing(&busy, change(6, 3, 1_000_001)), Missing::Search { up_to: 6, has });
-    assert!(has.includes(change(5, 1, 0)) && !has.includes(change(6, 3, 0)));
+    let received = ReceivedUpTo::Term(Epoch(2));
+    assert_eq!(
+        cursor.missing(&busy, change(6, 3, 1_000_001)),
+        Missing::Search { up_to: 6, received }
+    );
+    assert!(received.includes(change(5, 1, 0)) && !received.includes(change(6, 3, 0)));
 }

@@ -4,7 +4,7 @@ use wire::{Epoch, UserId};
 
 use super::Watched;
 use crate::delivery::subscriber::Waiting;
-use crate::delivery::{ChangePosition, Delivered, Effect, StartAt, Subscriber};
+use crate::delivery::{ChangePosition, Deliverable, Effect, StartAt, Subscriber};
 use crate::edge_cursor::EdgeCursor;
 
 /// The parameters of a watch request to the shard owner.
@@ -19,9 +19,9 @@ pub struct WatchRequest {
     pub more: bool,
 }
 
-impl<S: Subscriber, E: Delivered> Watched<S, E> {
-    /// Builds watch request `rid`, which includes at most `most` users.
-    pub fn ask(&mut self, rid: u64, most: usize) -> WatchRequest {
+impl<S: Subscriber, E: Deliverable> Watched<S, E> {
+    /// Builds watch request `rid`, which includes at most `limit` users.
+    pub fn build_request(&mut self, rid: u64, limit: usize) -> WatchRequest {
         let start = self.cursor.as_ref().map(EdgeCursor::last).or_else(|| self.first_start());
         let after_ver = start.filter(|_| !self.established);
         self.established = true;
@@ -30,16 +30,16 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         }
         let after_epoch =
             self.cursor.as_ref().filter(|_| after_ver.is_some()).and_then(EdgeCursor::epoch);
-        let is_unasked = |waiting: &&mut Waiting<S>| {
-            waiting.asked.is_none() && matches!(waiting.from, StartAt::Now { .. })
+        let is_unsent = |waiting: &&mut Waiting<S>| {
+            waiting.request_id.is_none() && matches!(waiting.from, StartAt::Now { .. })
         };
-        let mut unasked = self.waiting.iter_mut().filter(is_unasked);
+        let mut unsent = self.waiting.iter_mut().filter(is_unsent);
         let mut users = Vec::new();
-        for waiting in unasked.by_ref().take(most) {
-            waiting.asked = Some(rid);
-            users.push(waiting.who.user().clone());
+        for waiting in unsent.by_ref().take(limit) {
+            waiting.request_id = Some(rid);
+            users.push(waiting.client.user().clone());
         }
-        let more = unasked.next().is_some();
+        let more = unsent.next().is_some();
         users.sort_unstable();
         users.dedup();
         WatchRequest { after_ver, after_epoch, users, more }
@@ -57,7 +57,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
 
     /// Handles the owner's response to watch request `rid`. `is_member` reports the membership of
     /// the users in that request.
-    pub fn answered(
+    pub fn on_response(
         &mut self,
         rid: u64,
         head: ChangePosition,
@@ -72,18 +72,18 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         let cursor = cursor.last();
         self.head_ver = head.ver;
         if head.ver == cursor {
-            self.place.get_or_insert(head);
+            self.position.get_or_insert(head);
         }
         let mut effects = Vec::new();
         for mut waiting in self.take_waiting(rid) {
-            waiting.who.answered();
+            waiting.client.on_response();
             // A subscriber added by `join` was a member at that point. A later removal arrives as a
             // change of the conversation.
-            if matches!(waiting.from, StartAt::Now { .. }) && !is_member(waiting.who.user()) {
+            if matches!(waiting.from, StartAt::Now { .. }) && !is_member(waiting.client.user()) {
                 match waiting.readds.after(0) {
                     Some(ver) => waiting.from = StartAt::After(ver),
                     None => {
-                        effects.push(Effect::Detached(waiting.who));
+                        effects.push(Effect::Detached(waiting.client));
                         continue;
                     }
                 }
@@ -92,7 +92,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
             if let StartAt::Now { at_ver } = waiting.from
                 && (3..=head.ver).contains(&at_ver)
             {
-                waiting.readds.note(at_ver - 1);
+                waiting.readds.insert(at_ver - 1);
             }
             // A user who was a member at the head may have been removed since, so replay the later
             // changes.
@@ -106,32 +106,35 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
     }
 
     /// Returns the subscribers waiting for the response to watch request `rid`.
-    pub fn asked_by(&self, rid: u64) -> impl Iterator<Item = &S> {
-        self.waiting.iter().filter(move |waiting| waiting.asked == Some(rid)).map(|it| &it.who)
+    pub fn waiting_for(&self, rid: u64) -> impl Iterator<Item = &S> {
+        self.waiting
+            .iter()
+            .filter(move |waiting| waiting.request_id == Some(rid))
+            .map(|it| &it.client)
     }
 
     /// Removes and returns the pending subscribers affected by the response to watch request `rid`.
     fn take_waiting(&mut self, rid: u64) -> Vec<Waiting<S>> {
-        let concerns = |waiting: &mut Waiting<S>| {
-            waiting.asked == Some(rid) || matches!(waiting.from, StartAt::After(_))
+        let is_affected = |waiting: &mut Waiting<S>| {
+            waiting.request_id == Some(rid) || matches!(waiting.from, StartAt::After(_))
         };
-        self.waiting.extract_if(.., concerns).collect()
+        self.waiting.extract_if(.., is_affected).collect()
     }
 
     /// Handles a response that the conversation does not exist, by detaching the affected
     /// subscribers.
-    pub fn refused(&mut self, rid: u64) -> Vec<Effect<S>> {
-        let refused = self.take_waiting(rid).into_iter().map(|mut waiting| {
-            waiting.who.answered();
-            Effect::Detached(waiting.who)
+    pub fn on_not_found(&mut self, rid: u64) -> Vec<Effect<S>> {
+        let detached = self.take_waiting(rid).into_iter().map(|mut waiting| {
+            waiting.client.on_response();
+            Effect::Detached(waiting.client)
         });
-        refused.collect()
+        detached.collect()
     }
 
     /// Handles a temporary failure of watch request `rid`. The request must be sent again.
-    pub fn put_off(&mut self, rid: u64) {
-        let named = self.waiting.iter_mut().filter(|waiting| waiting.asked == Some(rid));
-        named.for_each(|waiting| waiting.asked = None);
+    pub fn retry_later(&mut self, rid: u64) {
+        let affected = self.waiting.iter_mut().filter(|waiting| waiting.request_id == Some(rid));
+        affected.for_each(|waiting| waiting.request_id = None);
         self.established = false;
     }
 }

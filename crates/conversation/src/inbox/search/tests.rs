@@ -41,7 +41,7 @@ impl Chats {
         sent.push(now_ms);
         let seq = sent.len() as u64;
         if activity::should_notify(&id, seq, now_ms, before_ms) {
-            Arc::make_mut(&mut self.inbox).note(&activity::note_for(id, seq, now_ms));
+            Arc::make_mut(&mut self.inbox).apply_note(&activity::note_for(id, seq, now_ms));
         }
     }
 
@@ -54,20 +54,21 @@ impl Chats {
     ) -> (Vec<InboxItem>, Option<InboxCursor>) {
         let mut search = Search::new(self.inbox.clone(), after, limit);
         loop {
-            let wanted = search.wanted();
+            let wanted = search.heads_to_read();
             if wanted.is_empty() {
                 break;
             }
             self.reads += wanted.len();
             for id in wanted {
                 let sent = &self.sent_ms[&id];
-                let last = sent.last().map(|ts_ms| Last { seq: sent.len() as u64, ts_ms: *ts_ms });
-                let then = sent.iter().rfind(|ts_ms| **ts_ms <= search.as_of_ms());
-                search.found(id, last, then.copied().unwrap_or_default(), now_ms);
+                let last =
+                    sent.last().map(|ts_ms| LastMessage { seq: sent.len() as u64, ts_ms: *ts_ms });
+                let snapshot_ms = sent.iter().rfind(|ts_ms| **ts_ms <= search.as_of_ms());
+                search.record_head(id, last, snapshot_ms.copied().unwrap_or_default(), now_ms);
             }
         }
         let inbox = Arc::make_mut(&mut self.inbox);
-        search.learned().iter().for_each(|told| inbox.note(told));
+        search.take_notes().iter().for_each(|note| inbox.apply_note(note));
         search.page(now_ms)
     }
 
@@ -85,14 +86,14 @@ impl Chats {
             (self.inbox.settings(id).pinned, active_ms)
         };
         let mut all: Vec<_> =
-            self.inbox.in_order_of_ids(None).map(|(id, _)| (active(&id), id)).collect();
+            self.inbox.iter_by_id(None).map(|(id, _)| (active(&id), id)).collect();
         all.sort_unstable_by(|a, b| b.cmp(a));
         all.into_iter().map(|(_, id)| id).collect()
     }
 }
 
-fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
-    lines.iter().map(|line| line.conversation).collect()
+fn ids(items: &[InboxItem]) -> Vec<ConversationId> {
+    items.iter().map(|item| item.conversation).collect()
 }
 
 proptest! {
@@ -120,9 +121,9 @@ proptest! {
         let expected = chats.order();
         let (mut seen, mut after, mut meanwhile) = (Vec::new(), None, meanwhile.into_iter());
         loop {
-            let (lines, next) = chats.page(after, limit, now_ms);
-            prop_assert!(lines.len() == limit || next.is_none());
-            seen.extend(ids(&lines));
+            let (items, next) = chats.page(after, limit, now_ms);
+            prop_assert!(items.len() == limit || next.is_none());
+            seen.extend(ids(&items));
             let Some(next) = next else { break };
             after = Some(next);
             for (n, gap_ms) in meanwhile.by_ref().take(7) {
@@ -147,12 +148,12 @@ fn a_page_of_ten_thousand_short_conversations_reads_only_its_own_heads() {
     }
     let now_ms = BEGIN_MS + 200_000;
     chats.send(id(17), now_ms);
-    let (lines, next) = chats.page(None, 50, now_ms);
-    assert_eq!(ids(&lines), chats.order()[..50]);
-    assert_eq!((lines[0].conversation, lines[0].head_seq), (id(17), 2));
+    let (items, next) = chats.page(None, 50, now_ms);
+    assert_eq!(ids(&items), chats.order()[..50]);
+    assert_eq!((items[0].conversation, items[0].head_seq), (id(17), 2));
     assert_eq!(chats.reads, 50);
-    let (lines, _) = chats.page(next, 50, now_ms);
-    assert_eq!(ids(&lines), chats.order()[50..100]);
+    let (items, _) = chats.page(next, 50, now_ms);
+    assert_eq!(ids(&items), chats.order()[50..100]);
     assert_eq!(chats.reads, 100);
 }
 
@@ -172,8 +173,8 @@ fn busy_conversations_are_read_only_if_they_may_be_on_the_page() {
         }
     }
     let now_ms = BEGIN_MS + u64::from(days) * DAY_MS + DAY_MS / 2;
-    let (lines, _) = chats.page(None, 50, now_ms);
-    assert_eq!(ids(&lines), chats.order()[..50]);
+    let (items, _) = chats.page(None, 50, now_ms);
+    assert_eq!(ids(&items), chats.order()[..50]);
     assert!(chats.reads <= 300, "{} heads for a page of 50", chats.reads);
 }
 
@@ -189,8 +190,8 @@ fn heads_of_rows_from_an_older_version_are_read_only_once() {
     }
     let now_ms = BEGIN_MS + 3 * DAY_MS;
     for (page, reads) in [(1, 3_000), (2, 3_050)] {
-        let (lines, _) = chats.page(None, 50, now_ms);
-        assert_eq!(ids(&lines), chats.order()[..50]);
+        let (items, _) = chats.page(None, 50, now_ms);
+        assert_eq!(ids(&items), chats.order()[..50]);
         assert_eq!(chats.reads, reads, "page {page}");
     }
 }

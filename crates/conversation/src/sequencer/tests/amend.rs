@@ -24,7 +24,7 @@ fn react(name: &str, seq: u64, emoji: &str, active: bool) -> Command {
 
 /// Runs a command as a shard owner does, first loading any required message from the changes in
 /// `log`.
-pub(super) fn ask(
+pub(super) fn run_logged(
     group: &mut Conversation,
     log: &mut Vec<Recorded>,
     by: &str,
@@ -58,8 +58,8 @@ pub(super) fn read(log: &[Recorded], needed: &RequiredMessage) -> LoadedMessage 
                 loaded.reactions.retain(|(known, _)| known != emoji);
                 loaded.reactions.push((emoji.clone(), *count));
                 if Some(by) == needed.user.as_ref() {
-                    loaded.of_user.retain(|known| known != emoji);
-                    loaded.of_user.extend(active.then(|| emoji.clone()));
+                    loaded.user_reactions.retain(|known| known != emoji);
+                    loaded.user_reactions.extend(active.then(|| emoji.clone()));
                 }
             }
             _ => {}
@@ -71,8 +71,8 @@ pub(super) fn read(log: &[Recorded], needed: &RequiredMessage) -> LoadedMessage 
 /// Returns a group in which `ann` (the owner) and `bob` have each sent one message, and its log.
 fn group_with_two_messages() -> (Conversation, Vec<Recorded>) {
     let (mut group, mut log) = (group(), Vec::new());
-    ask(&mut group, &mut log, "ann", send("a-1", "hello"));
-    ask(&mut group, &mut log, "bob", send("b-1", "helo"));
+    run_logged(&mut group, &mut log, "ann", send("a-1", "hello"));
+    run_logged(&mut group, &mut log, "bob", send("b-1", "helo"));
     (group, log)
 }
 
@@ -89,34 +89,46 @@ fn revised(decision: &Decision) -> Message {
 #[test]
 fn only_the_author_can_edit_a_message() {
     let (mut group, mut log) = group_with_two_messages();
-    let edited = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
+    let edited = run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
     let message = revised(&edited);
     assert_eq!((message.seq, message.draft.body.text()), (2, Some("hello")));
     assert_eq!(message.draft.client_msg_id.as_str(), "b-1", "it stays the same message");
     assert_eq!((ack(&edited).seq, ack(&edited).ver), (2, 4));
     assert_eq!(group.head_seq(), 2, "an edit does not get a new seq");
     assert_eq!(
-        code(ask(&mut group, &mut log, "ann", edit("e-2", 2, "no"))),
+        code(run_logged(&mut group, &mut log, "ann", edit("e-2", 2, "no"))),
         ErrorCode::Forbidden,
         "not even the owner"
     );
-    assert_eq!(code(ask(&mut group, &mut log, "cat", edit("e-3", 2, "no"))), ErrorCode::NotAMember);
-    assert_eq!(code(ask(&mut group, &mut log, "bob", edit("e-4", 3, "no"))), ErrorCode::NotFound);
-    assert_eq!(code(ask(&mut group, &mut log, "bob", edit("e-5", 0, "no"))), ErrorCode::NotFound);
-    assert_eq!(code(ask(&mut group, &mut log, "bob", edit("e-6", 2, ""))), ErrorCode::BadRequest);
+    assert_eq!(
+        code(run_logged(&mut group, &mut log, "cat", edit("e-3", 2, "no"))),
+        ErrorCode::NotAMember
+    );
+    assert_eq!(
+        code(run_logged(&mut group, &mut log, "bob", edit("e-4", 3, "no"))),
+        ErrorCode::NotFound
+    );
+    assert_eq!(
+        code(run_logged(&mut group, &mut log, "bob", edit("e-5", 0, "no"))),
+        ErrorCode::NotFound
+    );
+    assert_eq!(
+        code(run_logged(&mut group, &mut log, "bob", edit("e-6", 2, ""))),
+        ErrorCode::BadRequest
+    );
 }
 
 #[test]
 fn a_repeated_amendment_is_deduplicated_and_shares_its_id_space_with_sends() {
     let (mut group, mut log) = group_with_two_messages();
-    let first = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
-    let again = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
+    let first = ack(&run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
+    let again = ack(&run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     assert_eq!(again, Ack { duplicate: true, ..first });
     let reused = |decision| assert_eq!(code(decision), ErrorCode::ClientMsgIdReused);
-    reused(ask(&mut group, &mut log, "bob", edit("e-1", 2, "other")));
-    reused(ask(&mut group, &mut log, "bob", delete("e-1", 2)));
-    reused(ask(&mut group, &mut log, "bob", send("e-1", "hello")));
-    let resent = ack(&ask(&mut group, &mut log, "bob", send("b-1", "helo")));
+    reused(run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "other")));
+    reused(run_logged(&mut group, &mut log, "bob", delete("e-1", 2)));
+    reused(run_logged(&mut group, &mut log, "bob", send("e-1", "hello")));
+    let resent = ack(&run_logged(&mut group, &mut log, "bob", send("b-1", "helo")));
     assert_eq!(
         (resent.seq, resent.duplicate),
         (2, true),
@@ -127,7 +139,7 @@ fn a_repeated_amendment_is_deduplicated_and_shares_its_id_space_with_sends() {
 #[test]
 fn a_retry_of_an_edited_message_is_recognised_from_its_row() {
     let (mut group, mut log) = group_with_two_messages();
-    let message = revised(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
+    let message = revised(&run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     let sent = draft("b-1", "helo");
     assert_eq!(crate::dedupe::fingerprint_of_message(&message), crate::dedupe::fingerprint(&sent));
 }
@@ -137,10 +149,10 @@ fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
     let (mut group, mut log) = group_with_two_messages();
     let attachments = vec![wire::message::Attachment::unresolved("med_1")];
     let picture = Draft { attachments: attachments.clone(), ..draft("b-2", "") };
-    ask(&mut group, &mut log, "bob", UserCommand::Send(picture).into());
-    let edited = revised(&ask(&mut group, &mut log, "bob", edit("e-1", 3, "a caption")));
+    run_logged(&mut group, &mut log, "bob", UserCommand::Send(picture).into());
+    let edited = revised(&run_logged(&mut group, &mut log, "bob", edit("e-1", 3, "a caption")));
     assert_eq!(edited.draft.attachments, attachments);
-    let deleted = revised(&ask(&mut group, &mut log, "bob", delete("d-1", 3)));
+    let deleted = revised(&run_logged(&mut group, &mut log, "bob", delete("d-1", 3)));
     assert_eq!(deleted.draft.attachments, []);
     assert!(matches!(&log.last().unwrap().event, Event::Revised(it) if it.detached == ["med_1"]));
 }
@@ -148,19 +160,19 @@ fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
 #[test]
 fn a_deleted_message_keeps_its_seq_and_loses_its_content() {
     let (mut group, mut log) = group_with_two_messages();
-    ask(&mut group, &mut log, "ann", react("r-1", 2, "👍", true));
+    run_logged(&mut group, &mut log, "ann", react("r-1", 2, "👍", true));
     assert_eq!(
-        code(ask(&mut group, &mut log, "bob", delete("d-1", 1))),
+        code(run_logged(&mut group, &mut log, "bob", delete("d-1", 1))),
         ErrorCode::Forbidden,
         "an ordinary member cannot delete another user's message"
     );
-    let message = revised(&ask(&mut group, &mut log, "ann", delete("d-2", 2)));
+    let message = revised(&run_logged(&mut group, &mut log, "ann", delete("d-2", 2)));
     assert_eq!((message.seq, message.draft.body.text()), (2, Some("")));
     assert_eq!((message.draft.mentions.len(), message.draft.meta), (0, None));
     let revision = message.revision.unwrap();
     assert_eq!((revision.by, revision.deleted), (user("ann"), true));
     for late in [edit("e-1", 2, "back"), delete("d-3", 2), react("r-2", 2, "👍", true)] {
-        assert_eq!(code(ask(&mut group, &mut log, "bob", late)), ErrorCode::NotFound);
+        assert_eq!(code(run_logged(&mut group, &mut log, "bob", late)), ErrorCode::NotFound);
     }
 }
 
@@ -171,7 +183,7 @@ fn a_removed_author_can_no_longer_edit() {
         UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] };
     run(&mut group, "ann", remove);
     assert_eq!(
-        code(ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"))),
+        code(run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello"))),
         ErrorCode::NotAMember
     );
 }
@@ -179,7 +191,7 @@ fn a_removed_author_can_no_longer_edit() {
 #[test]
 fn a_reaction_counts_each_user_once() {
     let (mut group, mut log) = group_with_two_messages();
-    let mut count = |by: &str, name: &str, emoji: &str, active| match ask(
+    let mut count = |by: &str, name: &str, emoji: &str, active| match run_logged(
         &mut group,
         &mut log,
         by,
@@ -189,7 +201,7 @@ fn a_reaction_counts_each_user_once() {
             Event::Reacted(reacted) => Some(reacted.count),
             other => panic!("{other:?}"),
         },
-        Decision::Already(Outcome::Ack(ack)) => {
+        Decision::AlreadyApplied(Outcome::Ack(ack)) => {
             assert!(ack.duplicate);
             None
         }
@@ -211,16 +223,16 @@ fn reaction_limits_are_enforced() {
     let (mut group, mut log) = group_with_two_messages();
     for n in 0..REACTION_KINDS {
         let name = format!("r-{n}");
-        let decision = ask(&mut group, &mut log, "ann", react(&name, 1, &name, true));
+        let decision = run_logged(&mut group, &mut log, "ann", react(&name, 1, &name, true));
         assert!(matches!(decision, Decision::Commit(_)));
     }
     let mut refused =
-        |emoji: &str| code(ask(&mut group, &mut log, "bob", react("x", 1, emoji, true)));
+        |emoji: &str| code(run_logged(&mut group, &mut log, "bob", react("x", 1, emoji, true)));
     assert_eq!(refused("one more"), ErrorCode::TooLarge);
     assert_eq!(refused(""), ErrorCode::BadRequest);
     assert_eq!(refused("\u{1b}[2J"), ErrorCode::BadRequest);
     assert_eq!(refused(&"x".repeat(EMOJI_BYTES + 1)), ErrorCode::TooLarge);
-    let decision = ask(&mut group, &mut log, "bob", react("y", 1, "r-7", true));
+    let decision = run_logged(&mut group, &mut log, "bob", react("y", 1, "r-7", true));
     assert!(matches!(decision, Decision::Commit(_)), "more users can add an existing reaction");
 }
 
@@ -231,11 +243,11 @@ fn replies_in_a_thread_are_numbered_and_threads_do_not_nest() {
         UserCommand::Send(Draft { thread: Some(thread), ..draft(name, "re") }).into()
     };
     for n in 1..=3 {
-        let decision = ask(&mut group, &mut log, "bob", reply(&format!("t-{n}"), 1));
+        let decision = run_logged(&mut group, &mut log, "bob", reply(&format!("t-{n}"), 1));
         let Decision::Commit(changes) = &decision else { panic!("{decision:?}") };
         assert_eq!(changes[0].event.message().unwrap().reply_no, Some(n));
     }
-    let nested = ask(&mut group, &mut log, "ann", reply("t-4", 3));
+    let nested = run_logged(&mut group, &mut log, "ann", reply("t-4", 3));
     assert_eq!(code(nested), ErrorCode::BadRequest);
 }
 
@@ -243,24 +255,24 @@ fn replies_in_a_thread_are_numbered_and_threads_do_not_nest() {
 fn a_read_started_before_an_eviction_is_discarded() {
     let (mut group, mut log) = group_with_two_messages();
     for n in 3..=80 {
-        ask(&mut group, &mut log, "ann", send(&format!("a-{n}"), "x"));
+        run_logged(&mut group, &mut log, "ann", send(&format!("a-{n}"), "x"));
     }
     let slow = react("slow", 1, "👍", true);
     let needed = group.needs_message(&actor("bob"), &slow).unwrap();
     let (generation, old) = (group.messages_generation(), read(&log, &needed));
     for seq in 1..=80 {
-        ask(&mut group, &mut log, "ann", react(&format!("r-{seq}"), seq, "👍", true));
+        run_logged(&mut group, &mut log, "ann", react(&format!("r-{seq}"), seq, "👍", true));
     }
-    group.forget_messages(group.head_ver() - 1);
+    group.evict_messages(group.head_ver() - 1);
     group.load_message(generation, &needed, old);
     assert!(
         group.needs_message(&actor("bob"), &slow).is_some(),
         "the stale read is missing a reaction"
     );
-    let decision = ask(&mut group, &mut log, "bob", slow);
+    let decision = run_logged(&mut group, &mut log, "bob", slow);
     let Decision::Commit(changes) = &decision else { panic!("{decision:?}") };
     assert!(matches!(&changes[0].event, Event::Reacted(reacted) if reacted.count == 2));
-    group.forget_messages(0);
+    group.evict_messages(0);
     assert!(group.needs_message(&actor("bob"), &react("x", 80, "👍", true)).is_some());
     assert_eq!(group.needs_message(&actor("bob"), &edit("x", 1, "y")), None, "not projected yet");
 }
@@ -272,9 +284,9 @@ fn a_stranded_amendment_is_applied_to_the_current_message() {
     let mut survivor = group();
     run(&mut survivor, "ann", send("a-1", "hello"));
     run(&mut survivor, "ann", send("a-2", "meanwhile"));
-    ask(&mut lost, &mut log, "bob", edit("e-1", 2, "hello"));
-    ask(&mut lost, &mut log, "ann", react("r-1", 2, "👍", true));
-    ask(&mut lost, &mut log, "ann", react("r-2", 1, "🎉", true));
+    run_logged(&mut lost, &mut log, "bob", edit("e-1", 2, "hello"));
+    run_logged(&mut lost, &mut log, "ann", react("r-1", 2, "👍", true));
+    run_logged(&mut lost, &mut log, "ann", react("r-2", 1, "🎉", true));
     let mut survivor_log = vec![log[0].clone()];
     for stranded in &log[1..] {
         if let Some(needed) = survivor.needs_message_to_recover(stranded, 2) {
@@ -284,11 +296,11 @@ fn a_stranded_amendment_is_applied_to_the_current_message() {
                 read(&survivor_log, &needed),
             );
         }
-        let change = survivor.recover(moment(NOW, 2), stranded, None, 2).unwrap();
+        let change = survivor.recover(context(NOW, 2), stranded, None, 2).unwrap();
         survivor.apply(&change, at(2, change.ver)).unwrap();
         survivor_log.push(change.into());
         assert_eq!(
-            survivor.recover(moment(NOW, 2), stranded, None, 2),
+            survivor.recover(context(NOW, 2), stranded, None, 2),
             None,
             "a change is recovered only once"
         );
@@ -308,14 +320,14 @@ fn a_stranded_amendment_is_applied_to_the_current_message() {
 #[test]
 fn a_tenant_can_limit_the_edit_window() {
     let (mut group, mut log) = group_with_two_messages();
-    let first = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
-    let until = |ms| DecisionContext { edit_window_ms: Some(1_000), ..moment(NOW + ms, 1) };
-    let at = |ms, command| group.decide(until(ms), &actor("bob"), command, None);
-    assert!(matches!(at(999, edit("e-2", 2, "in time")), Decision::Commit(_)));
-    assert_eq!(code(at(1_000, edit("e-2", 2, "late"))), ErrorCode::Forbidden);
-    assert_eq!(ack(&at(1_000, edit("e-1", 2, "hello"))).ver, ack(&first).ver, "a retry");
+    let first = run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
+    let context_at = |ms| DecisionContext { edit_window_ms: Some(1_000), ..context(NOW + ms, 1) };
+    let decide_at = |ms, command| group.decide(context_at(ms), &actor("bob"), command, None);
+    assert!(matches!(decide_at(999, edit("e-2", 2, "in time")), Decision::Commit(_)));
+    assert_eq!(code(decide_at(1_000, edit("e-2", 2, "late"))), ErrorCode::Forbidden);
+    assert_eq!(ack(&decide_at(1_000, edit("e-1", 2, "hello"))).ver, ack(&first).ver, "a retry");
     assert!(
-        matches!(at(1_000, delete("d-1", 2)), Decision::Commit(_)),
+        matches!(decide_at(1_000, delete("d-1", 2)), Decision::Commit(_)),
         "the edit window does not apply to deletions"
     );
 }

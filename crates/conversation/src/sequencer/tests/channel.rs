@@ -37,21 +37,21 @@ fn a_channel_reader_cannot_discover_other_readers() {
     let view = channel.view(REGION, Some(&user("bob")), None);
     let shown: Vec<_> = view.members.iter().map(|member| member.user_id.as_str()).collect();
     assert_eq!((shown, view.member_count, view.members_next), (vec!["bob"], 3, None));
-    let [member, stranger] = ["cat", "eve"].map(|name| run(&mut channel, "bob", promote(name)));
-    assert_eq!(member, stranger, "the error does not reveal membership");
+    let [member, non_member] = ["cat", "eve"].map(|name| run(&mut channel, "bob", promote(name)));
+    assert_eq!(member, non_member, "the error does not reveal membership");
 }
 
 #[test]
 fn read_cursors_in_a_channel_are_private() {
     let mut channel = channel();
-    let mut say = |read| {
+    let mut report = |read| {
         channel.receive_receipt(&actor("bob"), ReportedReceipt { read, seq: 1, private: false }, 1)
     };
-    assert_eq!(say(false), None);
-    let news = say(true).unwrap();
-    assert_eq!(news.receipts.iter().map(|it| it.read).collect::<Vec<_>>(), [true]);
+    assert_eq!(report(false), None);
+    let update = report(true).unwrap();
+    assert_eq!(update.receipts.iter().map(|it| it.read).collect::<Vec<_>>(), [true]);
     assert_eq!(
-        news.signalled.unwrap().signal,
+        update.delivery.unwrap().signal,
         Signal::Receipt { read: true, seq: 1, private: true }
     );
 }

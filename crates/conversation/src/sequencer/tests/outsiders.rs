@@ -3,7 +3,7 @@
 use wire::DeviceId;
 use wire::client::event::MessagePayload;
 
-use super::amend::ask;
+use super::amend::run_logged;
 use super::*;
 use crate::redact::without_content;
 
@@ -29,12 +29,12 @@ fn a_post_of_a_hook_is_deduplicated_like_a_send() {
 
 #[test]
 fn only_a_hook_has_a_username_and_deletion_removes_it() {
-    let shown = |name: &str, command: Command, keep: fn(Message) -> Message| {
+    let shown = |name: &str, command: Command, transform: fn(Message) -> Message| {
         let by = Actor { device: Some(DeviceId::new("CI").unwrap()), ..actor(name) };
-        let Decision::Commit(changes) = group().decide(moment(NOW, 1), &by, command, None) else {
+        let Decision::Commit(changes) = group().decide(context(NOW, 1), &by, command, None) else {
             panic!("refused");
         };
-        let message = keep(changes[0].event.message().unwrap().clone());
+        let message = transform(changes[0].event.message().unwrap().clone());
         let shown = MessagePayload::new(&changes[0], &message);
         (shown.bot, shown.username)
     };
@@ -46,14 +46,17 @@ fn only_a_hook_has_a_username_and_deletion_removes_it() {
 #[test]
 fn a_moderator_removes_a_message_once() {
     let (mut group, mut log) = (group(), Vec::new());
-    ask(&mut group, &mut log, "ann", send("a", "rude"));
-    assert!(!ack(&ask(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
+    run_logged(&mut group, &mut log, "ann", send("a", "rude"));
+    assert!(!ack(&run_logged(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
     let Event::Revised(revised) = &log[1].event else { panic!("no deletion") };
     let revision = revised.message.revision.as_ref().unwrap();
     assert_eq!((revision.deleted, revision.by.as_str()), (true, "mod"));
-    assert!(ack(&ask(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
+    assert!(ack(&run_logged(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
     for seq in [0, 1, 2] {
-        assert_eq!(code(ask(&mut group, &mut log, "mod", remove("s", seq))), ErrorCode::NotFound);
+        assert_eq!(
+            code(run_logged(&mut group, &mut log, "mod", remove("s", seq))),
+            ErrorCode::NotFound
+        );
     }
 }
 
@@ -61,9 +64,9 @@ fn a_moderator_removes_a_message_once() {
 fn another_tenant_can_neither_post_nor_remove() {
     let mut group = group();
     run(&mut group, "ann", send("a", "hello"));
-    let stranger = Actor { tenant: TenantId::new("other").unwrap(), ..actor("hook:1") };
+    let other_tenant = Actor { tenant: TenantId::new("other").unwrap(), ..actor("hook:1") };
     for command in [post("p", "x"), remove("r", 1)] {
-        let decision = group.decide(moment(NOW, 1), &stranger, command, None);
+        let decision = group.decide(context(NOW, 1), &other_tenant, command, None);
         assert_eq!(code(decision), ErrorCode::NotFound);
     }
 }

@@ -29,7 +29,7 @@ fn note(other: &str, active: bool, epoch: u64, ver: u64) -> MeshCommand {
     MeshCommand::NoteBlocked { user: user(other), active, since }
 }
 
-fn named(name: &str) -> UserCommand {
+fn set_name(name: &str) -> UserCommand {
     let display_name = Some(name.into());
     UserCommand::ChangeProfile(ProfileChange { display_name, ..ProfileChange::default() })
 }
@@ -45,7 +45,7 @@ fn joined(n: u8) -> MeshCommand {
 }
 
 /// Returns the conversation as the next shard owner would load it after these decisions.
-pub(super) fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conversation {
+pub(super) fn after_takeover(id: ConversationId, decisions: Vec<Decision>) -> Conversation {
     let changes = decisions.into_iter().flat_map(|decision| match decision {
         Decision::Commit(changes) => changes,
         other => panic!("not committed: {other:?}"),
@@ -64,40 +64,40 @@ pub(super) fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conver
 #[test]
 fn a_profile_change_creates_the_user_stream_and_repeating_it_changes_nothing() {
     let mut stream = stream();
-    let Decision::Commit(changes) = run(&mut stream, "ann", named("Ann")) else {
+    let Decision::Commit(changes) = run(&mut stream, "ann", set_name("Ann")) else {
         panic!("not committed")
     };
     assert!(matches!(changes[0].event, Event::Created(_)));
     let Event::ProfileChanged(changed) = &changes[1].event else { panic!("{changes:?}") };
     assert_eq!(changed.since, StreamPosition { epoch: Epoch(1), ver: 2 });
-    assert_eq!(run(&mut stream, "ann", named("Ann")), Decision::Already(Outcome::Person));
-    assert_eq!(code(run(&mut stream, "bob", named("Bob"))), ErrorCode::NotFound);
+    assert_eq!(run(&mut stream, "ann", set_name("Ann")), Decision::AlreadyApplied(Outcome::Person));
+    assert_eq!(code(run(&mut stream, "bob", set_name("Bob"))), ErrorCode::NotFound);
     assert_eq!(stream.person().profile().display_name, "Ann");
-    run(&mut stream, "ann", named(""));
+    run(&mut stream, "ann", set_name(""));
     assert_eq!(stream.person().profile().display_name, "");
     for (name, expected) in [
         ("a\u{202e}b".to_owned(), ErrorCode::BadRequest),
         ("x".repeat(DISPLAY_NAME_BYTES + 1), ErrorCode::TooLarge),
     ] {
-        assert_eq!(code(run(&mut stream, "ann", named(&name))), expected);
+        assert_eq!(code(run(&mut stream, "ann", set_name(&name))), expected);
     }
 }
 
 #[test]
 fn a_block_records_the_position_at_which_it_was_made() {
     let mut stream = stream();
-    run(&mut stream, "ann", named("Ann"));
+    run(&mut stream, "ann", set_name("Ann"));
     let since = StreamPosition { epoch: Epoch(1), ver: 3 };
     let Decision::Commit(changes) = run(&mut stream, "ann", block("bob", true)) else {
         panic!("not committed")
     };
-    assert_eq!(Outcome::of(&changes[0]), Outcome::Blocked(Some(since)));
+    assert_eq!(Outcome::from_change(&changes[0]), Outcome::Blocked(Some(since)));
     let again = run(&mut stream, "ann", block("bob", true));
-    assert_eq!(again, Decision::Already(Outcome::Blocked(Some(since))));
+    assert_eq!(again, Decision::AlreadyApplied(Outcome::Blocked(Some(since))));
     let never = run(&mut stream, "ann", block("cem", false));
     assert_eq!(
         never,
-        Decision::Already(Outcome::Blocked(None)),
+        Decision::AlreadyApplied(Outcome::Blocked(None)),
         "unblocking a user who was never blocked records nothing"
     );
     assert_eq!(code(run(&mut stream, "ann", block("ann", true))), ErrorCode::BadRequest);
@@ -120,7 +120,7 @@ fn a_blocked_user_cannot_open_or_send_to_the_direct_conversation() {
     let opened = run(&mut direct, "ann", open("bob"));
     let sent = run(&mut direct, "ann", send("a1", "hello"));
     assert!(matches!(sent, Decision::Commit(_)), "the blocking user can still send");
-    let mut next = taken_over(direct.id(), vec![noted, opened, sent]);
+    let mut next = after_takeover(direct.id(), vec![noted, opened, sent]);
     for direct in [&mut direct, &mut next] {
         assert_eq!(code(run(direct, "bob", send("b1", "hi"))), ErrorCode::Blocked);
         let amend = |amendment| {
@@ -146,7 +146,7 @@ fn a_late_note_of_a_block_changes_nothing_even_after_a_region_was_lost() {
     run(&mut direct, "ann", note("bob", true, 1, 9));
     for (active, epoch, ver) in [(false, 1, 8), (false, 1, 9)] {
         let late = run(&mut direct, "ann", note("bob", active, epoch, ver));
-        assert!(matches!(late, Decision::Already(_)));
+        assert!(matches!(late, Decision::AlreadyApplied(_)));
     }
     assert!(direct.is_blocked(&user("bob")) && !direct.is_blocked(&user("ann")));
     // After a fork, the stream continues in a new epoch at a lower `ver`.
@@ -162,19 +162,21 @@ fn a_stranded_block_is_recovered_unless_the_user_changed_it_later() {
         let event = Event::Blocked(Blocked { by: user("ann"), user: user("bob"), active, since });
         Change { conversation: stream().id(), ver, epoch: Epoch(1), ts_ms: NOW, event }
     };
-    let mut away = stream();
-    run(&mut away, "ann", joined(1));
-    let mut back = |stranded: &Change| {
-        let change = away.recover(moment(NOW, 2), stranded, None, 1);
-        change.inspect(|change| away.apply(change, at(2, change.ver)).unwrap()).is_some()
+    let mut survivor = stream();
+    run(&mut survivor, "ann", joined(1));
+    let mut recover = |stranded: &Change| {
+        let change = survivor.recover(context(NOW, 2), stranded, None, 1);
+        change.inspect(|change| survivor.apply(change, at(2, change.ver)).unwrap()).is_some()
     };
-    assert!(back(&stranded(7, true)) && back(&stranded(8, false)) && back(&stranded(9, true)));
-    assert!(!back(&stranded(9, true)) && !back(&stranded(8, false)), "the next salvage");
-    assert!(away.person().blocks(&user("bob")));
-    let unblocked = away.decide(moment(NOW, 2), &actor("ann"), block("bob", false), None);
+    assert!(
+        recover(&stranded(7, true)) && recover(&stranded(8, false)) && recover(&stranded(9, true))
+    );
+    assert!(!recover(&stranded(9, true)) && !recover(&stranded(8, false)), "the next salvage");
+    assert!(survivor.person().blocks(&user("bob")));
+    let unblocked = survivor.decide(context(NOW, 2), &actor("ann"), block("bob", false), None);
     let Decision::Commit(changes) = unblocked else { panic!("{unblocked:?}") };
-    away.apply(&changes[0], at(2, changes[0].ver)).unwrap();
-    assert_eq!(away.recover(moment(NOW, 2), &stranded(10, true), None, 1), None);
+    survivor.apply(&changes[0], at(2, changes[0].ver)).unwrap();
+    assert_eq!(survivor.recover(context(NOW, 2), &stranded(10, true), None, 1), None);
 }
 
 #[test]
@@ -184,10 +186,10 @@ fn a_user_can_configure_only_conversations_they_are_in() {
     let mut decisions =
         vec![run(&mut stream, "ann", joined(1)), run(&mut stream, "ann", joined(2))];
     decisions.push(run(&mut stream, "ann", pin(1, true)));
-    let same = Decision::Already(Outcome::Configured(id(ConversationKind::Group, [1; 16])));
+    let same = Decision::AlreadyApplied(Outcome::Configured(id(ConversationKind::Group, [1; 16])));
     assert_eq!(run(&mut stream, "ann", pin(1, true)), same);
-    for stream in [&stream, &taken_over(stream.id(), decisions)] {
-        let (lines, _) = stream.inbox_lines(None, 0);
+    for stream in [&stream, &after_takeover(stream.id(), decisions)] {
+        let (lines, _) = stream.inbox_items(None, 0);
         let pinned = ConversationSettings { pinned: true, ..ConversationSettings::default() };
         assert_eq!([lines[0].settings, lines[1].settings], [pinned, Default::default()]);
     }
@@ -195,7 +197,7 @@ fn a_user_can_configure_only_conversations_they_are_in() {
         run(&mut stream, "ann", joined(n));
         let is_full = usize::from(n) > PINNED_CONVERSATIONS + 1;
         let pinned = run(&mut stream, "ann", pin(n, true));
-        assert_eq!(matches!(pinned, Decision::Refuse(_)), is_full, "{n}");
+        assert_eq!(matches!(pinned, Decision::Reject(_)), is_full, "{n}");
     }
 }
 
@@ -210,6 +212,6 @@ fn per_conversation_settings_survive_leaving_the_conversation() {
     let again = Joined { conversation, name: None, joined_seq: 1, at_ver: 3 };
     let Joined { name, joined_seq, at_ver, .. } = again;
     run(&mut stream, "ann", MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver });
-    let (lines, _) = stream.inbox_lines(None, 0);
+    let (lines, _) = stream.inbox_items(None, 0);
     assert!(lines[0].settings.pinned && stream.inbox().count() == 1);
 }

@@ -3,7 +3,7 @@
 use wire::command::Amendment;
 use wire::limits::PINS;
 
-use super::amend::{ask, read};
+use super::amend::{read, run_logged};
 use super::*;
 
 fn pin(seq: u64, pinned: bool) -> Command {
@@ -14,7 +14,7 @@ fn pins(group: &Conversation) -> Vec<u64> {
     group.outline(REGION).pins
 }
 
-fn said(count: usize) -> Conversation {
+fn with_messages(count: usize) -> Conversation {
     let mut group = group();
     for n in 0..count {
         run(&mut group, "ann", send(&format!("m-{n}"), "x"));
@@ -29,13 +29,13 @@ fn delete(seq: u64) -> Command {
 
 #[test]
 fn a_pin_stays_until_it_is_removed_or_its_message_is_deleted() {
-    let mut group = said(3);
+    let mut group = with_messages(3);
     for seq in [2, 1, 3] {
         run(&mut group, "bob", pin(seq, true));
     }
     let ver = group.head_ver();
     let again = run(&mut group, "bob", pin(1, true));
-    assert_eq!(again, Decision::Already(Outcome::View { created: false }));
+    assert_eq!(again, Decision::AlreadyApplied(Outcome::View { created: false }));
     assert_eq!((pins(&group), group.head_ver()), (vec![2, 1, 3], ver));
     run(&mut group, "ann", pin(1, false));
     assert_eq!(pins(&group), [2, 3]);
@@ -49,7 +49,7 @@ fn a_pin_stays_until_it_is_removed_or_its_message_is_deleted() {
 
 #[test]
 fn the_number_of_pins_is_limited() {
-    let mut group = said(PINS + 1);
+    let mut group = with_messages(PINS + 1);
     for seq in 1..=PINS as u64 {
         run(&mut group, "ann", pin(seq, true));
     }
@@ -63,20 +63,20 @@ fn the_number_of_pins_is_limited() {
 /// was sent since, and the pins refer to their new seqs.
 #[test]
 fn a_stranded_pin_follows_its_message_to_its_new_seq() {
-    let (mut lost, mut log) = (said(0), Vec::new());
+    let (mut lost, mut log) = (with_messages(0), Vec::new());
     for command in [send("b-1", "one"), send("b-2", "two"), pin(2, true), pin(1, true)] {
-        ask(&mut lost, &mut log, "bob", command);
+        run_logged(&mut lost, &mut log, "bob", command);
     }
-    let mut here = said(1);
+    let mut survivor = with_messages(1);
     let mut recovered = Vec::new();
     for stranded in &log {
-        if let Some(needed) = here.needs_message_to_recover(stranded, 1) {
-            let generation = here.messages_generation();
-            here.load_message(generation, &needed, read(&recovered, &needed));
+        if let Some(needed) = survivor.needs_message_to_recover(stranded, 1) {
+            let generation = survivor.messages_generation();
+            survivor.load_message(generation, &needed, read(&recovered, &needed));
         }
-        let again = here.recover(moment(NOW, 2), stranded, None, 1).unwrap();
-        here.apply(&again, at(2, 9)).unwrap();
-        recovered.push(again.into());
+        let change = survivor.recover(context(NOW, 2), stranded, None, 1).unwrap();
+        survivor.apply(&change, at(2, 9)).unwrap();
+        recovered.push(change.into());
     }
-    assert_eq!(pins(&here), [3, 2]);
+    assert_eq!(pins(&survivor), [3, 2]);
 }

@@ -14,49 +14,52 @@ fn with_members(members: usize) -> Conversation {
     group
 }
 
-fn on(name: &str, device: &str) -> Actor {
+fn on_device(name: &str, device: &str) -> Actor {
     Actor { device: Some(DeviceId::new(device).unwrap()), ..actor(name) }
 }
 
-fn say(group: &mut Conversation, by: &Actor, read: bool, seq: u64) -> Option<ReceiptUpdate> {
+fn report(group: &mut Conversation, by: &Actor, read: bool, seq: u64) -> Option<ReceiptUpdate> {
     group.receive_receipt(by, ReportedReceipt { read, seq, private: false }, 4)
 }
 
-fn told(news: Option<ReceiptUpdate>) -> Option<Signal> {
-    news.and_then(|news| news.signalled).map(|told| told.signal)
+fn signal_of(update: Option<ReceiptUpdate>) -> Option<Signal> {
+    update.and_then(|update| update.delivery).map(|signalled| signalled.signal)
 }
 
 #[test]
 fn a_cursor_only_advances_and_never_past_the_committed_seq() {
     let mut group = with_members(3);
-    let (phone, desk) = (on("u1", "phone"), on("u1", "desk"));
-    let told_of = |read, seq| Some(Signal::Receipt { read, seq, private: false });
-    assert_eq!(told(say(&mut group, &phone, false, 2)), told_of(false, 2));
-    let late = say(&mut group, &desk, false, 1).unwrap();
+    let (phone, desk) = (on_device("u1", "phone"), on_device("u1", "desk"));
+    let receipt = |read, seq| Some(Signal::Receipt { read, seq, private: false });
+    assert_eq!(signal_of(report(&mut group, &phone, false, 2)), receipt(false, 2));
+    let late = report(&mut group, &desk, false, 1).unwrap();
     assert_eq!(
-        (late.receipts.len(), late.signalled),
+        (late.receipts.len(), late.delivery),
         (1, None),
         "only the device's cursor advances"
     );
-    let read = say(&mut group, &desk, true, 3).unwrap();
+    let read = report(&mut group, &desk, true, 3).unwrap();
     assert_eq!(read.receipts.len(), 2, "reading implies delivery");
-    assert_eq!(told(Some(read)), told_of(true, 3));
+    assert_eq!(signal_of(Some(read)), receipt(true, 3));
     for seq in [0, 1, 3] {
-        assert_eq!(say(&mut group, &desk, true, seq), None);
+        assert_eq!(report(&mut group, &desk, true, seq), None);
     }
-    assert_eq!(told(say(&mut group, &desk, true, 99)), told_of(true, 4));
-    assert_eq!(say(&mut group, &desk, true, u64::MAX), None);
+    assert_eq!(signal_of(report(&mut group, &desk, true, 99)), receipt(true, 4));
+    assert_eq!(report(&mut group, &desk, true, u64::MAX), None);
 }
 
 #[test]
 fn only_members_have_cursors_and_receipts_in_a_large_group_are_private() {
     let mut group = with_members(201);
-    assert_eq!(say(&mut group, &actor("stranger"), true, 2), None);
-    let news = say(&mut group, &actor("u1"), true, 2).unwrap();
-    assert_eq!(news.audience, 1);
-    assert_eq!(told(Some(news)), Some(Signal::Receipt { read: true, seq: 2, private: true }));
+    assert_eq!(report(&mut group, &actor("stranger"), true, 2), None);
+    let update = report(&mut group, &actor("u1"), true, 2).unwrap();
+    assert_eq!(update.audience, 1);
+    assert_eq!(
+        signal_of(Some(update)),
+        Some(Signal::Receipt { read: true, seq: 2, private: true })
+    );
     let mut own = Conversation::empty(id(ConversationKind::User, [1; 16]));
-    assert_eq!(say(&mut own, &actor("ann"), true, 1), None);
+    assert_eq!(report(&mut own, &actor("ann"), true, 1), None);
 }
 
 #[test]
@@ -68,8 +71,8 @@ fn a_block_hides_receipts_in_both_directions() {
     let since = StreamPosition { ver: 1, ..StreamPosition::default() };
     run(&mut direct, "ann", MeshCommand::NoteBlocked { user: user("bob"), active: true, since });
     for name in ["ann", "bob"] {
-        assert_eq!(say(&mut direct, &actor(name), false, 1), None);
-        let news = say(&mut direct, &actor(name), true, 1).unwrap();
-        assert!(news.audience == 1 && news.receipts.iter().all(|receipt| receipt.private));
+        assert_eq!(report(&mut direct, &actor(name), false, 1), None);
+        let update = report(&mut direct, &actor(name), true, 1).unwrap();
+        assert!(update.audience == 1 && update.receipts.iter().all(|receipt| receipt.private));
     }
 }

@@ -14,17 +14,17 @@ fn recover(into: &mut Conversation, stranded: Decision, first_seq: u64) -> Vec<C
     let Decision::Commit(changes) = stranded else { panic!("nothing is stranded: {stranded:?}") };
     for change in &changes {
         if let Some(needed) = into.needs_message_to_recover(change, first_seq) {
-            load_said(into, &needed);
+            load_stored(into, &needed);
         }
     }
-    let offered = changes
+    let recovered = changes
         .iter()
-        .filter_map(|change| into.recover(moment(NOW + 9, 2), change, None, first_seq));
-    let offered: Vec<Change> = offered.collect();
-    for change in &offered {
+        .filter_map(|change| into.recover(context(NOW + 9, 2), change, None, first_seq));
+    let recovered: Vec<Change> = recovered.collect();
+    for change in &recovered {
         into.apply(change, at(2, 100 + change.ver)).unwrap();
     }
-    offered
+    recovered
 }
 
 #[test]
@@ -32,15 +32,15 @@ fn a_stranded_message_is_recovered_once_with_a_new_seq_and_a_flag() {
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", send("m1", "lost"));
     run(&mut away, "ann", send("m2", "meanwhile"));
-    let back = recover(&mut away, lost.clone(), 2);
-    let Event::Message(message) = &back[0].event else { panic!("{back:?}") };
+    let recovered = recover(&mut away, lost.clone(), 2);
+    let Event::Message(message) = &recovered[0].event else { panic!("{recovered:?}") };
     assert_eq!(
         (message.seq, message.recovered, message.draft.body.text()),
         (3, true, Some("lost"))
     );
-    assert_eq!((back[0].epoch, back[0].ts_ms), (Epoch(2), NOW + 9));
+    assert_eq!((recovered[0].epoch, recovered[0].ts_ms), (Epoch(2), NOW + 9));
     assert_eq!(recover(&mut away, lost, 2), [], "the next owner's salvage deduplicates it");
-    let retry = away.decide(moment(NOW, 2), &actor("bob"), send("m1", "lost"), None);
+    let retry = away.decide(context(NOW, 2), &actor("bob"), send("m1", "lost"), None);
     assert_eq!(
         (ack(&retry).seq, ack(&retry).duplicate),
         (3, true),
@@ -58,8 +58,8 @@ fn fields_from_a_newer_node_are_preserved_in_a_stranded_message() {
     let newer = Draft::read_fields(&fields).unwrap();
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", UserCommand::Send(newer.clone()));
-    let back = recover(&mut away, lost, 2);
-    assert_eq!(back[0].event.message().unwrap().draft, newer);
+    let recovered = recover(&mut away, lost, 2);
+    assert_eq!(recovered[0].event.message().unwrap().draft, newer);
     let without = run(&mut home, "bob", send("m1", "lost"));
     assert_eq!(code(without), ErrorCode::ClientMsgIdReused);
 }
@@ -74,8 +74,8 @@ fn a_stranded_message_that_was_already_resent_is_not_recovered() {
     let loaded = Conversation::load(away.id(), rows_of(&away));
     let Decision::Commit(changes) = lost else { unreachable!() };
     assert!(loaded.needs_dedupe_lookup_to_recover(&changes[0]));
-    let seen = *away.dedupe.find(&user("bob"), &ClientMsgId::new("m1").unwrap()).unwrap();
-    assert_eq!(loaded.recover(moment(NOW, 2), &changes[0], Some(&seen), 2), None);
+    let dedupe_entry = *away.dedupe.find(&user("bob"), &ClientMsgId::new("m1").unwrap()).unwrap();
+    assert_eq!(loaded.recover(context(NOW, 2), &changes[0], Some(&dedupe_entry), 2), None);
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn references_to_the_old_seq_of_a_stranded_message_are_dropped() {
     let reply = Draft { reply_to: Some(2), thread: Some(1), ..draft("m2", "an answer") };
     let reply = run(&mut home, "ann", UserCommand::Send(reply));
     recover(&mut away, first, 2);
-    let back = recover(&mut away, reply, 2);
-    let Event::Message(message) = &back[0].event else { panic!("{back:?}") };
+    let recovered = recover(&mut away, reply, 2);
+    let Event::Message(message) = &recovered[0].event else { panic!("{recovered:?}") };
     assert_eq!(
         (message.draft.reply_to, message.draft.thread),
         (None, Some(1)),
@@ -115,8 +115,8 @@ fn a_stranded_membership_change_is_reapplied() {
         roles: vec![],
     };
     let lost = run(&mut home, "ann", remove());
-    let back = recover(&mut away, lost.clone(), 2);
-    assert_eq!(back.len(), 1);
+    let recovered = recover(&mut away, lost.clone(), 2);
+    assert_eq!(recovered.len(), 1);
     assert!(
         away.members().contains_key(&user("dan")) && !away.members().contains_key(&user("bob"))
     );
@@ -127,20 +127,20 @@ fn a_stranded_membership_change_is_reapplied() {
 fn a_group_created_in_the_lost_region_is_recovered_with_its_messages() {
     let home = group();
     let mut away = Conversation::empty(home.id());
-    let founded = Conversation::empty(home.id()).decide(
-        moment(NOW, 1),
+    let created = Conversation::empty(home.id()).decide(
+        context(NOW, 1),
         &actor("ann"),
         UserCommand::CreateGroup { name: "team".into(), members: vec![user("bob")] },
         None,
     );
-    let said = run(&mut home.clone(), "bob", send("m1", "first"));
+    let sent = run(&mut home.clone(), "bob", send("m1", "first"));
     assert_eq!(
-        recover(&mut away, said.clone(), 1),
+        recover(&mut away, sent.clone(), 1),
         [],
         "a message is not recovered before its group"
     );
-    assert_eq!(recover(&mut away, founded.clone(), 1).len(), 1);
-    assert_eq!(recover(&mut away, said, 1).len(), 1);
-    assert_eq!(recover(&mut away, founded, 1), []);
+    assert_eq!(recover(&mut away, created.clone(), 1).len(), 1);
+    assert_eq!(recover(&mut away, sent, 1).len(), 1);
+    assert_eq!(recover(&mut away, created, 1), []);
     assert_eq!(away.head_seq(), 1);
 }

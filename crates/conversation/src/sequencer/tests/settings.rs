@@ -23,24 +23,24 @@ fn changed(decision: &Decision) -> &SettingsChanged {
 #[test]
 fn admins_can_change_settings_and_only_effective_changes_are_reported() {
     let mut group = group();
-    let wish = vec![
+    let requested = vec![
         Setting::Topic("green".into()),
         Setting::Name("tea".into()),
         Setting::PostPolicy(PostPolicy::All),
         Setting::Name("Tee".into()),
     ];
-    assert_eq!(code(run(&mut group, "bob", set(wish.clone()))), ErrorCode::Forbidden);
-    let decision = run(&mut group, "ann", set(wish.clone()));
-    let said = [Setting::Name("Tee".into()), Setting::Topic("green".into())];
+    assert_eq!(code(run(&mut group, "bob", set(requested.clone()))), ErrorCode::Forbidden);
+    let decision = run(&mut group, "ann", set(requested.clone()));
+    let expected = [Setting::Name("Tee".into()), Setting::Topic("green".into())];
     assert_eq!(
         changed(&decision).settings,
-        said,
+        expected,
         "the last value wins and unchanged settings are omitted"
     );
     let view = group.view(REGION, None, None);
-    assert_eq!((view.name.as_deref(), view.settings), (Some("Tee"), said.to_vec()));
-    let again = run(&mut group, "ann", set(wish));
-    assert_eq!(again, Decision::Already(Outcome::View { created: false }));
+    assert_eq!((view.name.as_deref(), view.settings), (Some("Tee"), expected.to_vec()));
+    let again = run(&mut group, "ann", set(requested));
+    assert_eq!(again, Decision::AlreadyApplied(Outcome::View { created: false }));
     assert_eq!(group.head_ver(), 2);
 }
 
@@ -130,21 +130,22 @@ fn a_stranded_setting_is_recovered_unless_it_was_set_again_since() {
     };
     // The region is lost, and the next owner receives a different topic.
     let topic = set(vec![Setting::Topic("new".into())]);
-    let Decision::Commit(changes) = group.decide(moment(NOW, 2), &actor("ann"), topic, None) else {
+    let Decision::Commit(changes) = group.decide(context(NOW, 2), &actor("ann"), topic, None)
+    else {
         panic!("committed")
     };
     group.apply(&changes[0], at(2, 5)).unwrap();
     let old = vec![Setting::Name("first".into()), Setting::Topic("old".into())];
     for stranded in [stranded(2, old), stranded(3, vec![Setting::Name("second".into())])] {
-        let again = group.recover(moment(NOW, 2), &stranded, None, u64::MAX).unwrap();
-        group.apply(&again, at(2, 6)).unwrap();
+        let recovered = group.recover(context(NOW, 2), &stranded, None, u64::MAX).unwrap();
+        group.apply(&recovered, at(2, 6)).unwrap();
     }
     let view = group.outline(REGION);
     assert_eq!(view.name.as_deref(), Some("second"), "both were stranded, and the later one wins");
     assert!(view.settings.contains(&Setting::Topic("new".into())));
-    let known = stranded(3, vec![Setting::Name("second".into())]);
+    let duplicate = stranded(3, vec![Setting::Name("second".into())]);
     assert_eq!(
-        group.recover(moment(NOW, 2), &known, None, u64::MAX),
+        group.recover(context(NOW, 2), &duplicate, None, u64::MAX),
         None,
         "the setting was already recovered"
     );

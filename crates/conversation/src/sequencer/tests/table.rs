@@ -2,7 +2,7 @@
 
 use wire::command::{Answer, TableWrite};
 
-use super::person::taken_over;
+use super::person::after_takeover;
 use super::*;
 
 fn table() -> Conversation {
@@ -23,10 +23,10 @@ fn keys(answer: Answer) -> (String, bool) {
 fn one_of_two_conditional_writes_wins_and_its_retry_after_takeover_succeeds() {
     let mut first = table();
     let won = run(&mut first, "ann", write("k", Some("a"), 1, Some(0)));
-    let mut next = taken_over(first.id(), vec![won]);
+    let mut next = after_takeover(first.id(), vec![won]);
     assert_eq!(code(run(&mut next, "ann", write("k", Some("b"), 2, Some(0)))), ErrorCode::Conflict);
     let retry = run(&mut next, "ann", write("k", Some("a"), 1, Some(0)));
-    assert_eq!(retry, Decision::Already(Outcome::Noted));
+    assert_eq!(retry, Decision::AlreadyApplied(Outcome::Noted));
     assert!(matches!(run(&mut next, "ann", write("k", None, 3, Some(1))), Decision::Commit(_)));
     assert_eq!(code(run(&mut next, "ann", write("k", Some("c"), 4, Some(1)))), ErrorCode::Conflict);
 }
@@ -58,13 +58,13 @@ fn a_full_table_rejects_writes_until_an_entry_is_deleted() {
 fn a_salvaged_write_is_applied_once_and_never_overwrites_a_later_one() {
     let lost = run(&mut table(), "ann", write("k", Some("lost"), 1, None));
     let Decision::Commit(lost) = lost else { panic!("{lost:?}") };
-    let recover = |table: &Conversation| table.recover(moment(NOW, 2), &lost[0], None, 1);
+    let recover = |table: &Conversation| table.recover(context(NOW, 2), &lost[0], None, 1);
     let mut untouched = table();
     let recovered = recover(&untouched).unwrap();
     untouched.apply(&recovered, at(2, 1)).unwrap();
     assert_eq!(recover(&untouched), None);
 
     let later =
-        table().decide(moment(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
-    assert_eq!(recover(&taken_over(untouched.id(), vec![later])), None);
+        table().decide(context(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
+    assert_eq!(recover(&after_takeover(untouched.id(), vec![later])), None);
 }

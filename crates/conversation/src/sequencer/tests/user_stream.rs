@@ -37,7 +37,7 @@ fn the_first_note_creates_the_user_stream() {
     };
     assert!(matches!(changes[0].event, Event::Created(_)) && changes[0].ver == 1);
     assert!(matches!(changes[1].event, Event::Joined(_)) && changes[1].ver == 2);
-    assert_eq!(Outcome::of(&changes[1]), Outcome::Noted);
+    assert_eq!(Outcome::from_change(&changes[1]), Outcome::Noted);
     let Decision::Commit(changes) = run(&mut stream, "ann", joined(2, 1)) else {
         panic!("not committed")
     };
@@ -50,22 +50,22 @@ fn registering_creates_the_user_stream_before_the_user_joins_anything() {
     let register = || UserCommand::Register;
     assert_eq!(code(run(&mut stream, "bob", register())), ErrorCode::NotFound);
     assert!(matches!(run(&mut stream, "ann", register()), Decision::Commit(_)));
-    assert_eq!(run(&mut stream, "ann", register()), Decision::Already(Outcome::Noted));
+    assert_eq!(run(&mut stream, "ann", register()), Decision::AlreadyApplied(Outcome::Noted));
     run(&mut stream, "ann", joined(1, 1));
-    assert_eq!((stream.head_ver(), stream.inbox_lines(None, 0).0.len()), (2, 1));
+    assert_eq!((stream.head_ver(), stream.inbox_items(None, 0).0.len()), (2, 1));
     assert_eq!(code(run(&mut group(), "ann", register())), ErrorCode::BadRequest);
 }
 
 #[test]
 fn notes_are_ordered_by_at_ver_and_not_by_arrival() {
     let mut stream = stream();
-    let noted = Decision::Already(Outcome::Noted);
+    let noted = Decision::AlreadyApplied(Outcome::Noted);
     run(&mut stream, "ann", left(1, 5));
     assert_eq!(run(&mut stream, "ann", joined(1, 3)), noted, "an older note");
     assert_eq!(run(&mut stream, "ann", left(1, 5)), noted, "the same note");
-    assert_eq!(stream.inbox_lines(None, 0).0, []);
+    assert_eq!(stream.inbox_items(None, 0).0, []);
     run(&mut stream, "ann", joined(1, 9));
-    let (lines, more) = stream.inbox_lines(None, 0);
+    let (lines, more) = stream.inbox_items(None, 0);
     assert_eq!((lines.len(), lines[0].at_ver, lines[0].joined_seq, more), (1, 9, 90, false));
     assert_eq!(stream.head_ver(), 3);
 }
@@ -86,22 +86,24 @@ fn a_stream_records_activity_once_and_only_for_joined_conversations() {
     run(&mut stream, "ann", joined(1, 1));
     run(&mut stream, "ann", joined(2, 1));
     run(&mut stream, "ann", left(2, 2));
-    let told =
+    let activity_at =
         |n: u8, seq: u64| activity::note_for(id(ConversationKind::Group, [n; 16]), seq, NOW + seq);
-    let note = |told: &[Activity]| MeshCommand::NoteActive { conversations: told.to_vec() };
-    let (news, all) = (told(1, 12), [told(1, 12), told(2, 12), told(3, 12)]);
+    let note =
+        |activity_at: &[Activity]| MeshCommand::NoteActive { conversations: activity_at.to_vec() };
+    let (latest, all) =
+        (activity_at(1, 12), [activity_at(1, 12), activity_at(2, 12), activity_at(3, 12)]);
     let Decision::Commit(changes) = run(&mut stream, "ann", note(&all)) else {
         panic!("not committed")
     };
-    assert_eq!(changes[0].event, Event::Active(Active { conversations: vec![news.clone()] }));
-    let noted = Decision::Already(Outcome::Noted);
-    for old in [news, told(1, 11)] {
+    assert_eq!(changes[0].event, Event::Active(Active { conversations: vec![latest.clone()] }));
+    let noted = Decision::AlreadyApplied(Outcome::Noted);
+    for old in [latest, activity_at(1, 11)] {
         assert_eq!(run(&mut stream, "ann", note(&[old])), noted);
     }
-    let many = vec![told(1, 13); ACTIVITIES_PER_NOTE + 1];
+    let many = vec![activity_at(1, 13); ACTIVITIES_PER_NOTE + 1];
     assert_eq!(code(run(&mut stream, "ann", note(&many))), ErrorCode::TooLarge);
-    assert_eq!(code(run(&mut stream, "bob", note(&[told(1, 13)]))), ErrorCode::NotFound);
-    assert_eq!(code(run(&mut group(), "ann", note(&[told(1, 13)]))), ErrorCode::BadRequest);
+    assert_eq!(code(run(&mut stream, "bob", note(&[activity_at(1, 13)]))), ErrorCode::NotFound);
+    assert_eq!(code(run(&mut group(), "ann", note(&[activity_at(1, 13)]))), ErrorCode::BadRequest);
 }
 
 #[test]
@@ -111,9 +113,9 @@ fn the_inbox_is_paginated_by_conversation_id() {
         run(&mut stream, "ann", joined(n, 1));
     }
     run(&mut stream, "ann", left(2, 2));
-    let (first, more) = stream.inbox_lines(None, 2);
+    let (first, more) = stream.inbox_items(None, 2);
     assert!(more && first.len() == 2);
-    let (rest, more) = stream.inbox_lines(Some(&first[1].conversation), 2);
+    let (rest, more) = stream.inbox_items(Some(&first[1].conversation), 2);
     assert!(!more);
     let seen: Vec<u8> = first.iter().chain(&rest).map(|line| line.conversation.unique[0]).collect();
     assert_eq!(seen, [1, 3, 4]);
@@ -138,7 +140,7 @@ fn a_reloaded_stream_remembers_conversations_that_were_left() {
         ..rows_of(&stream)
     };
     let mut loaded = Conversation::load(stream.id(), rows);
-    assert_eq!(run(&mut loaded, "ann", joined(1, 2)), Decision::Already(Outcome::Noted));
+    assert_eq!(run(&mut loaded, "ann", joined(1, 2)), Decision::AlreadyApplied(Outcome::Noted));
     assert!(matches!(run(&mut loaded, "ann", joined(1, 5)), Decision::Commit(_)));
     let change = Event::Left(Left { conversation, at_ver: 6 });
     let change =

@@ -7,7 +7,7 @@
 //! | `ReadLease` | SERIAL read of the shard's row in `ctl` | same |
 //! | `Claim`, `Seal` | conditional write of that row, SERIAL, committed at QUORUM | same |
 //! | `ReadCores` | SERIAL read of the region's partition of core leases in `ctl` | same |
-//! | `BreakCores` | a conditional write for each incarnation, SERIAL, committed at QUORUM | same |
+//! | `RevokeCores` | a conditional write for each incarnation, SERIAL, committed at QUORUM | same |
 //! | `WriteFence`, `ReadMarks`, `ReadTail`, `Rewrite` | QUORUM over the zone | LOCAL_QUORUM in the **claimant's own** region, whether or not it is the home region |
 //!
 //! SERIAL needs a majority of the zone's `ctl` replicas. A zone of two regions needs a third voter
@@ -32,11 +32,11 @@ pub enum Op {
         /// A time on the same clock as the one in [`OpResult::Cores`].
         until: Uptime,
     },
-    /// Revoke leases with independent conditional writes, in any order: [`CoreLease::broken_at`].
-    BreakCores {
+    /// Revoke leases with independent conditional writes, in any order: [`CoreLease::revoked_at`].
+    RevokeCores {
         region: RegionId,
         /// Each incarnation, with the heartbeat that its row must still hold.
-        lives: Vec<(Nonce, Beat)>,
+        heartbeats: Vec<(Nonce, Beat)>,
     },
     /// Conditional write of epoch `observed + 1`: [`Lease::claimed`].
     Claim {
@@ -54,7 +54,7 @@ pub enum Op {
         /// may replicate here before the rows and projections that it covers. In that case the
         /// driver therefore returns the checkpoint of this region's follower, which has read and
         /// projected the log itself, or none.
-        across: bool,
+        cross_region: bool,
     },
     /// Quorum read of the log, including all epochs, ordered by (slot, epoch). It is repeated for
     /// the same slot while rows are known to be replicating (R8), so the driver should pause
@@ -93,8 +93,8 @@ pub enum OpResult {
     },
     /// Result of [`Op::WaitUntil`]: a reading of the driver's clock.
     Clock(Uptime),
-    /// Result of [`Op::Claim`], [`Op::Seal`] or [`Op::BreakCores`]. The last is applied only if all
-    /// of its writes were.
+    /// Result of [`Op::Claim`], [`Op::Seal`] or [`Op::RevokeCores`]. The last is applied only if
+    /// all of its writes were.
     Cas(Cas),
     /// Result of [`Op::WriteFence`]: the fence was written at quorum.
     Fenced,

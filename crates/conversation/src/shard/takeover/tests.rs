@@ -8,7 +8,7 @@ use crate::shard::tail::TAIL_PAGE_ROWS;
 
 mod timed;
 
-const MINE: Nonce = Nonce(77);
+const OWN_NONCE: Nonce = Nonce(77);
 
 fn node() -> NodeId {
     "r1/core/1".parse().unwrap()
@@ -36,28 +36,28 @@ fn lease() -> Lease {
 }
 
 fn claimed() -> Lease {
-    lease().claimed(Epoch(2), &node(), MINE, FenceMode::Read).unwrap()
+    lease().claimed(Epoch(2), &node(), OWN_NONCE, FenceMode::Read).unwrap()
 }
 
-fn me() -> Claimant {
-    Claimant::untimed(MINE, RegionId(1), Durability::MultiRegion)
+fn claimant() -> Claimant {
+    Claimant::untimed(OWN_NONCE, RegionId(1), Durability::MultiRegion)
 }
 
 fn claim(observed: u64) -> Op {
-    Op::Claim { observed: Epoch(observed), nonce: MINE, fence_mode: FenceMode::Read }
+    Op::Claim { observed: Epoch(observed), nonce: OWN_NONCE, fence_mode: FenceMode::Read }
 }
 
 fn sealed_at(lease: &Lease, epoch: u64, nonce: Nonce, start: u64) -> Lease {
     lease.sealed_at(Durability::MultiRegion, Epoch(epoch), nonce, Slot(start)).unwrap()
 }
 
-fn over(lease: &Lease) -> Takeover {
-    Takeover::over(lease, me()).unwrap()
+fn takeover_from(lease: &Lease) -> Takeover {
+    Takeover::from_lease(lease, claimant()).unwrap()
 }
 
 /// Drives a takeover up to the read of the tail.
 fn at_tail(checkpoint: Option<Position>, committed: Option<Position>) -> Takeover {
-    let mut takeover = Takeover::new(me());
+    let mut takeover = Takeover::new(claimant());
     assert_eq!(takeover.next(), Some(Op::ReadLease));
     takeover.on(OpResult::Lease(lease())).unwrap();
     assert_eq!(takeover.next(), Some(claim(2)));
@@ -66,7 +66,7 @@ fn at_tail(checkpoint: Option<Position>, committed: Option<Position>) -> Takeove
     takeover.on(OpResult::Lease(claimed())).unwrap();
     assert_eq!(takeover.next(), Some(Op::WriteFence { epoch: Epoch(3) }));
     takeover.on(OpResult::Fenced).unwrap();
-    assert_eq!(takeover.next(), Some(Op::ReadMarks { across: false }));
+    assert_eq!(takeover.next(), Some(Op::ReadMarks { cross_region: false }));
     takeover.on(OpResult::Marks { checkpoint, committed }).unwrap();
     takeover
 }
@@ -83,14 +83,15 @@ fn at_seal(rows: Vec<LogRow>) -> Takeover {
 #[test]
 fn fence_and_marks_run_ahead_only_for_a_multi_region_claim_known_to_be_applied() {
     let ahead = |durability, outcome| {
-        let mut takeover = Takeover::over(&lease(), Claimant { durability, ..me() }).unwrap();
-        assert_eq!(takeover.ahead(), []);
+        let mut takeover =
+            Takeover::from_lease(&lease(), Claimant { durability, ..claimant() }).unwrap();
+        assert_eq!(takeover.concurrent_ops(), []);
         takeover.on(outcome).unwrap();
-        takeover.ahead()
+        takeover.concurrent_ops()
     };
     assert_eq!(
         ahead(Durability::MultiRegion, OpResult::Cas(Cas::Applied)),
-        [Op::WriteFence { epoch: Epoch(3) }, Op::ReadMarks { across: false }]
+        [Op::WriteFence { epoch: Epoch(3) }, Op::ReadMarks { cross_region: false }]
     );
     assert_eq!(ahead(Durability::MultiRegion, OpResult::Cas(Cas::Refused)), []);
     assert_eq!(ahead(Durability::MultiRegion, OpResult::Unknown), []);
@@ -107,7 +108,10 @@ fn a_takeover_goes_through_its_steps_in_order() {
     let kept = vec![row(1, 1), row(2, 2), row(2, 3)];
     assert_eq!(takeover.next(), Some(Op::Rewrite { rows: kept.clone() }));
     takeover.on(OpResult::Rewritten).unwrap();
-    assert_eq!(takeover.next(), Some(Op::Seal { epoch: Epoch(3), nonce: MINE, start: Slot(4) }));
+    assert_eq!(
+        takeover.next(),
+        Some(Op::Seal { epoch: Epoch(3), nonce: OWN_NONCE, start: Slot(4) })
+    );
     takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
     assert_eq!(takeover.next(), None);
     let term = takeover.finished().unwrap();
@@ -119,23 +123,26 @@ fn a_takeover_goes_through_its_steps_in_order() {
 
 #[test]
 fn the_first_owner_of_a_shard_finds_nothing_and_starts_at_slot_zero() {
-    let mut takeover = over(&Lease::default());
+    let mut takeover = takeover_from(&Lease::default());
     takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
     takeover
         .on(OpResult::Lease(
-            Lease::default().claimed(Epoch(0), &node(), MINE, FenceMode::Read).unwrap(),
+            Lease::default().claimed(Epoch(0), &node(), OWN_NONCE, FenceMode::Read).unwrap(),
         ))
         .unwrap();
     takeover.on(OpResult::Fenced).unwrap();
     takeover.on(OpResult::Marks { checkpoint: None, committed: None }).unwrap();
     takeover.on(OpResult::Tail(vec![])).unwrap();
-    assert_eq!(takeover.next(), Some(Op::Seal { epoch: Epoch(1), nonce: MINE, start: Slot(0) }));
+    assert_eq!(
+        takeover.next(),
+        Some(Op::Seal { epoch: Epoch(1), nonce: OWN_NONCE, start: Slot(0) })
+    );
 }
 
 #[test]
 fn a_claim_with_unknown_outcome_is_resolved_by_its_nonce() {
     for first in [OpResult::Unknown, OpResult::Cas(Cas::Refused)] {
-        let mut takeover = over(&lease());
+        let mut takeover = takeover_from(&lease());
         takeover.on(first.clone()).unwrap();
         // The claim has not been applied so far, so it is retried.
         takeover.on(OpResult::Lease(lease())).unwrap();
@@ -145,11 +152,11 @@ fn a_claim_with_unknown_outcome_is_resolved_by_its_nonce() {
         takeover.on(OpResult::Lease(claimed())).unwrap();
         assert_eq!(takeover.epoch(), Some(Epoch(3)));
 
-        let mut takeover = over(&lease());
+        let mut takeover = takeover_from(&lease());
         takeover.on(first).unwrap();
-        let theirs = lease().claimed(Epoch(2), &node(), Nonce(5), FenceMode::Read).unwrap();
-        let lost = TakeoverError::Superseded { epoch: Epoch(3), owner: Some(node()) };
-        assert_eq!(takeover.on(OpResult::Lease(theirs)), Err(lost));
+        let rival = lease().claimed(Epoch(2), &node(), Nonce(5), FenceMode::Read).unwrap();
+        let error = TakeoverError::Superseded { epoch: Epoch(3), owner: Some(node()) };
+        assert_eq!(takeover.on(OpResult::Lease(rival)), Err(error));
         assert_eq!(takeover.next(), None);
         assert_eq!(takeover.finished(), None);
     }
@@ -158,14 +165,14 @@ fn a_claim_with_unknown_outcome_is_resolved_by_its_nonce() {
 #[test]
 fn failed_idempotent_operations_are_retried() {
     let mut takeover = at_tail(None, None);
-    let asked = takeover.next();
+    let op = takeover.next();
     takeover.on(OpResult::Unknown).unwrap();
-    assert_eq!(takeover.next(), asked);
+    assert_eq!(takeover.next(), op);
     takeover.on(OpResult::Tail(vec![row(1, 0), row(1, 1)])).unwrap();
-    let asked = takeover.next();
-    assert!(matches!(asked, Some(Op::Rewrite { .. })));
+    let op = takeover.next();
+    assert!(matches!(op, Some(Op::Rewrite { .. })));
     takeover.on(OpResult::Unknown).unwrap();
-    assert_eq!(takeover.next(), asked);
+    assert_eq!(takeover.next(), op);
 }
 
 #[test]
@@ -180,7 +187,7 @@ fn a_seal_with_unknown_outcome_is_resolved_by_a_read() {
             "the seal was not applied, so it is retried"
         );
         takeover.on(first.clone()).unwrap();
-        takeover.on(OpResult::Lease(sealed_at(&claimed(), 3, MINE, 2))).unwrap();
+        takeover.on(OpResult::Lease(sealed_at(&claimed(), 3, OWN_NONCE, 2))).unwrap();
         assert_eq!(takeover.finished().unwrap().start, Slot(2));
 
         let mut takeover = at_seal(rows());
@@ -197,11 +204,11 @@ fn a_seal_with_unknown_outcome_is_resolved_by_a_read() {
 fn a_second_takeover_in_the_middle_of_the_first_wins() {
     let mut first = at_seal(vec![row(1, 0), row(1, 1)]);
     // In the meantime another core claims, fences, reads and seals.
-    let theirs = claimed().claimed(Epoch(3), &node(), Nonce(9), FenceMode::Read).unwrap();
-    let sealed = sealed_at(&theirs, 4, Nonce(9), 2);
+    let rival = claimed().claimed(Epoch(3), &node(), Nonce(9), FenceMode::Read).unwrap();
+    let sealed = sealed_at(&rival, 4, Nonce(9), 2);
     first.on(OpResult::Cas(Cas::Refused)).unwrap();
-    let lost = TakeoverError::Superseded { epoch: Epoch(4), owner: Some(node()) };
-    assert_eq!(first.on(OpResult::Lease(sealed)), Err(lost));
+    let error = TakeoverError::Superseded { epoch: Epoch(4), owner: Some(node()) };
+    assert_eq!(first.on(OpResult::Lease(sealed)), Err(error));
     first.on(OpResult::Fenced).unwrap();
     assert_eq!(first.next(), None, "further results have no effect");
 }
@@ -246,8 +253,8 @@ fn a_log_that_lost_committed_rows_is_rejected() {
         ((Some(at(2, 3)), Some(at(2, 5))), vec![row(2, 4)], 3, 5),
     ] {
         let mut takeover = at_tail(marks.0, marks.1);
-        let lost = TakeoverError::LogTruncated { end: Slot(end), committed: Slot(committed) };
-        assert_eq!(takeover.on(OpResult::Tail(rows)), Err(lost));
+        let error = TakeoverError::LogTruncated { end: Slot(end), committed: Slot(committed) };
+        assert_eq!(takeover.on(OpResult::Tail(rows)), Err(error));
     }
 }
 
@@ -263,15 +270,15 @@ fn a_mark_of_a_lost_term_is_valid_only_up_to_the_fork() {
 
 #[test]
 fn a_lease_row_that_went_backwards_is_rejected() {
-    let mut takeover = over(&lease());
+    let mut takeover = takeover_from(&lease());
     takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
-    let lost = TakeoverError::LeaseWentBack { seen: Epoch(2), found: Epoch(0) };
-    assert_eq!(takeover.on(OpResult::Lease(Lease::default())), Err(lost));
+    let error = TakeoverError::LeaseWentBack { seen: Epoch(2), found: Epoch(0) };
+    assert_eq!(takeover.on(OpResult::Lease(Lease::default())), Err(error));
 }
 
 #[test]
 fn a_mismatched_result_ends_the_state_machine_with_an_error() {
-    let mut takeover = Takeover::new(me());
+    let mut takeover = Takeover::new(claimant());
     assert_eq!(takeover.on(OpResult::Rewritten), Err(TakeoverError::UnexpectedResult));
     assert_eq!(takeover.next(), None);
 }

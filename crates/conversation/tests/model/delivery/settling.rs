@@ -22,10 +22,10 @@ struct State {
     outbox: VecDeque<u8>,
     written: u8,
     synced: bool,
-    placed: bool,
+    registered: bool,
     frames: u8,
     /// The range of the `sync` response that has not been written yet.
-    answer: Option<(u8, u8)>,
+    response: Option<(u8, u8)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ enum Action {
     Sync,
     Frame,
     RegisterSync,
-    Answer,
+    Respond,
     Write,
 }
 
@@ -54,26 +54,26 @@ impl Model for Connection {
             outbox: VecDeque::new(),
             written: 0,
             synced: false,
-            placed: false,
+            registered: false,
             frames: 2,
-            answer: None,
+            response: None,
         }
     }
 
     fn steps(&self, state: &State, found: &mut Vec<Step<State, Action>>) {
-        let can_write = !state.settling.holds() && !state.outbox.is_empty();
-        for (may, action) in [
+        let can_write = !state.settling.holds_events() && !state.outbox.is_empty();
+        for (enabled, action) in [
             (state.head < MESSAGES, Action::Message),
             (!state.synced, Action::Sync),
             (state.synced && state.frames > 0, Action::Frame),
-            (state.synced && !state.placed, Action::RegisterSync),
-            (state.answer.is_some(), Action::Answer),
+            (state.synced && !state.registered, Action::RegisterSync),
+            (state.response.is_some(), Action::Respond),
             (can_write, Action::Write),
         ] {
-            if may {
+            if enabled {
                 let mut to = state.clone();
-                let done = self.step(&mut to, action);
-                found.push(Step { action, to: done.map(|()| to) });
+                let result = self.step(&mut to, action);
+                found.push(Step { action, to: result.map(|()| to) });
             }
         }
     }
@@ -90,32 +90,32 @@ impl Connection {
                 state.head += 1;
                 // While the response is being written, the client receives no live events. It
                 // catches up on them when it rejoins.
-                match &mut state.answer {
+                match &mut state.response {
                     Some((_, to)) => *to = state.head,
                     None => state.outbox.push_back(state.head),
                 }
             }
             Action::Sync => {
                 state.synced = true;
-                state.settling.sync();
+                state.settling.on_sync();
             }
             Action::Frame => {
                 state.frames -= 1;
-                state.settling.pass();
+                state.settling.stop_waiting();
                 if self.settles_early {
-                    state.settling.placed();
+                    state.settling.on_placed();
                 }
             }
             Action::RegisterSync => {
-                state.placed = true;
+                state.registered = true;
                 state.outbox.clear();
-                state.answer = Some((1, state.head));
-                state.settling.placed();
+                state.response = Some((1, state.head));
+                state.settling.on_placed();
             }
-            Action::Answer => {
-                if let Some((from, to)) = state.answer {
+            Action::Respond => {
+                if let Some((from, to)) = state.response {
                     state.outbox.push_back(from);
-                    state.answer = (from < to).then_some((from + 1, to));
+                    state.response = (from < to).then_some((from + 1, to));
                 }
             }
             Action::Write => {
@@ -135,7 +135,7 @@ fn a_frame_after_a_sync_does_not_release_live_events_before_the_response() {
     let outcome = search::search(&Connection { settles_early: false }, 1_000_000);
     let Outcome { states, goals, violation, .. } = outcome;
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
+        panic!("{}\n{}", violation.message, format_trace(&violation.trace));
     }
     assert!(goals > 0, "nothing was written in {states} states");
 }
@@ -144,5 +144,5 @@ fn a_frame_after_a_sync_does_not_release_live_events_before_the_response() {
 fn a_session_that_settles_too_early_is_detected() {
     let outcome = search::search(&Connection { settles_early: true }, 1_000_000);
     let violation = outcome.violation.expect("messages out of order");
-    println!("{}\n{}", violation.what, format_trace(&violation.trace));
+    println!("{}\n{}", violation.message, format_trace(&violation.trace));
 }

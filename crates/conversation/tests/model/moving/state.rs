@@ -46,11 +46,11 @@ pub(super) struct Shard {
     /// Numbers of frames that are committed, projected, and replicated to every region.
     pub(super) committed: usize,
     pub(super) projected: usize,
-    pub(super) everywhere: usize,
+    pub(super) replicated: usize,
     /// First slot of the current term.
     pub(super) start: Slot,
     /// The owner's cached state of the conversation, once a request has loaded it.
-    pub(super) memory: Option<Rc<Memory>>,
+    pub(super) cached: Option<Rc<Cached>>,
     pub(super) mover: Mover,
     /// The rows visible to the owner.
     pub(super) view: Rc<Table>,
@@ -58,7 +58,7 @@ pub(super) struct Shard {
 
 /// A conversation cached by an owner. Two caches that make the same decisions hash as equal.
 #[derive(Clone, Debug)]
-pub(super) struct Memory {
+pub(super) struct Cached {
     pub(super) conversation: Conversation,
     /// If the conversation has moved away, the move was logged before this slot.
     pub(super) away_before: Slot,
@@ -69,7 +69,7 @@ pub(super) struct Memory {
 /// and its result.
 type Digest = (u64, u64, Epoch, u64, Location, Vec<(bool, Option<u64>)>);
 
-impl Hash for Memory {
+impl Hash for Cached {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.away_before, &self.digest).hash(state);
     }
@@ -81,10 +81,10 @@ pub(super) struct Edge {
     pub(super) placement: Option<Home>,
     /// Bit set of the shards that the edge has ever contacted. Its requests to them may arrive at
     /// any time.
-    pub(super) asked: u8,
+    pub(super) contacted: u8,
     pub(super) cursor: EdgeCursor<u64>,
     /// The last `ver` delivered to a client.
-    pub(super) shown: u64,
+    pub(super) delivered: u64,
 }
 
 pub(super) fn shard_id(n: usize, durability: Durability) -> ShardId {
@@ -111,12 +111,12 @@ pub(super) fn ann() -> Actor {
     }
 }
 
-pub(super) fn name(message: usize) -> ClientMsgId {
+pub(super) fn client_msg_id(message: usize) -> ClientMsgId {
     ClientMsgId::new(format!("m{message}")).unwrap()
 }
 
 pub(super) fn send(message: usize) -> Command {
-    Command::User(UserCommand::Send(Draft::text(name(message), "x")))
+    Command::User(UserCommand::Send(Draft::text(client_msg_id(message), "x")))
 }
 
 impl State {
@@ -149,11 +149,11 @@ impl State {
             receipts: vec![],
         };
         let first = Frame::new(log, false);
-        let view = Rc::new(Table::of([&first]));
+        let view = Rc::new(Table::from_frames([&first]));
         let shards = std::array::from_fn(|n| {
             let log: Vec<_> = if n == 0 { vec![first.clone()] } else { vec![] };
             let mut mover = Mover::new(shard_id(n, durability), None);
-            log.iter().for_each(|frame| mover.take(&frame.log));
+            log.iter().for_each(|frame| mover.on_frame(&frame.log));
             let starts = [(Epoch(EPOCHS[n]), Slot(0))].into_iter().collect();
             let (epoch, all) = (Epoch(EPOCHS[n]), log.len());
             let view = view.clone();
@@ -163,9 +163,9 @@ impl State {
                 log,
                 committed: all,
                 projected: all,
-                everywhere: all,
+                replicated: all,
                 start: Slot(0),
-                memory: None,
+                cached: None,
                 mover,
                 view,
             }
@@ -176,7 +176,12 @@ impl State {
             lost: vec![],
             acked: vec![None; messages],
             offers: vec![],
-            edge: Edge { placement: None, asked: 1, cursor: EdgeCursor::after(1, None), shown: 1 },
+            edge: Edge {
+                placement: None,
+                contacted: 1,
+                cursor: EdgeCursor::after(1, None),
+                delivered: 1,
+            },
             moves,
             crashes,
             forks,
@@ -189,7 +194,7 @@ impl State {
 }
 
 impl Shard {
-    pub(super) fn moment(&self, n: usize, durability: Durability) -> DecisionContext<'_> {
+    pub(super) fn context(&self, n: usize, durability: Durability) -> DecisionContext<'_> {
         DecisionContext {
             now_ms: CLOCKS_MS[n],
             shard: shard_id(n, durability),
@@ -209,24 +214,24 @@ impl Shard {
     }
 }
 
-impl Memory {
+impl Cached {
     pub(super) fn new(
         conversation: Conversation,
         away_before: Slot,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         messages: usize,
     ) -> Rc<Self> {
-        let known = |message: usize| {
-            let unknown = conversation.needs_dedupe_lookup(&ann(), &send(message));
-            match conversation.decide(moment, &ann(), send(message), None) {
-                Decision::Already(Outcome::Ack(ack)) => (unknown, Some(ack.seq)),
-                _ => (unknown, None),
+        let send_result = |message: usize| {
+            let needs_lookup = conversation.needs_dedupe_lookup(&ann(), &send(message));
+            match conversation.decide(context, &ann(), send(message), None) {
+                Decision::AlreadyApplied(Outcome::Ack(ack)) => (needs_lookup, Some(ack.seq)),
+                _ => (needs_lookup, None),
             }
         };
         // A conversation that has moved away makes no decisions, and is reloaded before it makes
         // any again.
-        let here = conversation.served_from(moment.shard).is_ok();
-        let sends = if here { (0..messages).map(known).collect() } else { vec![] };
+        let is_served = conversation.check_served_by(context.shard).is_ok();
+        let sends = if is_served { (0..messages).map(send_result).collect() } else { vec![] };
         let digest = (
             conversation.head_ver(),
             conversation.head_seq(),

@@ -12,25 +12,25 @@ use wire::codec::Unknown;
 use wire::command::MeshCommand;
 use wire::{Epoch, Position, Slot};
 
-use super::state::{Memory, SHARDS, Shard, State, ann, id, index, name, send, shard_id};
+use super::state::{Cached, SHARDS, Shard, State, ann, client_msg_id, id, index, send, shard_id};
 use super::table::{Frame, Table};
 use super::{Action, Mutant, Replicated, Steps, World};
 use crate::search::Step;
 
-type Stepped = Result<State, String>;
+type StepResult = Result<State, String>;
 
 impl World {
     pub(super) fn all_steps(&self, state: &State, found: &mut Steps) {
         for at in 0..SHARDS {
             self.owner_steps(state, at, found);
             self.fault_steps(state, at, found);
-            if self.bounds.edge && state.edge.asked & (1 << at) != 0 {
+            if self.bounds.edge && state.edge.contacted & (1 << at) != 0 {
                 self.deliveries(state, at, found);
             }
         }
         for offer in &state.offers {
-            let action = Action::Offer { n: offer.n, to: index(offer.to) };
-            push(found, action, self.offered(state, *offer));
+            let action = Action::Offer { n: offer.generation, to: index(offer.to) };
+            push(found, action, self.on_offer(state, *offer));
         }
         for step in found.iter_mut() {
             if let Ok(state) = &mut step.to {
@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    fn is(&self, mutant: Mutant) -> bool {
+    fn is_mutant(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
@@ -60,10 +60,10 @@ impl World {
             let reached = match self.mutant {
                 Some(Mutant::NoWaitForProjection) => shard.committed,
                 Some(Mutant::UnreplicatedMoveOut) => shard.projected,
-                _ if self.is_forking() => shard.everywhere,
+                _ if self.is_forking() => shard.replicated,
                 _ => shard.projected,
             };
-            shard.mover.reach(Slot(reached as u64));
+            shard.mover.set_readable(Slot(reached as u64));
             for offer in shard.mover.offers() {
                 if let Err(at) = state.offers.binary_search(&offer) {
                     state.offers.insert(at, offer);
@@ -74,14 +74,14 @@ impl World {
 
     fn owner_steps(&self, state: &State, at: usize, found: &mut Steps) {
         let shard = &state.shards[at];
-        if state.edge.asked & (1 << at) != 0 {
+        if state.edge.contacted & (1 << at) != 0 {
             for message in 0..self.bounds.messages {
-                push(found, Action::Send(message, at), self.sent(state, message, at));
+                push(found, Action::Send(message, at), self.on_send(state, message, at));
             }
         }
         if state.moves > 0 {
             for to in (0..SHARDS).filter(|to| *to != at) {
-                push(found, Action::Move { from: at, to }, self.sent_away(state, at, to));
+                push(found, Action::Move { from: at, to }, self.on_move(state, at, to));
             }
         }
         if !shard.all_committed() {
@@ -101,25 +101,34 @@ impl World {
                 }
             }
         }
-        if self.is_forking() && shard.everywhere < shard.projected {
+        if self.is_forking() && shard.replicated < shard.projected {
             let mut to = state.clone();
-            let frame = shard.log[shard.everywhere].clone();
-            to.shards[at].everywhere += 1;
+            let frame = shard.log[shard.replicated].clone();
+            to.shards[at].replicated += 1;
             to.shards.iter_mut().for_each(|shard| Rc::make_mut(&mut shard.view).project(&frame));
-            found.push(Step { action: Action::EveryRegionHas(at), to: Ok(to) });
+            found.push(Step { action: Action::Replicate(at), to: Ok(to) });
         }
     }
 
     /// Returns the owner's cached conversation, loading it from the projections if necessary.
-    fn open(&self, state: &State, at: usize) -> Rc<Memory> {
+    fn open(&self, state: &State, at: usize) -> Rc<Cached> {
         let shard = &state.shards[at];
-        shard.memory.clone().unwrap_or_else(|| self.remember(state, at, &shard.view, shard.start))
+        shard
+            .cached
+            .clone()
+            .unwrap_or_else(|| self.load_cached(state, at, &shard.view, shard.start))
     }
 
-    fn remember(&self, state: &State, at: usize, table: &Table, away_before: Slot) -> Rc<Memory> {
+    fn load_cached(
+        &self,
+        state: &State,
+        at: usize,
+        table: &Table,
+        away_before: Slot,
+    ) -> Rc<Cached> {
         let loaded = self.read(state, at, table);
-        let moment = state.shards[at].moment(at, self.bounds.durability);
-        Memory::new(loaded, away_before, moment, self.bounds.messages)
+        let context = state.shards[at].context(at, self.bounds.durability);
+        Cached::new(loaded, away_before, context, self.bounds.messages)
     }
 
     /// Loads the conversation like a core, without trusting rows of frames that were lost with a
@@ -127,10 +136,10 @@ impl World {
     fn read(&self, state: &State, at: usize, table: &Table) -> Conversation {
         let (id, rows) = (id(self.bounds.durability), table.load());
         let location = rows.location(id);
-        let judge = location.judge();
-        let is_elsewhere = location.arrived && index(judge) != at;
-        let trusted = !self.is_forking() || is_elsewhere || self.is(Mutant::LostRowsTrusted);
-        if trusted || rows.counts(id, &state.shards[index(judge)].starts) {
+        let authority = location.validating_shard();
+        let is_elsewhere = location.arrived && index(authority) != at;
+        let trusted = !self.is_forking() || is_elsewhere || self.is_mutant(Mutant::LostRowsTrusted);
+        if trusted || rows.is_valid(id, &state.shards[index(authority)].starts) {
             return Conversation::load(id, rows);
         }
         let starts = (0..SHARDS)
@@ -141,67 +150,70 @@ impl World {
         replayed
     }
 
-    fn sent(&self, state: &State, message: usize, at: usize) -> Option<Stepped> {
-        let memory = self.open(state, at);
-        let (shard, conversation) = (&state.shards[at], &memory.conversation);
-        let mut seen = None;
-        if conversation.needs_dedupe_lookup(&ann(), &send(message)) && !self.is(Mutant::MemoryOnly)
+    fn on_send(&self, state: &State, message: usize, at: usize) -> Option<StepResult> {
+        let cached = self.open(state, at);
+        let (shard, conversation) = (&state.shards[at], &cached.conversation);
+        let mut entry = None;
+        if conversation.needs_dedupe_lookup(&ann(), &send(message))
+            && !self.is_mutant(Mutant::MemoryOnly)
         {
-            seen = shard.view.seen(&name(message)).filter(|seen| match self.mutant {
-                Some(Mutant::DedupeTableTrusted) => true,
-                Some(Mutant::StartsOfHereOnly) => shard.starts.owns(seen.at),
-                _ => conversation.counts(seen, &shard.starts),
+            entry = shard.view.dedupe_entry(&client_msg_id(message)).filter(|entry| {
+                match self.mutant {
+                    Some(Mutant::DedupeTableTrusted) => true,
+                    Some(Mutant::LocalStartsOnly) => shard.starts.owns(entry.at),
+                    _ => conversation.is_entry_valid(entry, &shard.starts),
+                }
             });
         }
-        let moment = shard.moment(at, self.bounds.durability);
-        match conversation.decide(moment, &ann(), send(message), seen.as_ref()) {
+        let context = shard.context(at, self.bounds.durability);
+        match conversation.decide(context, &ann(), send(message), entry.as_ref()) {
             Decision::Commit(changes) => {
                 let mut to = state.clone();
-                self.append(&mut to, at, memory.clone(), changes);
+                self.append(&mut to, at, cached.clone(), changes);
                 Some(Ok(to))
             }
             // The response is sent once all earlier decisions have committed. Until then, the
             // request can be treated as not having arrived.
-            Decision::Already(Outcome::Ack(ack)) if shard.all_committed() => {
+            Decision::AlreadyApplied(Outcome::Ack(ack)) if shard.all_committed() => {
                 let mut to = state.clone();
-                to.shards[at].memory = Some(memory.clone());
+                to.shards[at].cached = Some(cached.clone());
                 Some(self.acknowledge(&mut to, message, ack.seq).map(|()| to))
             }
             Decision::Moved(placement) if shard.all_committed() => {
-                let told =
-                    shard.mover.may_redirect(&id(self.bounds.durability), memory.away_before);
+                let may_redirect =
+                    shard.mover.may_redirect(&id(self.bounds.durability), cached.away_before);
                 // If the conversation is moving to this shard, the request waits here for it.
-                let comes = placement.shard == shard_id(at, self.bounds.durability);
-                if (!told || comes) && !self.is(Mutant::RedirectTooEarly) {
+                let is_incoming = placement.shard == shard_id(at, self.bounds.durability);
+                if (!may_redirect || is_incoming) && !self.is_mutant(Mutant::RedirectTooEarly) {
                     return None;
                 }
-                let left_in_this_term = memory.away_before > shard.start;
+                let left_in_this_term = cached.away_before > shard.start;
                 if !left_in_this_term
-                    && !memory.conversation.location().is_certain()
-                    && !self.is(Mutant::UnconfirmedRedirect)
+                    && !cached.conversation.location().is_confirmed()
+                    && !self.is_mutant(Mutant::UnconfirmedRedirect)
                 {
                     // The conversation is reloaded on the next request.
                     return None;
                 }
                 let mut to = state.clone();
-                to.shards[at].memory = Some(memory.clone());
-                self.hear(&mut to, placement);
+                to.shards[at].cached = Some(cached.clone());
+                self.on_redirect(&mut to, placement);
                 Some(Ok(to))
             }
-            Decision::Already(_) | Decision::Moved(_) => None,
+            Decision::AlreadyApplied(_) | Decision::Moved(_) => None,
             other => Some(Err(format!("unexpected decision for a send: {other:?}"))),
         }
     }
 
-    fn sent_away(&self, state: &State, at: usize, to_shard: usize) -> Option<Stepped> {
-        let memory = self.open(state, at);
-        let moment = state.shards[at].moment(at, self.bounds.durability);
+    fn on_move(&self, state: &State, at: usize, to_shard: usize) -> Option<StepResult> {
+        let cached = self.open(state, at);
+        let context = state.shards[at].context(at, self.bounds.durability);
         let command = MeshCommand::Move { to: shard_id(to_shard, self.bounds.durability) };
-        match memory.conversation.decide(moment, &ann(), command, None) {
+        match cached.conversation.decide(context, &ann(), command, None) {
             Decision::Commit(changes) => {
                 let mut to = state.clone();
                 to.moves -= 1;
-                self.append(&mut to, at, memory, changes);
+                self.append(&mut to, at, cached, changes);
                 Some(Ok(to))
             }
             Decision::Moved(_) => None,
@@ -209,31 +221,35 @@ impl World {
         }
     }
 
-    fn offered(&self, state: &State, offer: Offer) -> Option<Stepped> {
+    fn on_offer(&self, state: &State, offer: Offer) -> Option<StepResult> {
         let at = index(offer.to);
-        let memory = self.open(state, at);
-        let moment = state.shards[at].moment(at, self.bounds.durability);
-        let command = MeshCommand::AcceptTransfer { n: offer.n, ver: offer.ver, from: offer.from };
-        match memory.conversation.decide(moment, &ann(), command, None) {
-            Decision::Already(_) if self.is(Mutant::NoNumber) => {
-                Some(Ok(self.forced(state, offer, at)))
+        let cached = self.open(state, at);
+        let context = state.shards[at].context(at, self.bounds.durability);
+        let command = MeshCommand::AcceptTransfer {
+            generation: offer.generation,
+            ver: offer.ver,
+            from: offer.from,
+        };
+        match cached.conversation.decide(context, &ann(), command, None) {
+            Decision::AlreadyApplied(_) if self.is_mutant(Mutant::NoMoveNumber) => {
+                Some(Ok(self.force_accept(state, offer, at)))
             }
-            Decision::Already(_) => self.answered(state, offer, at),
-            Decision::NeedsReload if self.is(Mutant::NoWaitForProjection) => {
-                Some(Ok(self.forced(state, offer, at)))
+            Decision::AlreadyApplied(_) => self.on_offer_reply(state, offer, at),
+            Decision::NeedsReload if self.is_mutant(Mutant::NoWaitForProjection) => {
+                Some(Ok(self.force_accept(state, offer, at)))
             }
             Decision::NeedsReload => {
                 let fresh =
-                    self.remember(state, at, &state.shards[at].view, state.shards[at].start);
-                match fresh.conversation.admit(moment, offer) {
+                    self.load_cached(state, at, &state.shards[at].view, state.shards[at].start);
+                match fresh.conversation.admit(context, offer) {
                     Decision::Commit(changes) => {
                         let mut to = state.clone();
                         self.append(&mut to, at, fresh, changes);
                         Some(Ok(to))
                     }
-                    Decision::Already(_) => self.answered(state, offer, at),
+                    Decision::AlreadyApplied(_) => self.on_offer_reply(state, offer, at),
                     // The offer will be retried.
-                    Decision::Refuse(_) => None,
+                    Decision::Reject(_) => None,
                     other => Some(Err(format!("unexpected decision for an offer: {other:?}"))),
                 }
             }
@@ -242,32 +258,32 @@ impl World {
     }
 
     /// Delivers the response to an offer, if it can be sent yet and has any effect.
-    fn answered(&self, state: &State, offer: Offer, at: usize) -> Option<Stepped> {
+    fn on_offer_reply(&self, state: &State, offer: Offer, at: usize) -> Option<StepResult> {
         let (source, shard) = (index(offer.from), &state.shards[at]);
-        let arrived = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedIn(moved) if moved.here.generation == offer.n);
+        let arrived = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedIn(moved) if moved.here.generation == offer.generation);
         let in_every_region = !self.is_forking()
-            || self.is(Mutant::StopAtTheFirstMoveIn)
-            || shard.log.iter().position(arrived).is_none_or(|slot| slot < shard.everywhere);
+            || self.is_mutant(Mutant::StopAtTheFirstMoveIn)
+            || shard.log.iter().position(arrived).is_none_or(|slot| slot < shard.replicated);
         let open = state.shards[source].mover.offers().any(|open| open == offer);
         if !open || !shard.all_committed() {
             return None;
         }
         let mut to = state.clone();
         let mover = &mut to.shards[source].mover;
-        mover.arrived(offer.conversation, offer.n);
+        mover.on_arrived(offer.conversation, offer.generation);
         if in_every_region {
-            mover.transfer_accepted(offer.conversation, offer.n);
+            mover.transfer_accepted(offer.conversation, offer.generation);
         }
         Some(Ok(to))
     }
 
     /// Mutants only: accepts an offer without checking the readable rows, apart from heads and
     /// members.
-    fn forced(&self, state: &State, offer: Offer, at: usize) -> State {
-        let fresh = self.remember(state, at, &Table::of(&state.history), Slot(0));
+    fn force_accept(&self, state: &State, offer: Offer, at: usize) -> State {
+        let fresh = self.load_cached(state, at, &Table::from_frames(&state.history), Slot(0));
         let conversation = &fresh.conversation;
         let moved = MovedIn {
-            here: Home { generation: offer.n, shard: offer.to },
+            here: Home { generation: offer.generation, shard: offer.to },
             from: offer.from,
             epoch_base: conversation.last_epoch(),
             tenures: conversation.location().tenures.clone(),
@@ -285,43 +301,43 @@ impl World {
     }
 
     /// Applies decided changes on top of all earlier ones and appends them to the log, uncommitted.
-    fn append(&self, to: &mut State, at: usize, memory: Rc<Memory>, changes: Vec<Change>) {
+    fn append(&self, to: &mut State, at: usize, cached: Rc<Cached>, changes: Vec<Change>) {
         let shard = &mut to.shards[at];
-        let mut memory = (*memory).clone();
+        let mut cached = (*cached).clone();
         for change in changes {
             let change = self.mutated(change, shard, at);
-            let place = shard.next();
+            let position = shard.next();
             let mut applied = change.clone();
             if let Event::MovedOut(_) = &change.event {
-                memory.away_before = place.slot.next();
-                if self.is(Mutant::SendBehindMoveOut) {
+                cached.away_before = position.slot.next();
+                if self.is_mutant(Mutant::SendBehindMoveOut) {
                     applied.event = Event::Unknown(Unknown::new(99, bytes::Bytes::new()));
                 }
             }
-            memory
+            cached
                 .conversation
-                .apply(&applied, place)
+                .apply(&applied, position)
                 .expect("a change applies to the state on which it was decided");
             let log = LogFrame {
-                epoch: place.epoch,
-                slot: place.slot,
+                epoch: position.epoch,
+                slot: position.slot,
                 ts_ms: change.ts_ms,
                 changes: vec![change.into()],
                 receipts: vec![],
             };
-            shard.log.push(Frame::new(log, self.is(Mutant::StampedByPlace)));
+            shard.log.push(Frame::new(log, self.is_mutant(Mutant::StampedByPosition)));
         }
-        let moment = shard.moment(at, self.bounds.durability);
-        shard.memory = Some(Memory::new(
-            memory.conversation,
-            memory.away_before,
-            moment,
+        let context = shard.context(at, self.bounds.durability);
+        shard.cached = Some(Cached::new(
+            cached.conversation,
+            cached.away_before,
+            context,
             self.bounds.messages,
         ));
-        if self.is(Mutant::UncommittedDrive) {
+        if self.is_mutant(Mutant::UncommittedDrive) {
             let last = shard.log.last().expect("just appended").clone();
-            shard.mover.take(&last.log);
-            shard.mover.reach(last.log.slot.next());
+            shard.mover.on_frame(&last.log);
+            shard.mover.set_readable(last.log.slot.next());
             to.shards.iter_mut().for_each(|shard| Rc::make_mut(&mut shard.view).project(&last));
             let offers: Vec<Offer> = to.shards[at].mover.offers().collect();
             to.offers.extend(offers);
@@ -331,18 +347,18 @@ impl World {
     }
 
     fn mutated(&self, mut change: Change, shard: &Shard, at: usize) -> Change {
-        let moment = shard.moment(at, self.bounds.durability);
+        let context = shard.context(at, self.bounds.durability);
         if let Event::MovedIn(moved) = &mut change.event {
             match self.mutant {
                 Some(Mutant::EpochReset) => moved.epoch_base = Epoch(0),
                 Some(Mutant::OffsetFromTheEpoch) => {
                     moved.epoch_base =
-                        Epoch((moved.epoch_base.0 + 1).saturating_sub(moment.epoch.0));
+                        Epoch((moved.epoch_base.0 + 1).saturating_sub(context.epoch.0));
                 }
-                Some(Mutant::OlderTime) => change.ts_ms = moment.now_ms,
+                Some(Mutant::OlderTime) => change.ts_ms = context.now_ms,
                 _ => return change,
             }
-            change.epoch = Epoch(moved.epoch_base.0 + moment.epoch.0);
+            change.epoch = Epoch(moved.epoch_base.0 + context.epoch.0);
         }
         change
     }
@@ -353,7 +369,7 @@ impl World {
         let shard = &mut to.shards[at];
         let frame = shard.log[shard.committed].clone();
         shard.committed += 1;
-        shard.mover.take(&frame.log);
+        shard.mover.on_frame(&frame.log);
         let (change, head) = (frame.change(), to.head());
         if change.ver != head.ver + 1 {
             return Err(format!(
@@ -379,7 +395,7 @@ impl World {
             ));
         }
         let message = message_of(change);
-        if message.is_some() && to.history.iter().any(|there| message_of(there.change()) == message)
+        if message.is_some() && to.history.iter().any(|other| message_of(other.change()) == message)
         {
             return Err(format!("message {message:?} is committed twice"));
         }
@@ -391,14 +407,14 @@ impl World {
     }
 
     fn acknowledge(&self, to: &mut State, message: usize, seq: u64) -> Result<(), String> {
-        let there = to.history.iter().find(|frame| message_of(frame.change()) == Some(message));
-        let its = there.and_then(|frame| match &frame.change().event {
+        let committed = to.history.iter().find(|frame| message_of(frame.change()) == Some(message));
+        let actual = committed.and_then(|frame| match &frame.change().event {
             Event::Message(message) => Some(message.seq),
             _ => None,
         });
-        if its != Some(seq) {
+        if actual != Some(seq) {
             return Err(format!(
-                "message {message} is acknowledged as seq {seq} but has seq {its:?}"
+                "message {message} is acknowledged as seq {seq} but has seq {actual:?}"
             ));
         }
         to.acked[message] = Some(seq);
@@ -415,12 +431,15 @@ impl World {
             }
         }
         let all = to.shards.iter().all(|shard| shard.projected == shard.committed);
-        let by_place = self.is(Mutant::StampedByPlace);
-        if all && !self.is_forking() && !by_place && !to.shards[at].view.is(&Table::of(&to.history))
+        let by_position = self.is_mutant(Mutant::StampedByPosition);
+        if all
+            && !self.is_forking()
+            && !by_position
+            && !to.shards[at].view.same_rows(&Table::from_frames(&to.history))
         {
             return Err("the projected rows differ from the committed changes".into());
         }
-        if all && by_place {
+        if all && by_position {
             let loaded = Conversation::load(id(self.bounds.durability), to.shards[at].view.load());
             if loaded.head_ver() != to.head().ver {
                 return Err(format!(
@@ -444,7 +463,7 @@ impl World {
             }
         }
         if state.forks > 0 {
-            for cut in shard.everywhere..shard.log.len() {
+            for cut in shard.replicated..shard.log.len() {
                 for replicated in [Replicated::Nothing, Replicated::Sends, Replicated::Rows] {
                     let forked = self.fork(state, at, cut, replicated);
                     found.push(Step {
@@ -474,26 +493,26 @@ impl World {
         shard.epoch = shard.epoch.next();
         shard.start = Slot(shard.log.len() as u64);
         shard.starts.insert(shard.epoch, shard.start);
-        shard.memory = None;
+        shard.cached = None;
         let mut cursor = shard.mover.cursor();
-        if self.is(Mutant::OnlyTheOriginalDriver) {
+        if self.is_mutant(Mutant::OnlyTheOriginalDriver) {
             cursor = Position { epoch: shard.epoch, slot: shard.start };
         }
         // A cursor beyond the truncation point rewinds to it.
         cursor.slot = cursor.slot.min(shard.start);
         shard.mover = Mover::new(shard_id(at, self.bounds.durability), Some(cursor));
         for frame in &shard.log[shard.mover.next_slot().0 as usize..] {
-            shard.mover.take(&frame.log);
+            shard.mover.on_frame(&frame.log);
         }
     }
 
-    fn fork(&self, state: &State, at: usize, cut: usize, replicated: Replicated) -> Stepped {
+    fn fork(&self, state: &State, at: usize, cut: usize, replicated: Replicated) -> StepResult {
         let mut to = state.clone();
         to.forks -= 1;
-        let gone = to.shards[at].log.split_off(cut);
-        let committed = to.shards[at].committed.saturating_sub(cut).min(gone.len());
-        let projected = to.shards[at].projected.saturating_sub(cut).min(gone.len());
-        for frame in gone[..committed].iter().rev() {
+        let truncated = to.shards[at].log.split_off(cut);
+        let committed = to.shards[at].committed.saturating_sub(cut).min(truncated.len());
+        let projected = to.shards[at].projected.saturating_sub(cut).min(truncated.len());
+        for frame in truncated[..committed].iter().rev() {
             let change = frame.change();
             if to.head() != change {
                 return Err(format!(
@@ -509,8 +528,8 @@ impl World {
             }
         }
         if let Some(placement) = to.edge.placement.filter(|placement| placement.generation > 0) {
-            let was = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedOut(out) if out.to == placement);
-            if !to.history.iter().any(was) {
+            let is_move = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedOut(out) if out.to == placement);
+            if !to.history.iter().any(is_move) {
                 return Err(format!(
                     "an edge was redirected to {placement:?}, which never took effect"
                 ));
@@ -519,9 +538,9 @@ impl World {
         // The rows replicated to every region, plus the surviving frames of this shard.
         let others = to.shards.iter().enumerate().filter(|(n, _)| *n != at);
         let frames =
-            others.flat_map(|(_, shard)| &shard.log[..shard.everywhere]).chain(&to.shards[at].log);
-        let mut view = Table::of(frames);
-        for frame in &gone[..projected] {
+            others.flat_map(|(_, shard)| &shard.log[..shard.replicated]).chain(&to.shards[at].log);
+        let mut view = Table::from_frames(frames);
+        for frame in &truncated[..projected] {
             let views =
                 to.shards.iter_mut().map(|shard| Rc::make_mut(&mut shard.view)).chain([&mut view]);
             match replicated {
@@ -536,18 +555,18 @@ impl World {
         }
         let shard = &mut to.shards[at];
         shard.projected = cut;
-        shard.everywhere = shard.everywhere.min(cut);
+        shard.replicated = shard.replicated.min(cut);
         shard.view = Rc::new(view);
         self.begin_term(shard, at);
         Ok(to)
     }
 
-    fn hear(&self, to: &mut State, placement: Home) {
+    fn on_redirect(&self, to: &mut State, placement: Home) {
         let edge = &mut to.edge;
         if supersedes(placement, edge.placement) {
             edge.placement = Some(placement);
-            edge.asked |= 1 << index(placement.shard);
-            if self.is(Mutant::EdgeStartsAtTheHead) {
+            edge.contacted |= 1 << index(placement.shard);
+            if self.is_mutant(Mutant::EdgeStartsAtTheHead) {
                 edge.cursor = EdgeCursor::after(to.history.len() as u64, None);
             }
         }
@@ -562,7 +581,7 @@ impl World {
             }
             let mut to = state.clone();
             let vers = match to.edge.cursor.offer(ver, epoch, ver) {
-                _ if self.is(Mutant::DeliveryByArrival) => {
+                _ if self.is_mutant(Mutant::DeliveryByArrival) => {
                     to.edge.cursor = EdgeCursor::after(ver, None);
                     vec![ver]
                 }
@@ -572,15 +591,18 @@ impl World {
                 // this configuration.
                 Next::Forked(ver) => vec![ver],
             };
-            let shown = vers.into_iter().try_for_each(|ver| {
-                let before = std::mem::replace(&mut to.edge.shown, ver);
+            let delivered = vers.into_iter().try_for_each(|ver| {
+                let before = std::mem::replace(&mut to.edge.delivered, ver);
                 if ver == before + 1 {
                     Ok(())
                 } else {
                     Err(format!("ver {ver} is delivered after ver {before}"))
                 }
             });
-            found.push(Step { action: Action::Deliver { from: at, ver }, to: shown.map(|()| to) });
+            found.push(Step {
+                action: Action::Deliver { from: at, ver },
+                to: delivered.map(|()| to),
+            });
         }
     }
 
@@ -599,17 +621,17 @@ impl World {
         });
         // Only the shard must match. The edge may never have learned that the conversation left its
         // original shard and returned.
-        let asks_at = state
+        let edge_shard = state
             .edge
             .placement
             .map_or(shard_id(0, self.bounds.durability), |placement| placement.shard);
-        let is_at = match location {
+        let home_shard = match location {
             None => Some(shard_id(0, self.bounds.durability)),
             Some(here) => here.map(|here| here.shard),
         };
-        let found = is_at == Some(asks_at);
-        let shown = !self.bounds.edge || state.edge.shown == state.history.len() as u64;
-        acked && found && shown && state.shards.iter().all(settled)
+        let found = home_shard == Some(edge_shard);
+        let delivered = !self.bounds.edge || state.edge.delivered == state.history.len() as u64;
+        acked && found && delivered && state.shards.iter().all(settled)
     }
 }
 
@@ -618,6 +640,6 @@ fn message_of(change: &Change) -> Option<usize> {
     message.draft.client_msg_id.as_str()[1..].parse().ok()
 }
 
-fn push(found: &mut Steps, action: Action, stepped: Option<Stepped>) {
-    found.extend(stepped.map(|to| Step { action, to }));
+fn push(found: &mut Steps, action: Action, result: Option<StepResult>) {
+    found.extend(result.map(|to| Step { action, to }));
 }

@@ -30,10 +30,10 @@ struct Cell {
 }
 
 impl Frame {
-    /// With `by_place`, a mutant stamps the rows with the frame's log position.
-    pub(super) fn new(log: LogFrame, by_place: bool) -> Rc<Self> {
+    /// With `by_position`, a mutant stamps the rows with the frame's log position.
+    pub(super) fn new(log: LogFrame, by_position: bool) -> Rc<Self> {
         let cell = |mut row: StampedRow| {
-            if by_place {
+            if by_position {
                 row.stamp = log.at();
             }
             let fingerprint = xxh3_64(format!("{row:?}").as_bytes());
@@ -69,7 +69,7 @@ impl Hash for Table {
 }
 
 impl Table {
-    pub(super) fn of<'a>(frames: impl IntoIterator<Item = &'a Rc<Frame>>) -> Self {
+    pub(super) fn from_frames<'a>(frames: impl IntoIterator<Item = &'a Rc<Frame>>) -> Self {
         let mut table = Self::default();
         frames.into_iter().for_each(|frame| table.project(frame));
         table
@@ -89,11 +89,11 @@ impl Table {
     }
 
     fn write(&mut self, cell: &Cell) {
-        let there = self.cells.get(&cell.row.id);
-        if there.is_some_and(|there| there.row.stamp > cell.row.stamp) {
+        let existing = self.cells.get(&cell.row.id);
+        if existing.is_some_and(|existing| existing.row.stamp > cell.row.stamp) {
             return;
         }
-        self.fingerprint ^= cell.fingerprint ^ there.map_or(0, |there| there.fingerprint);
+        self.fingerprint ^= cell.fingerprint ^ existing.map_or(0, |existing| existing.fingerprint);
         self.cells.insert(cell.row.id.clone(), cell.clone());
     }
 
@@ -108,34 +108,34 @@ impl Table {
     /// Returns the projected changes in order, with their log positions.
     pub(super) fn changes(&self) -> Vec<(Position, Recorded)> {
         let entries = self.cells.values().filter_map(|cell| cell.row.read::<ChangeRow>());
-        let whole = |entry: ChangeEntry| match entry.what {
+        let resolve = |entry: ChangeEntry| match entry.content {
             ChangeContent::Change(change) => (entry.at, *change),
             ChangeContent::Message(seq) => (entry.at, self.message(seq)),
             // This model has no edits.
             ChangeContent::Revised(_, change) => (entry.at, *change),
         };
-        entries.map(whole).collect()
+        entries.map(resolve).collect()
     }
 
     fn message(&self, seq: u64) -> Recorded {
         let key = ClusteringKey::Number(seq);
-        let is_it = |cell: &&Cell| (cell.row.id.kind, &cell.row.id.key) == (Kind::Message, &key);
+        let is_match = |cell: &&Cell| (cell.row.id.kind, &cell.row.id.key) == (Kind::Message, &key);
         let found = self
             .cells
             .values()
-            .find(is_it)
+            .find(is_match)
             .expect("a message is projected together with its change");
         found.row.read::<MessageRow>().expect("this version wrote the row")
     }
 
-    pub(super) fn seen(&self, client_msg_id: &ClientMsgId) -> Option<DedupeEntry> {
+    pub(super) fn dedupe_entry(&self, client_msg_id: &ClientMsgId) -> Option<DedupeEntry> {
         let key = ClusteringKey::Send(client_msg_id.clone());
         let cell = self.cells.values().find(|cell| cell.row.id.key == key)?;
         cell.row.read::<DedupeRow>()
     }
 
     /// Returns whether both tables have the same rows, by comparing fingerprints.
-    pub(super) fn is(&self, other: &Self) -> bool {
+    pub(super) fn same_rows(&self, other: &Self) -> bool {
         self.fingerprint == other.fingerprint
     }
 }

@@ -13,7 +13,7 @@
 use hearth_conversation::shard::{Lease, Term};
 use wire::{Position, Slot};
 
-use super::{Mutant, SLOTS_MAX, State, World, bit, places};
+use super::{Mutant, SLOTS_MAX, State, World, bit, positions};
 
 impl State {
     pub(super) fn check_term_start(
@@ -32,9 +32,9 @@ impl State {
                 ));
             }
         }
-        let cut = places(self.committed)
+        let truncated = positions(self.committed)
             .filter(|&at| before.starts.owns(at) && !self.lease.starts.owns(at));
-        let missing = cut.count() as u64;
+        let missing = truncated.count() as u64;
         let reported = match (&term.loss, world.mutant) {
             (None, _) if missing > 0 => {
                 return Err(format!("{missing} committed frames were truncated without a fork"));
@@ -42,7 +42,7 @@ impl State {
             (Some(_), Some(Mutant::RowsCounted)) => self.rows_past(before, term.start),
             (Some(_), Some(Mutant::StaleMarkReported)) => {
                 let highest =
-                    self.marks_under_way().into_iter().flatten().map(|mark| mark.slot.0).max();
+                    self.marks_in_flight().into_iter().flatten().map(|mark| mark.slot.0).max();
                 highest.unwrap_or(0).saturating_sub(term.start.0)
             }
             (loss, _) => loss.map_or(0, |loss| loss.frames_min),
@@ -52,7 +52,7 @@ impl State {
                 "at least {reported} frames were reported missing, but only {missing} are"
             ));
         }
-        self.clone().nothing_is_lost().map(|_| ())
+        self.clone().check_no_loss().map(|_| ())
     }
 
     /// Mutant only: counts the in-flight rows past `end`, as a naive estimate of the loss.
@@ -65,14 +65,14 @@ impl State {
 
     pub(super) fn acknowledged(mut self, world: &World, at: Position) -> Result<Self, String> {
         let message = self.content[bit(at)];
-        let counts = self.lease.starts.owns(at);
-        if !counts && !world.bounds.bad_clock {
+        let is_valid = self.lease.starts.owns(at);
+        if !is_valid && !world.bounds.bad_clock {
             return Err(format!("{at:?} is acknowledged but void"));
         }
-        let twice = places(self.committed).any(|other| {
+        let twice = positions(self.committed).any(|other| {
             other != at && self.content[bit(other)] == message && self.lease.starts.owns(other)
         });
-        if counts && twice {
+        if is_valid && twice {
             return Err(format!(
                 "message {message} is acknowledged at {at:?} but is already in the log"
             ));
@@ -80,20 +80,20 @@ impl State {
         self.committed |= 1 << bit(at);
         self.acked[usize::from(message) - 1] = true;
         self.project(world, None, at);
-        self.nothing_is_lost()
+        self.check_no_loss()
     }
 
     /// Checks that every acknowledged message is in the log, unless a fork is still open.
-    pub(super) fn nothing_is_lost(self) -> Result<Self, String> {
+    pub(super) fn check_no_loss(self) -> Result<Self, String> {
         if !self.lease.forks.is_empty() {
             return Ok(self);
         }
         for message in (1..).zip(self.acked).filter(|&(_, acked)| acked).map(|(message, _)| message)
         {
-            let rows = (0..super::PLACES).filter(|&bit| self.content[bit] == message);
+            let rows = (0..super::POSITIONS).filter(|&bit| self.content[bit] == message);
             // Messages outside the bounds of this search are marked as acknowledged and have no
             // rows.
-            let mut rows = rows.map(super::place).peekable();
+            let mut rows = rows.map(super::position).peekable();
             if rows.peek().is_some() && !rows.any(|at| self.lease.starts.owns(at)) {
                 return Err(format!("message {message} was acknowledged and is lost"));
             }

@@ -24,19 +24,19 @@ impl World {
         match machine.next() {
             Some(Op::ReadLease) => self.read_lease(state, actor, found),
             Some(Op::ReadCores { region }) => {
-                let done = OpResult::Cores {
+                let result = OpResult::Cores {
                     leases: self.cores(state, actor, region),
                     replied_at: Uptime::default(),
                 };
                 found.push(Step {
                     action: Action::ReadCores(actor),
-                    to: self.advance(state.clone(), actor, done),
+                    to: self.advance(state.clone(), actor, result),
                 });
             }
             Some(Op::WaitUntil { until }) => {
                 let to = self.advance(state.clone(), actor, OpResult::Clock(until));
-                let to = to.and_then(|to| self.break_cores(to, actor));
-                found.push(Step { action: Action::WaitAndBreak(actor), to });
+                let to = to.and_then(|to| self.revoke_cores(to, actor));
+                found.push(Step { action: Action::WaitAndRevoke(actor), to });
             }
             Some(Op::Claim { observed, .. }) if observed.0 < self.bounds.epochs => {
                 let mut to = state.clone();
@@ -63,9 +63,9 @@ impl World {
                     to: self.advance(to, actor, OpResult::Fenced),
                 });
             }
-            Some(Op::ReadMarks { across }) => {
-                let matters = across && state.lease.released.is_none();
-                for committed in if matters { state.marks_under_way() } else { vec![None] } {
+            Some(Op::ReadMarks { cross_region }) => {
+                let matters = cross_region && state.lease.released.is_none();
+                for committed in if matters { state.marks_in_flight() } else { vec![None] } {
                     let marks = OpResult::Marks { checkpoint: None, committed };
                     found.push(Step {
                         action: Action::ReadMarks(actor),
@@ -74,16 +74,15 @@ impl World {
                 }
             }
             Some(Op::ReadTail { from, .. }) => {
-                let Actor::Claimant { must, starts, .. } = &state.actors[actor] else { return };
-                for rows in state.readings(from, starts, *must) {
+                let Actor::Claimant { required, starts, .. } = &state.actors[actor] else { return };
+                for rows in state.possible_reads(from, starts, *required) {
                     let to = self.advance(state.clone(), actor, OpResult::Tail(rows));
                     found.push(Step { action: Action::ReadTail(actor), to });
                 }
             }
             Some(Op::Rewrite { rows }) => {
                 let mut to = state.clone();
-                to.sites[at].durable |=
-                    rows.iter().fold(0, |places, row| places | 1 << bit(row.at));
+                to.sites[at].durable |= rows.iter().fold(0, |set, row| set | 1 << bit(row.at));
                 found.push(Step {
                     action: Action::Rewrite(actor),
                     to: self.advance(to, actor, OpResult::Rewritten),
@@ -123,34 +122,34 @@ impl World {
             Actor::Claimant { listed, .. } => *listed,
             _ => None,
         };
-        let only_owner = self.mutant == Some(Mutant::OnlyTheCurrentLeaseBroken);
+        let only_owner = self.mutant == Some(Mutant::OnlyCurrentLeaseRevoked);
         let cores = state.cores.iter().zip(&self.nodes).enumerate();
-        let there = cores.filter(|(index, (core, node))| {
+        let in_region = cores.filter(|(index, (core, node))| {
             core.registered
                 && node.region == region
                 && listed.is_none_or(|listed| listed & (1 << index) != 0)
                 && !(only_owner && state.lease.owner.as_ref() != Some(*node))
         });
-        there
+        in_region
             .map(|(index, (core, node))| CoreLease {
                 node: node.clone(),
                 incarnation: nonce(index),
                 beat: Beat(1),
-                broken: core.broken,
+                broken: core.revoked,
             })
             .collect()
     }
 
     /// Ends the wait and revokes the observed leases. None was renewed, so all of them have
     /// expired.
-    fn break_cores(&self, mut to: State, actor: usize) -> Result<State, String> {
+    fn revoke_cores(&self, mut to: State, actor: usize) -> Result<State, String> {
         let Actor::Claimant { machine, .. } = &to.actors[actor] else { return Ok(to) };
-        let Some(Op::BreakCores { lives, .. }) = machine.next() else {
+        let Some(Op::RevokeCores { heartbeats, .. }) = machine.next() else {
             return Err("the claimant waited but has no leases to revoke".into());
         };
-        for (incarnation, _) in lives {
+        for (incarnation, _) in heartbeats {
             let core = &mut to.cores[incarnation.0 as usize - 1];
-            (core.over, core.broken) = (true, true);
+            (core.expired, core.revoked) = (true, true);
         }
         self.advance(to, actor, OpResult::Cas(Cas::Applied))
     }
@@ -158,7 +157,7 @@ impl World {
     fn seal(&self, state: &State, actor: usize, epoch: Epoch, end: Slot) -> Result<State, String> {
         let mut to = state.clone();
         let start = if self.mutant == Some(Mutant::SealAtTheMark) {
-            self.mark_of(state, actor).max(end)
+            self.highest_mark(state, actor).max(end)
         } else {
             end
         };
@@ -166,17 +165,19 @@ impl World {
             Some(sealed) => {
                 let before = std::mem::replace(&mut to.lease, sealed);
                 self.advance(to, actor, OpResult::Cas(Cas::Applied))?
-                    .begin(self, actor, &before, start)
+                    .begin_term(self, actor, &before, start)
             }
             None => self.advance(to, actor, OpResult::Cas(Cas::Refused)),
         }
     }
 
     /// Returns the highest committed mark, limited to the slots that are still valid.
-    fn mark_of(&self, state: &State, actor: usize) -> Slot {
-        let forks =
-            state.lease.left_by(Durability::Region, region(self.bounds.claimants[actor])).is_some();
-        let highest = state.marks_under_way().into_iter().flatten().max();
+    fn highest_mark(&self, state: &State, actor: usize) -> Slot {
+        let forks = state
+            .lease
+            .remote_term(Durability::Region, region(self.bounds.claimants[actor]))
+            .is_some();
+        let highest = state.marks_in_flight().into_iter().flatten().max();
         highest.filter(|_| forks).map_or(Slot(0), |mark| state.lease.starts.bound(mark))
     }
 
@@ -186,27 +187,27 @@ impl World {
         &self,
         mut to: State,
         actor: usize,
-        done: OpResult,
+        result: OpResult,
     ) -> Result<State, String> {
         let at = self.bounds.claimants[actor];
-        let Actor::Claimant { machine, must, starts, .. } = &mut to.actors[actor] else {
+        let Actor::Claimant { machine, required, starts, .. } = &mut to.actors[actor] else {
             return Ok(to);
         };
-        if let OpResult::Lease(lease) = &done {
+        if let OpResult::Lease(lease) = &result {
             starts.clone_from(&lease.starts);
         }
-        match machine.on(done) {
+        match machine.on(result) {
             Ok(()) => {}
             Err(TakeoverError::Superseded { .. }) => {
                 to.actors[actor] = Actor::Gone;
                 return Ok(to);
             }
-            Err(lost) => return Err(lost.to_string()),
+            Err(error) => return Err(error.to_string()),
         }
         match machine.next() {
             Some(Op::WriteFence { epoch }) => to.sites[at].fences |= 1 << epoch.0,
             // This is the earliest point at which the tail read can be issued.
-            Some(Op::ReadMarks { .. }) => *must = to.sites[at].durable,
+            Some(Op::ReadMarks { .. }) => *required = to.sites[at].durable,
             _ => {}
         }
         Ok(to)
@@ -214,11 +215,11 @@ impl World {
 }
 
 impl State {
-    pub(super) fn marks_under_way(&self) -> Vec<Option<Position>> {
+    pub(super) fn marks_in_flight(&self) -> Vec<Option<Position>> {
         let slots = SLOTS_MAX + 1;
         let mark = |n: u64| Position { epoch: Epoch(n / slots + 1), slot: Slot(n % slots) };
-        let there = (0..32).filter(|n| self.marks & (1 << n) != 0).map(|n| Some(mark(n)));
-        std::iter::once(None).chain(there).collect()
+        let marks = (0..32).filter(|n| self.marks & (1 << n) != 0).map(|n| Some(mark(n)));
+        std::iter::once(None).chain(marks).collect()
     }
 
     pub(super) fn publish(&mut self, mark: Position) {
@@ -226,7 +227,7 @@ impl State {
     }
 
     /// Starts a term. `before` is the lease row before the seal.
-    fn begin(
+    fn begin_term(
         mut self,
         world: &World,
         actor: usize,
@@ -241,9 +242,9 @@ impl State {
         }
         self.check_term_start(world, before, &term)?;
         let at = site(world.nodes[actor].region);
-        for LogRow { at: place, .. } in &term.tail {
-            self.committed |= 1 << bit(*place);
-            self.project(world, Some(at), *place);
+        for LogRow { at: position, .. } in &term.tail {
+            self.committed |= 1 << bit(*position);
+            self.project(world, Some(at), *position);
         }
         self.publish(term.committed());
         self.actors[actor] = Actor::Owner(Box::new(Serving {
@@ -252,23 +253,24 @@ impl State {
             starts: term.starts,
             forks: term.forks,
             salvage: None,
-            must: 0,
+            required: 0,
             stranded: Vec::new(),
         }));
-        self.salvage_begins(actor);
+        self.start_salvage(actor);
         Ok(self)
     }
 
-    /// Writes the dedupe row for the message at `place`. If `at` is given, the write becomes
+    /// Writes the dedupe row for the message at `position`. If `at` is given, the write becomes
     /// durable in that region.
-    pub(super) fn project(&mut self, world: &World, at: Option<usize>, place: Position) {
-        let message = usize::from(self.content[bit(place)]) - 1;
-        self.dedupe[message] |= 1 << bit(place);
+    pub(super) fn project(&mut self, world: &World, at: Option<usize>, position: Position) {
+        let message = usize::from(self.content[bit(position)]) - 1;
+        self.dedupe[message] |= 1 << bit(position);
         if let Some(at) = at {
-            let there = &mut self.sites[at].dedupe[message];
-            let older = there.checked_sub(1).map(|bit| world.rank(super::place(usize::from(bit))));
-            if older.is_none_or(|older| older < world.rank(place)) {
-                *there = bit(place) as u8 + 1;
+            let durable = &mut self.sites[at].dedupe[message];
+            let older =
+                durable.checked_sub(1).map(|bit| world.rank(super::position(usize::from(bit))));
+            if older.is_none_or(|older| older < world.rank(position)) {
+                *durable = bit(position) as u8 + 1;
             }
         }
     }

@@ -46,13 +46,13 @@ impl World {
 
     /// A client sends a message or retries it.
     fn send(&self, state: &State, actor: usize, message: u8, found: &mut Steps) {
-        match self.known(state, actor, message) {
+        match self.dedupe_source(state, actor, message) {
             // The client gets its response when the earlier send is acknowledged.
             DedupeSource::InFlight => {}
             DedupeSource::Tail => self.already_sent(state, actor, message, found),
             DedupeSource::Store => {
-                for at in self.remembered(state, self.bounds.claimants[actor], message) {
-                    if self.counts(state, actor, at) {
+                for at in self.dedupe_lookups(state, self.bounds.claimants[actor], message) {
+                    if self.is_valid_entry(state, actor, at) {
                         self.already_sent(state, actor, message, found);
                     } else if let Some(to) = state.appended(self, actor, message) {
                         found.push(Step { action: Action::Append(actor, message), to: Ok(to) });
@@ -63,10 +63,10 @@ impl World {
     }
 
     /// Returns whether a dedupe row is valid according to the epoch starts (R4).
-    fn counts(&self, state: &State, actor: usize, remembered: Option<Position>) -> bool {
+    fn is_valid_entry(&self, state: &State, actor: usize, entry: Option<Position>) -> bool {
         let Actor::Owner(serving) = &state.actors[actor] else { return false };
         let trusted = self.mutant == Some(Mutant::DedupeTableTrusted);
-        remembered.is_some_and(|at| trusted || serving.starts.owns(at))
+        entry.is_some_and(|at| trusted || serving.starts.owns(at))
     }
 
     fn already_sent(&self, state: &State, actor: usize, message: u8, found: &mut Steps) {
@@ -75,26 +75,24 @@ impl World {
         if serving.owner.in_flight() == 0 {
             let mut to = state.clone();
             to.acked[usize::from(message) - 1] = true;
-            found.push(Step {
-                action: Action::AlreadySent(actor, message),
-                to: to.nothing_is_lost(),
-            });
+            found
+                .push(Step { action: Action::AlreadySent(actor, message), to: to.check_no_loss() });
         }
     }
 
-    fn known(&self, state: &State, actor: usize, message: u8) -> DedupeSource {
+    fn dedupe_source(&self, state: &State, actor: usize, message: u8) -> DedupeSource {
         let Actor::Owner(serving) = &state.actors[actor] else { return DedupeSource::Store };
-        let holds = |at: Position| state.content[bit(at)] == message;
+        let has_message = |at: Position| state.content[bit(at)] == message;
         let epoch = serving.owner.epoch();
         if (serving.start.0..serving.owner.next_slot().0)
-            .any(|slot| holds(Position { epoch, slot: Slot(slot) }))
+            .any(|slot| has_message(Position { epoch, slot: Slot(slot) }))
         {
             return DedupeSource::InFlight;
         }
         let owned = |slot: u64| {
             serving.starts.owner_of(Slot(slot)).map(|epoch| Position { epoch, slot: Slot(slot) })
         };
-        let in_tail = (0..serving.start.0).filter_map(owned).any(holds);
+        let in_tail = (0..serving.start.0).filter_map(owned).any(has_message);
         if in_tail && !self.bounds.forgetful { DedupeSource::Tail } else { DedupeSource::Store }
     }
 
@@ -108,7 +106,7 @@ impl World {
                     .owner
                     .clone()
                     .on_append(at.slot, Appended::Unknown)
-                    .is_ok_and(|again| again.is_some())
+                    .is_ok_and(|retry| retry.is_some())
             });
         let Some(at) = first else { return };
         let mut to = state.clone();
@@ -121,22 +119,22 @@ impl World {
 
     /// Reads the fence in the owner's region, and then the clock.
     fn acknowledge(&self, state: &State, actor: usize, serving: &Serving, found: &mut Steps) {
-        let mut asked = serving.owner.clone();
-        let (Some(ticket), here) =
-            (asked.start_fence_read(), &state.sites[self.bounds.claimants[actor]])
+        let mut reading = serving.owner.clone();
+        let (Some(ticket), store) =
+            (reading.start_fence_read(), &state.sites[self.bounds.claimants[actor]])
         else {
             return;
         };
         let core = &state.cores[actor];
         let unchecked = self.bounds.bad_clock || self.mutant == Some(Mutant::NoLeaseCheck);
-        let hold = LeaseGrant { incarnation: nonce(actor), until: Uptime(Duration::from_secs(1)) };
-        let now = if core.over && !unchecked { hold.until } else { Uptime::default() };
+        let grant = LeaseGrant { incarnation: nonce(actor), until: Uptime(Duration::from_secs(1)) };
+        let now = if core.expired && !unchecked { grant.until } else { Uptime::default() };
         for level in (0..=self.bounds.epochs).filter(|&level| {
-            level == u64::from(here.fence)
-                || (level > u64::from(here.fence) && here.fences & (1 << level) != 0)
+            level == u64::from(store.fence)
+                || (level > u64::from(store.fence) && store.fences & (1 << level) != 0)
         }) {
             let level = if self.mutant == Some(Mutant::NoLocalFence) { 0 } else { level };
-            let (mut to, mut owner) = (state.clone(), asked.clone());
+            let (mut to, mut owner) = (state.clone(), reading.clone());
             let Ok(none) = owner.on_fence(ticket.clone(), Some(Epoch(level))) else {
                 to.actors[actor] = Actor::Gone;
                 found.push(Step { action: Action::Fenced(actor), to: Ok(to) });
@@ -144,7 +142,7 @@ impl World {
             };
             assert!(none.is_empty(), "the fence alone acknowledges nothing");
             let Some(read) = owner.start_clock_read() else { continue };
-            let acked = owner.on_clock(read, now, Some(hold)).expect("the term has not ended");
+            let acked = owner.on_clock(read, now, Some(grant)).expect("the term has not ended");
             if acked.is_empty() {
                 continue;
             }
@@ -167,18 +165,18 @@ impl World {
         if serving.forks.is_empty() {
             return;
         }
-        let asked = serving.salvage.as_ref().and_then(Salvage::next);
+        let op = serving.salvage.as_ref().and_then(Salvage::next);
         let mut to = state.clone();
-        match asked {
+        match op {
             Some(SalvageOp::WriteFence { region, epoch }) => {
                 let old = &mut to.sites[site(region)];
                 if self.mutant != Some(Mutant::OldRegionNotFenced) {
                     old.fence = old.fence.max(epoch.0 as u8);
                 }
-                let must =
+                let required =
                     if self.mutant == Some(Mutant::OneReplicaRead) { 0 } else { old.durable };
                 if let Some(serving) = to.serving(actor) {
-                    serving.must = must;
+                    serving.required = required;
                 }
                 found.push(Step {
                     action: Action::SalvageFence(actor),
@@ -186,9 +184,9 @@ impl World {
                 });
             }
             Some(SalvageOp::ReadOld { from, .. }) => {
-                for rows in state.readings(from, &serving.forks[0].old, serving.must) {
+                for rows in state.possible_reads(from, &serving.forks[0].old, serving.required) {
                     let mut to =
-                        state.clone().advance_salvage(actor, SalvageResult::Old(rows.clone()));
+                        state.clone().advance_salvage(actor, SalvageResult::OldRows(rows.clone()));
                     if let Some(serving) = to.as_mut().ok().and_then(|to| to.serving(actor)) {
                         serving.stranded =
                             rows.iter().rev().map(|row: &LogRow| row.frame[0]).collect();
@@ -203,7 +201,7 @@ impl World {
                 to.lease = closed.unwrap_or(to.lease);
                 let to = to
                     .advance_salvage(actor, SalvageResult::Cas(cas))
-                    .and_then(State::nothing_is_lost);
+                    .and_then(State::check_no_loss);
                 found.push(Step { action: Action::Close(actor), to });
             }
             Some(SalvageOp::ReadLease) => {
@@ -227,22 +225,24 @@ impl World {
             return;
         };
         let action = Action::Recover(actor, message);
-        let mut without = state.clone();
-        if let Some(serving) = without.serving(actor) {
+        let mut popped = state.clone();
+        if let Some(serving) = popped.serving(actor) {
             serving.stranded.pop();
         }
-        let again = self.mutant == Some(Mutant::NoDedupeInSalvage);
-        let answers = match self.known(state, actor, message) {
-            _ if again => vec![None],
+        let skip_dedupe = self.mutant == Some(Mutant::NoDedupeInSalvage);
+        let lookups = match self.dedupe_source(state, actor, message) {
+            _ if skip_dedupe => vec![None],
             DedupeSource::InFlight | DedupeSource::Tail => {
-                return found.push(Step { action, to: Ok(without) });
+                return found.push(Step { action, to: Ok(popped) });
             }
-            DedupeSource::Store => self.remembered(state, self.bounds.claimants[actor], message),
+            DedupeSource::Store => {
+                self.dedupe_lookups(state, self.bounds.claimants[actor], message)
+            }
         };
-        for at in answers {
-            if self.counts(state, actor, at) && !again {
-                found.push(Step { action, to: Ok(without.clone()) });
-            } else if let Some(to) = without.appended(self, actor, message) {
+        for at in lookups {
+            if self.is_valid_entry(state, actor, at) && !skip_dedupe {
+                found.push(Step { action, to: Ok(popped.clone()) });
+            } else if let Some(to) = popped.appended(self, actor, message) {
                 found.push(Step { action, to: Ok(to) });
             }
         }
@@ -278,21 +278,21 @@ impl State {
     }
 
     /// Passes a result to the salvage, and starts the next salvage once this one is complete.
-    fn advance_salvage(mut self, actor: usize, brought: SalvageResult) -> Result<Self, String> {
+    fn advance_salvage(mut self, actor: usize, result: SalvageResult) -> Result<Self, String> {
         let Some(serving) = self.serving(actor) else { return Ok(self) };
         let Some(salvage) = &mut serving.salvage else { return Ok(self) };
-        if salvage.on(brought).is_err() {
+        if salvage.on(result).is_err() {
             // Another owner will continue the salvage.
             (serving.salvage, serving.forks) = (None, Vec::new());
         } else if salvage.is_closed() {
             serving.forks.remove(0);
             serving.salvage = None;
-            self.salvage_begins(actor);
+            self.start_salvage(actor);
         }
         Ok(self)
     }
 
-    pub(super) fn salvage_begins(&mut self, actor: usize) {
+    pub(super) fn start_salvage(&mut self, actor: usize) {
         let term = match &self.actors[actor] {
             Actor::Owner(serving) => serving.clone(),
             _ => return,

@@ -17,8 +17,8 @@ impl World {
         machine: &Takeover,
         found: &mut Steps,
     ) {
-        let Some(asked) = machine.next() else { return };
-        match asked {
+        let Some(op) = machine.next() else { return };
+        match op {
             Op::ReadLease => {
                 let mut lease = state.lease.clone();
                 let mut to = state.clone();
@@ -43,7 +43,9 @@ impl World {
                 }
                 self.wait(state, actor, until, found);
             }
-            Op::BreakCores { lives, .. } => self.break_cores(state, actor, &lives, found),
+            Op::RevokeCores { heartbeats, .. } => {
+                self.revoke_cores(state, actor, &heartbeats, found)
+            }
             Op::Claim { observed, .. } => {
                 if observed.0 >= self.bounds.epochs {
                     return;
@@ -65,7 +67,7 @@ impl World {
                     action: Action::Claim(actor),
                     to: self.advance(to, actor, OpResult::Cas(cas)),
                 });
-                let to = state.with_late(actor, PendingWrite::Claim { observed });
+                let to = state.with_pending(actor, PendingWrite::Claim { observed });
                 found.push(Step {
                     action: Action::ClaimUnknown(actor),
                     to: self.advance(to, actor, OpResult::Unknown),
@@ -80,12 +82,12 @@ impl World {
                     found.push(Step { action: Action::TailRewritten(actor), to });
                     return;
                 }
-                let mut worlds = vec![state.clone()];
+                let mut states = vec![state.clone()];
                 for row in &rows {
                     assert_eq!(row.frame, frame(row.at), "a row is rewritten unchanged");
-                    worlds = worlds.iter().flat_map(|world| world.with_durable(row.at)).collect();
+                    states = states.iter().flat_map(|world| world.with_durable(row.at)).collect();
                 }
-                for to in worlds {
+                for to in states {
                     let to = self.advance(to, actor, OpResult::Rewritten);
                     found.push(Step { action: Action::TailRewritten(actor), to });
                 }
@@ -94,9 +96,9 @@ impl World {
                 let mut to = state.clone();
                 let cas = self.seal(&mut to, actor, epoch, start);
                 let to =
-                    to.starts_hold().and_then(|to| self.advance(to, actor, OpResult::Cas(cas)));
+                    to.check_starts().and_then(|to| self.advance(to, actor, OpResult::Cas(cas)));
                 found.push(Step { action: Action::Seal(actor), to });
-                let to = state.with_late(actor, PendingWrite::Seal { epoch, start });
+                let to = state.with_pending(actor, PendingWrite::Seal { epoch, start });
                 found.push(Step {
                     action: Action::SealUnknown(actor),
                     to: self.advance(to, actor, OpResult::Unknown),
@@ -112,7 +114,7 @@ impl World {
             self.read_tail(state, actor, Slot(0), found);
             return;
         }
-        if !self.fence_counts() {
+        if !self.uses_fence() {
             let to = self.advance(state.clone(), actor, OpResult::Fenced);
             found.push(Step { action: Action::FenceAtQuorum(actor), to });
             return;
@@ -156,21 +158,22 @@ impl World {
             found.push(Step { action: Action::ReadTailAtOne(actor), to });
             return;
         }
-        let mine = 1u64 << (actor * READS);
-        let asked = state.replicas.iter().filter(|replica| replica.asked & mine != 0).count();
+        let read_bit = 1u64 << (actor * READS);
+        let queried =
+            state.replicas.iter().filter(|replica| replica.queried & read_bit != 0).count();
         for (index, replica) in
-            state.replicas.iter().enumerate().filter(|(_, replica)| replica.asked & mine == 0)
+            state.replicas.iter().enumerate().filter(|(_, replica)| replica.queried & read_bit == 0)
         {
             for arrived in subsets(state.rows & !replica.rows) {
                 let mut to = state.clone();
                 to.replicas[index].rows |= arrived;
-                to.replicas[index].asked |= mine;
+                to.replicas[index].queried |= read_bit;
                 let Actor::Claimant { tail, early_tail, machine, .. } = &mut to.actors[actor]
                 else {
                     continue;
                 };
                 *tail |= to.replicas[index].rows;
-                let to = if asked + 1 < QUORUM {
+                let to = if queried + 1 < QUORUM {
                     Ok(to)
                 } else {
                     let rows = std::mem::take(tail);
@@ -179,7 +182,7 @@ impl World {
                         *early_tail = Some(rows);
                     }
                     for replica in &mut to.replicas {
-                        replica.asked &= !mine;
+                        replica.queried &= !read_bit;
                     }
                     let early = early_tail.is_some();
                     if early {
@@ -199,24 +202,24 @@ impl World {
         &self,
         mut to: State,
         actor: usize,
-        done: OpResult,
+        result: OpResult,
     ) -> Result<State, String> {
         let Actor::Claimant { machine, early_tail, checkpoint_ahead, .. } = &mut to.actors[actor]
         else {
             return Ok(to);
         };
-        match machine.on(done) {
+        match machine.on(result) {
             Ok(()) => {}
             Err(TakeoverError::Superseded { .. }) => {
                 to.actors[actor] = Actor::Gone;
                 return Ok(to);
             }
-            Err(lost) => return Err(lost.to_string()),
+            Err(error) => return Err(error.to_string()),
         }
-        for op in machine.ahead() {
+        for op in machine.concurrent_ops() {
             match op {
                 Op::WriteFence { .. } if self.mutant == Some(Mutant::TailReadBeforeFence) => {}
-                Op::WriteFence { epoch } => to.fences |= u8::from(self.fence_counts()) << epoch.0,
+                Op::WriteFence { epoch } => to.fences |= u8::from(self.uses_fence()) << epoch.0,
                 Op::ReadMarks { .. } => *checkpoint_ahead = to.checkpoint,
                 other => return Err(format!("the model cannot perform {other:?} early")),
             }
@@ -225,7 +228,7 @@ impl World {
             Some(Op::WriteFence { epoch })
                 if early_tail.is_some() || self.mutant != Some(Mutant::TailReadBeforeFence) =>
             {
-                to.fences |= u8::from(self.fence_counts()) << epoch.0;
+                to.fences |= u8::from(self.uses_fence()) << epoch.0;
             }
             Some(Op::Rewrite { rows }) if self.mutant != Some(Mutant::NoRewrite) => {
                 to.rows |= rows.iter().fold(0, |rows, row| rows | 1 << bit(row.at));
@@ -233,14 +236,14 @@ impl World {
             Some(Op::ReadMarks { .. }) if self.bounds.reduced && !self.bounds.checkpoints => {
                 machine
                     .on(OpResult::Marks { checkpoint: None, committed: None })
-                    .map_err(|lost| lost.to_string())?;
+                    .map_err(|error| error.to_string())?;
             }
             None => {
                 let term = machine
                     .clone()
                     .finished()
                     .ok_or("the takeover ended without losing or finishing")?;
-                to.begin(actor, &term, self.bounds)?;
+                to.begin_term(actor, &term, self.bounds)?;
             }
             _ => {}
         }

@@ -29,12 +29,12 @@ impl World {
             let at = Position { epoch, slot };
             // After an unknown outcome, the owner retries the same frame in the same slot, unless
             // it is already known to be durable.
-            let again =
+            let retry =
                 owner.clone().on_append(slot, Appended::Unknown).expect("the term has not ended");
-            if again.is_none() || durable & (1 << slot.0) != 0 {
+            if retry.is_none() || durable & (1 << slot.0) != 0 {
                 continue;
             }
-            assert_eq!(again, Some(LogRow { at, frame: frame(at) }));
+            assert_eq!(retry, Some(LogRow { at, frame: frame(at) }));
             for mut to in state.with_durable(at) {
                 if let Actor::Owner { owner, durable, .. } = &mut to.actors[actor] {
                     owner.on_append(slot, Appended::Durable).expect("the term has not ended");
@@ -71,7 +71,7 @@ impl World {
             if durable == 0 || reads.iter().any(|read| read.id == id) {
                 return;
             }
-            Read { id, ticket: None, seen: 0 }
+            Read { id, ticket: None, max_fence: 0 }
         } else {
             let Some(ticket) = owner.start_fence_read() else { return };
             // Concurrent reads cover different slots, so the number of durable slots distinguishes
@@ -79,7 +79,7 @@ impl World {
             Read {
                 id: reads.iter().map(|read| read.id).max().unwrap_or(0) + 1,
                 ticket: Some(ticket),
-                seen: 0,
+                max_fence: 0,
             }
         };
         reads.push(read);
@@ -99,29 +99,30 @@ impl World {
     /// Reads the fence from one replica. The quorum read completes with the second replica.
     fn read_fence(&self, state: &State, actor: usize, index: usize, id: usize, found: &mut Steps) {
         assert!(id < READS);
-        let mine = 1u64 << (actor * READS + id);
-        let asked = state.replicas.iter().filter(|replica| replica.asked & mine != 0).count();
+        let read_bit = 1u64 << (actor * READS + id);
+        let queried =
+            state.replicas.iter().filter(|replica| replica.queried & read_bit != 0).count();
         for (at, replica) in
-            state.replicas.iter().enumerate().filter(|(_, replica)| replica.asked & mine == 0)
+            state.replicas.iter().enumerate().filter(|(_, replica)| replica.queried & read_bit == 0)
         {
             let arrives = |level: &u8| {
-                let over = *level > replica.fence || self.mutant == Some(Mutant::FenceNotMax);
-                *level == replica.fence || (over && state.fences & (1 << level) != 0)
+                let is_higher = *level > replica.fence || self.mutant == Some(Mutant::FenceNotMax);
+                *level == replica.fence || (is_higher && state.fences & (1 << level) != 0)
             };
             for level in (0..=self.bounds.epochs as u8).filter(arrives) {
                 let mut to = state.clone();
                 to.replicas[at].fence = level;
-                to.replicas[at].asked |= mine;
+                to.replicas[at].queried |= read_bit;
                 let Actor::Owner { reads, .. } = &mut to.actors[actor] else { continue };
-                let seen = level.max(reads[index].seen);
-                reads[index].seen = seen;
-                let to = if asked + 1 < QUORUM {
+                let max_fence = level.max(reads[index].max_fence);
+                reads[index].max_fence = max_fence;
+                let to = if queried + 1 < QUORUM {
                     Ok(to)
                 } else {
                     for replica in &mut to.replicas {
-                        replica.asked &= !mine;
+                        replica.queried &= !read_bit;
                     }
-                    to.fence_read(actor, index, Epoch(u64::from(seen)))
+                    to.fence_read(actor, index, Epoch(u64::from(max_fence)))
                 };
                 found.push(Step { action: Action::ReadFenceAtOne(actor), to });
             }

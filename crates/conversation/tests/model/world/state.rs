@@ -9,12 +9,12 @@ use super::{
 };
 
 impl State {
-    pub(super) fn with_late(&self, actor: usize, late: PendingWrite) -> Self {
+    pub(super) fn with_pending(&self, actor: usize, pending: PendingWrite) -> Self {
         let mut to = self.clone();
-        let late = (actor as u8, late);
-        if !to.late.contains(&late) {
-            to.late.push(late);
-            to.late.sort_unstable();
+        let pending = (actor as u8, pending);
+        if !to.pending.contains(&pending) {
+            to.pending.push(pending);
+            to.pending.sort_unstable();
         }
         to
     }
@@ -26,7 +26,7 @@ impl State {
         if self.replicas.iter().filter(|replica| has(replica)).count() >= QUORUM {
             return vec![self.clone()];
         }
-        let mut ways = Vec::new();
+        let mut states = Vec::new();
         for (one, two) in [(0, 1), (0, 2), (1, 2)] {
             // The quorum includes any replica that already has the row. Whether the third replica
             // has it is decided when that replica is read.
@@ -35,13 +35,13 @@ impl State {
                 to.rows |= row;
                 to.replicas[one].rows |= row;
                 to.replicas[two].rows |= row;
-                ways.push(to);
+                states.push(to);
             }
         }
-        ways
+        states
     }
 
-    pub(super) fn begin(
+    pub(super) fn begin_term(
         &mut self,
         actor: usize,
         term: &Term,
@@ -72,7 +72,7 @@ impl State {
         }
         self.actors[actor] =
             Actor::Owner { owner: Owner::new(term), reads: Vec::new(), durable: 0 };
-        self.term_begins(actor);
+        self.on_term_start(actor);
         // A frame that never arrives is equivalent to one that was never appended, so appending all
         // frames at once loses no behavior. The exception is an owner that releases the shard,
         // which requires that no append is pending.
@@ -137,7 +137,7 @@ impl State {
     fn stop(mut self, actor: usize) -> Self {
         self.actors[actor] = Actor::Gone;
         for replica in &mut self.replicas {
-            replica.asked &= !(((1u64 << READS) - 1) << (actor * READS));
+            replica.queried &= !(((1u64 << READS) - 1) << (actor * READS));
         }
         self
     }
@@ -162,7 +162,7 @@ impl State {
 
     /// Checks that every committed row is valid according to the epoch starts, which consumers rely
     /// on.
-    pub(super) fn starts_hold(self) -> Result<Self, String> {
+    pub(super) fn check_starts(self) -> Result<Self, String> {
         for (slot, epoch) in self.committed.iter().enumerate() {
             let Some(epoch) = *epoch else { continue };
             let at = Position { epoch, slot: Slot(slot as u64) };
@@ -190,18 +190,19 @@ impl State {
         });
         self.rows &= !void;
         // Drop conditional writes whose condition can never hold again.
-        let Self { lease, late, lives, .. } = self;
-        late.retain(|(actor, late)| match late {
+        let Self { lease, pending, incarnations, .. } = self;
+        pending.retain(|(actor, pending)| match pending {
             PendingWrite::Claim { observed } => *observed == lease.epoch,
             PendingWrite::Seal { epoch, .. } => {
                 *epoch == lease.epoch && lease.nonce == nonce(usize::from(*actor)) && !lease.sealed
             }
-            PendingWrite::RenewalOp { from } => {
-                lives[usize::from(*actor)].beat == *from && !lives[usize::from(*actor)].broken
+            PendingWrite::Renew { from } => {
+                incarnations[usize::from(*actor)].beat == *from
+                    && !incarnations[usize::from(*actor)].revoked
             }
-            PendingWrite::Break { incarnation, beat } => {
-                lives[usize::from(*incarnation)].beat == *beat
-                    && !lives[usize::from(*incarnation)].broken
+            PendingWrite::Revoke { incarnation, beat } => {
+                incarnations[usize::from(*incarnation)].beat == *beat
+                    && !incarnations[usize::from(*incarnation)].revoked
             }
             PendingWrite::Release { epoch, .. } => {
                 *epoch == lease.epoch && lease.released.is_none()

@@ -37,14 +37,14 @@ pub(crate) struct Timed {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct IncarnationState {
     pub(super) beat: Beat,
-    pub(super) broken: bool,
+    pub(super) revoked: bool,
     /// `None` once no owner acknowledges under this lease any more.
     renewal: Option<Renewal>,
     /// Mutants only: the lease expiry that the process assumes, the time of its last renewal
     /// attempt, and the start of its term.
     until: Option<Uptime>,
-    tried: Option<Uptime>,
-    began: Option<Uptime>,
+    last_attempt: Option<Uptime>,
+    term_start: Option<Uptime>,
 }
 
 fn clock(tick: u8, fast: bool) -> Uptime {
@@ -60,18 +60,18 @@ impl World {
         Timing::new(TICK * LEASE_TICKS, margin, clocks).expect("the margin covers the clock error")
     }
 
-    pub(super) fn lives_at_the_start(&self) -> Vec<IncarnationState> {
+    pub(super) fn initial_incarnations(&self) -> Vec<IncarnationState> {
         let incarnation = |actor| {
             let mut renewal = Renewal::new(nonce(actor), self.timing());
             renewal.next(clock(0, true)).expect("the lease has not been revoked");
             renewal.on(RenewalResult::Cas(Cas::Applied)).expect("the lease has not been revoked");
             IncarnationState {
                 beat: Beat(1),
-                broken: false,
+                revoked: false,
                 renewal: Some(renewal),
                 until: None,
-                tried: None,
-                began: None,
+                last_attempt: None,
+                term_start: None,
             }
         };
         if self.bounds.timed.is_some() {
@@ -100,14 +100,14 @@ impl World {
         // Time that passes while no claimant is waiting only brings the expiry of an owner's lease
         // closer.
         let matters = !self.bounds.reduced || state.actors.iter().any(waits);
-        let watched_early = self.mutant == Some(Mutant::WatchFromTheSend);
+        let watched_early = self.mutant == Some(Mutant::WaitFromTheSend);
         if state.now < timed.ticks && (matters || watched_early) {
             let mut to = state.clone();
             to.now += 1;
             found.push(Step { action: Action::Tick, to: Ok(to) });
         }
-        for (actor, what) in state.actors.iter().enumerate() {
-            if let Actor::Owner { .. } = what {
+        for (actor, actor_state) in state.actors.iter().enumerate() {
+            if let Actor::Owner { .. } = actor_state {
                 self.renewal_steps(state, actor, timed, found);
             }
         }
@@ -116,13 +116,13 @@ impl World {
     fn renewal_steps(&self, state: &State, actor: usize, timed: Timed, found: &mut Steps) {
         for now in self.readings(state, true) {
             let mut to = state.clone();
-            let Some(renewal) = &mut to.lives[actor].renewal else { return };
+            let Some(renewal) = &mut to.incarnations[actor].renewal else { return };
             match renewal.next(now) {
                 Ok(RenewalOp::Beat { from, .. }) if from.0 < timed.beats => {
                     if self.mutant == Some(Mutant::RetryRestartsTheLease) {
-                        to.lives[actor].tried = Some(now);
+                        to.incarnations[actor].last_attempt = Some(now);
                     }
-                    let mut unknown = to.with_late(actor, PendingWrite::RenewalOp { from });
+                    let mut unknown = to.with_pending(actor, PendingWrite::Renew { from });
                     unknown.on_renewal_result(actor, RenewalResult::Unknown);
                     found.push(Step { action: Action::RenewUnknown(actor), to: Ok(unknown) });
                     let cas = self.renew(&mut to, actor, from);
@@ -131,20 +131,20 @@ impl World {
                     if applied {
                         self.overestimate_lease(&mut to, actor, now);
                     }
-                    found.push(Step { action: Action::RenewalOp(actor), to: Ok(to) });
+                    found.push(Step { action: Action::Renew(actor), to: Ok(to) });
                 }
                 Ok(RenewalOp::Read { .. }) => {
-                    let incarnation = &to.lives[actor];
-                    let (beat, broken) = (incarnation.beat, incarnation.broken);
+                    let incarnation = &to.incarnations[actor];
+                    let (beat, revoked) = (incarnation.beat, incarnation.revoked);
                     let row = CoreLease {
                         node: self.nodes[actor].clone(),
                         incarnation: nonce(actor),
                         beat,
-                        broken,
+                        broken: revoked,
                     };
-                    let before = to.lives[actor].hold();
+                    let before = to.incarnations[actor].grant();
                     to.on_renewal_result(actor, RenewalResult::Row(Some(row)));
-                    if to.lives[actor].hold() != before {
+                    if to.incarnations[actor].grant() != before {
                         self.overestimate_lease(&mut to, actor, now);
                     }
                     found.push(Step { action: Action::ReadRenewed(actor), to: Ok(to) });
@@ -157,25 +157,25 @@ impl World {
     /// Mutants only: sets the incorrect lease expiry that the process assumes when a beat is
     /// confirmed.
     fn overestimate_lease(&self, to: &mut State, actor: usize, now: Uptime) {
-        let incarnation = &mut to.lives[actor];
+        let incarnation = &mut to.incarnations[actor];
         let start = if self.mutant == Some(Mutant::LeaseStartAtTheReply) {
             Some(now)
         } else {
-            incarnation.tried.take()
+            incarnation.last_attempt.take()
         };
-        incarnation.until = start.map(|start| start.after(self.timing().holds()));
+        incarnation.until = start.map(|start| start.after(self.timing().valid_for()));
     }
 
     fn renew(&self, to: &mut State, actor: usize, from: Beat) -> Cas {
-        let incarnation = &mut to.lives[actor];
+        let incarnation = &mut to.incarnations[actor];
         let row = CoreLease {
             node: self.nodes[actor].clone(),
             incarnation: nonce(actor),
             beat: incarnation.beat,
-            broken: incarnation.broken,
+            broken: incarnation.revoked,
         };
         match (row.renewed(from), self.mutant) {
-            (_, Some(Mutant::BeatReused)) if !incarnation.broken => Cas::Applied,
+            (_, Some(Mutant::BeatReused)) if !incarnation.revoked => Cas::Applied,
             (_, Some(Mutant::BlindRenewal)) => {
                 incarnation.beat = from.next();
                 Cas::Applied
@@ -197,11 +197,11 @@ impl World {
             node: self.nodes[index].clone(),
             incarnation: nonce(index),
             beat: incarnation.beat,
-            broken: incarnation.broken,
+            broken: incarnation.revoked,
         };
-        let leases: Vec<_> = state.lives.iter().enumerate().map(row).collect();
+        let leases: Vec<_> = state.incarnations.iter().enumerate().map(row).collect();
         for replied_at in self.readings(state, false) {
-            let early = self.mutant == Some(Mutant::WatchFromTheSend);
+            let early = self.mutant == Some(Mutant::WaitFromTheSend);
             let replied_at = if early { clock(0, false) } else { replied_at };
             let to = self.advance(
                 state.clone(),
@@ -223,42 +223,42 @@ impl World {
         }
     }
 
-    pub(super) fn break_cores(
+    pub(super) fn revoke_cores(
         &self,
         state: &State,
         actor: usize,
-        lives: &[(Nonce, Beat)],
+        heartbeats: &[(Nonce, Beat)],
         found: &mut Steps,
     ) {
         let mut to = state.clone();
         let mut all = Cas::Applied;
         let mut unknown = state.clone();
-        for &(incarnation, beat) in lives {
+        for &(incarnation, beat) in heartbeats {
             let index = (0..self.bounds.claimants)
                 .find(|&index| nonce(index) == incarnation)
                 .expect("the incarnation was listed");
-            if self.broken(&mut to, index, beat) == Cas::Refused
+            if self.revoke(&mut to, index, beat) == Cas::Refused
                 && self.mutant != Some(Mutant::BlindClaim)
             {
                 all = Cas::Refused;
             }
-            unknown =
-                unknown.with_late(actor, PendingWrite::Break { incarnation: index as u8, beat });
+            unknown = unknown
+                .with_pending(actor, PendingWrite::Revoke { incarnation: index as u8, beat });
         }
         found.push(Step {
-            action: Action::BreakCores(actor),
+            action: Action::RevokeCores(actor),
             to: self.advance(to, actor, OpResult::Cas(all)),
         });
         found.push(Step {
-            action: Action::BreakUnknown(actor),
+            action: Action::RevokeUnknown(actor),
             to: self.advance(unknown, actor, OpResult::Unknown),
         });
     }
 
-    pub(super) fn broken(&self, to: &mut State, incarnation: usize, beat: Beat) -> Cas {
-        let IncarnationState { beat: found, broken, .. } = &mut to.lives[incarnation];
+    pub(super) fn revoke(&self, to: &mut State, incarnation: usize, beat: Beat) -> Cas {
+        let IncarnationState { beat: found, revoked, .. } = &mut to.incarnations[incarnation];
         if *found == beat {
-            *broken = true;
+            *revoked = true;
             Cas::Applied
         } else {
             Cas::Refused
@@ -269,11 +269,11 @@ impl World {
     pub(super) fn clock_steps(&self, state: &State, actor: usize, found: &mut Steps) {
         let Actor::Owner { owner, durable, .. } = &state.actors[actor] else { return };
         let out_of_order = self.mutant == Some(Mutant::AcksOutOfOrder);
-        let Some(hold) = state.lives[actor].hold() else { return };
+        let Some(grant) = state.incarnations[actor].grant() else { return };
         for now in self.readings(state, false) {
             let early = self.mutant == Some(Mutant::ClockBeforeAppend);
-            let now = state.lives[actor].began.filter(|_| early).unwrap_or(now);
-            if now >= hold.until {
+            let now = state.incarnations[actor].term_start.filter(|_| early).unwrap_or(now);
+            if now >= grant.until {
                 continue;
             }
             let mut to = state.clone();
@@ -286,7 +286,7 @@ impl World {
                 let Actor::Owner { owner, .. } = &mut to.actors[actor] else { continue };
                 let epoch = owner.epoch();
                 let acked =
-                    owner.on_clock(ticket, now, Some(hold)).expect("the term has not ended");
+                    owner.on_clock(ticket, now, Some(grant)).expect("the term has not ended");
                 found.push(Step {
                     action: Action::Acknowledge(actor),
                     to: to.acknowledged(epoch, acked),
@@ -298,16 +298,16 @@ impl World {
     /// Releases the shard if no append is pending. The mutant releases it at any time and continues
     /// serving.
     pub(super) fn release_steps(&self, state: &State, actor: usize, found: &mut Steps) {
-        let goes_on = self.mutant == Some(Mutant::AckAfterRelease);
+        let keeps_serving = self.mutant == Some(Mutant::AckAfterRelease);
         let mut to = state.clone();
         let Actor::Owner { owner, .. } = &mut to.actors[actor] else { return };
         let epoch = owner.epoch();
-        let end = if goes_on { Some(owner.committed().slot) } else { owner.release() };
+        let end = if keeps_serving { Some(owner.committed().slot) } else { owner.release() };
         let Some(end) = end.filter(|_| state.lease.released.is_none()) else { return };
-        if !goes_on {
+        if !keeps_serving {
             to.actors[actor] = Actor::Gone;
         }
-        let unknown = to.with_late(actor, PendingWrite::Release { epoch, end });
+        let unknown = to.with_pending(actor, PendingWrite::Release { epoch, end });
         found.push(Step { action: Action::ReleaseUnknown(actor), to: Ok(unknown) });
         to.lease = to.lease.released_at(epoch, nonce(actor), end).unwrap_or(to.lease);
         found.push(Step { action: Action::Release(actor), to: Ok(to) });
@@ -315,44 +315,44 @@ impl World {
 }
 
 impl IncarnationState {
-    fn hold(&self) -> Option<LeaseGrant> {
-        let hold = self.renewal.as_ref()?.hold()?;
-        Some(LeaseGrant { until: self.until.unwrap_or(hold.until), ..hold })
+    fn grant(&self) -> Option<LeaseGrant> {
+        let grant = self.renewal.as_ref()?.grant()?;
+        Some(LeaseGrant { until: self.until.unwrap_or(grant.until), ..grant })
     }
 }
 
 impl State {
-    fn on_renewal_result(&mut self, actor: usize, renewed: RenewalResult) {
-        let incarnation = &mut self.lives[actor];
+    fn on_renewal_result(&mut self, actor: usize, result: RenewalResult) {
+        let incarnation = &mut self.incarnations[actor];
         // A process that learns of its revocation stops renewing. Its rows remain unchanged.
         if let Some(renewal) = &mut incarnation.renewal
-            && renewal.on(renewed).is_err()
+            && renewal.on(result).is_err()
         {
             incarnation.renewal = None;
         }
     }
 
-    pub(super) fn term_begins(&mut self, actor: usize) {
+    pub(super) fn on_term_start(&mut self, actor: usize) {
         let now = clock(self.now, false);
-        if let Some(incarnation) = self.lives.get_mut(actor) {
-            incarnation.began = Some(now);
+        if let Some(incarnation) = self.incarnations.get_mut(actor) {
+            incarnation.term_start = Some(now);
         }
     }
 
     /// Discards the timing state of incarnations that no owner uses, and removes owners whose lease
     /// has expired permanently.
-    pub(super) fn reduce_time(&mut self, timed: Timed, keep_began: bool) {
+    pub(super) fn reduce_time(&mut self, timed: Timed, keep_term_start: bool) {
         let now = clock(self.now, false);
-        for (actor, incarnation) in self.actors.iter_mut().zip(&mut self.lives) {
-            if !keep_began {
-                incarnation.began = None;
+        for (actor, incarnation) in self.actors.iter_mut().zip(&mut self.incarnations) {
+            if !keep_term_start {
+                incarnation.term_start = None;
             }
-            let expired = incarnation.hold().is_none_or(|hold| now >= hold.until);
-            let last = incarnation.broken || incarnation.beat.0 >= timed.beats;
-            let over = incarnation.renewal.is_none()
+            let expired = incarnation.grant().is_none_or(|grant| now >= grant.until);
+            let last = incarnation.revoked || incarnation.beat.0 >= timed.beats;
+            let has_ended = incarnation.renewal.is_none()
                 || (expired && last && !may_be_confirmed(incarnation));
             match actor {
-                Actor::Owner { owner, .. } if over && owner.ack_by() == AckBy::Lease => {
+                Actor::Owner { owner, .. } if has_ended && owner.ack_by() == AckBy::Lease => {
                     *actor = Actor::Gone;
                     incarnation.renewal = None;
                 }
@@ -367,5 +367,5 @@ impl State {
 fn may_be_confirmed(incarnation: &IncarnationState) -> bool {
     let at =
         |beat: Beat| incarnation.renewal.as_ref().is_some_and(|renewal| renewal.beat() == beat);
-    !incarnation.broken && !at(incarnation.beat)
+    !incarnation.revoked && !at(incarnation.beat)
 }

@@ -129,12 +129,12 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
 }
 
 fn init(dir: &Path, force: bool) -> anyhow::Result<Vec<PathBuf>> {
-    if let Some(there) = authority::is_there(dir)
+    if let Some(existing) = authority::existing_file(dir)
         && !force
     {
         bail!(
             "{} already exists; choose another --dir or use --force to overwrite it",
-            there.display()
+            existing.display()
         );
     }
     authority::create(dir)?;
@@ -149,15 +149,15 @@ fn issue(
     force: bool,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let world = read_world(world)?;
-    let node = world.node_named(node).context("--node")?;
+    let node = world.parse_node_name(node).context("--node")?;
     let ca = authority::load(dir)?;
-    let there = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
-    if let Some(there) = there.iter().find(|path| path.exists())
+    let existing = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
+    if let Some(existing) = existing.iter().find(|path| path.exists())
         && !force
     {
         bail!(
             "{} already exists; choose another --out or use --force to overwrite it",
-            there.display()
+            existing.display()
         );
     }
     write(&ca, &node, out, days)
@@ -196,12 +196,12 @@ fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", list.display()))?,
     };
-    let revoked = Admission::revoked_in(&before).with_context(|| list.display().to_string())?;
+    let revoked = Admission::parse_revoked(&before).with_context(|| list.display().to_string())?;
     if revoked.contains(&serial) {
         bail!("{} already lists serial number {serial}", list.display());
     }
-    let gap = if before.is_empty() || before.ends_with('\n') { "" } else { "\n" };
-    authority::write(list, &format!("{before}{gap}{serial} # {node}\n"))?;
+    let separator = if before.is_empty() || before.ends_with('\n') { "" } else { "\n" };
+    authority::write(list, &format!("{before}{separator}{serial} # {node}\n"))?;
     Ok(vec![list.to_owned()])
 }
 
@@ -248,8 +248,8 @@ mod tests {
         let list = dir.path().join("revoked.txt");
         assert!(renew(&ca, &out, 1).is_err(), "the CA does not exist yet");
         init(&ca, false).unwrap();
-        let why = format!("{:#}", renew(&ca, &out, 1).unwrap_err());
-        assert!(why.contains("hearth admin ca issue"), "{why}");
+        let error = format!("{:#}", renew(&ca, &out, 1).unwrap_err());
+        assert!(error.contains("hearth admin ca issue"), "{error}");
         let name = World::default_world().name_of(&"r2/edge/7".parse().unwrap());
         issue(&ca, &name, &world(dir.path()), (&out, DAYS), false).unwrap();
         let [first, second] = [false, true].map(|again| {
@@ -274,15 +274,15 @@ mod tests {
         let (ca, out, world) = (dir.path().join("ca"), dir.path().join("out"), world(dir.path()));
         init(&ca, false).unwrap();
         let first = fs::read(ca.join("ca.pem")).unwrap();
-        let again = init(&ca, false).unwrap_err().to_string();
+        let error = init(&ca, false).unwrap_err().to_string();
         assert!(
-            again.contains("--force") && fs::read(ca.join("ca.pem")).unwrap() == first,
-            "{again}"
+            error.contains("--force") && fs::read(ca.join("ca.pem")).unwrap() == first,
+            "{error}"
         );
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
         issue(&ca, &name, &world, (&out, DAYS), false).unwrap();
-        let again = issue(&ca, &name, &world, (&out, DAYS), false).unwrap_err().to_string();
-        assert!(again.contains("node.pem already exists") && again.contains("--force"), "{again}");
+        let error = issue(&ca, &name, &world, (&out, DAYS), false).unwrap_err().to_string();
+        assert!(error.contains("node.pem already exists") && error.contains("--force"), "{error}");
         issue(&ca, &name, &world, (&out, DAYS), true).unwrap();
         init(&ca, true).unwrap();
         assert_ne!(fs::read(ca.join("ca.pem")).unwrap(), first);
@@ -293,20 +293,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (ca, out, world) = (dir.path().join("ca"), dir.path().join("out"), world(dir.path()));
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
-        let why = |node: &str, world: &Path| {
+        let error_for = |node: &str, world: &Path| {
             issue(&ca, node, world, (&out, DAYS), false)
                 .map_err(|error| format!("{error:#}"))
                 .unwrap_err()
         };
-        assert!(why(&name, &world).contains("hearth admin ca init"), "{}", why(&name, &world));
-        assert!(why("atlantis/core/1", &world).contains("it has: "));
         assert!(
-            why(&name, Path::new("/nowhere/world.toml"))
+            error_for(&name, &world).contains("hearth admin ca init"),
+            "{}",
+            error_for(&name, &world)
+        );
+        assert!(error_for("atlantis/core/1", &world).contains("it has: "));
+        assert!(
+            error_for(&name, Path::new("/nowhere/world.toml"))
                 .contains("cannot read the world file /nowhere/world.toml")
         );
         init(&ca, false).unwrap();
         fs::set_permissions(ca.join("ca.key.pem"), fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(why(&name, &world).contains("run chmod 600"), "{}", why(&name, &world));
+        assert!(error_for(&name, &world).contains("run chmod 600"), "{}", error_for(&name, &world));
         assert!(!out.exists(), "nothing was written");
     }
 }

@@ -25,15 +25,15 @@ impl LocalView for Trusting {
 /// Delivers datagrams between the pools until neither has anything left to send.
 fn exchange(pools: &mut [Pool; 2]) {
     loop {
-        let mut posts = Vec::new();
+        let mut datagrams = Vec::new();
         for pool in pools.iter_mut() {
             let from = pool.me().node.clone();
-            posts.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
+            datagrams.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
         }
-        if posts.is_empty() {
+        if datagrams.is_empty() {
             return;
         }
-        for (from, to, datagram) in posts {
+        for (from, to, datagram) in datagrams {
             let receiver = pools.iter_mut().find(|pool| pool.me().node == to).unwrap();
             assert!(receiver.receive(&from, &datagram[1..], &Trusting).is_ok());
         }
@@ -62,7 +62,7 @@ async fn two_nodes_that_change_identity_simultaneously_learn_of_both_changes() {
         pools.iter_mut().for_each(|pool| pool.set_draining(draining));
         for _ in 0..20 {
             tokio::time::advance(Duration::from_millis(100)).await;
-            pools.iter_mut().for_each(|pool| pool.fire(Instant::now()));
+            pools.iter_mut().for_each(|pool| pool.fire_timers(Instant::now()));
             exchange(&mut pools);
         }
         assert!(pools.iter().all(|pool| knows_draining(pool) == draining), "within two seconds");
@@ -72,12 +72,12 @@ async fn two_nodes_that_change_identity_simultaneously_learn_of_both_changes() {
 #[tokio::test(start_paused = true)]
 async fn a_suspect_that_becomes_reachable_stays_alive_without_a_refutation() {
     let [mut pool, other] = joined();
-    let (unheard, grace) = ([(other.me().node.clone(), 1)], Duration::from_millis(500));
+    let (silent, grace) = ([(other.me().node.clone(), 1)], Duration::from_millis(500));
     let start = Instant::now();
-    let mut members_at = |graces: u32, unheard: &[(NodeId, u64)]| {
-        pool.judge(unheard, start + grace * graces, grace);
+    let mut members_at = |graces: u32, silent: &[(NodeId, u64)]| {
+        pool.suspect_silent(silent, start + grace * graces, grace);
         pool.members().count()
     };
-    assert_eq!([members_at(0, &unheard), members_at(1, &[])], [1, 1]);
-    assert_eq!([members_at(2, &unheard), members_at(3, &unheard)], [1, 0]);
+    assert_eq!([members_at(0, &silent), members_at(1, &[])], [1, 1]);
+    assert_eq!([members_at(2, &silent), members_at(3, &silent)], [1, 0]);
 }

@@ -67,7 +67,7 @@ fn datacenters_can_be_a_subtable_and_paths_are_relative_to_the_file() {
 
 #[test]
 fn every_error_names_the_file_and_line_and_has_a_hint() {
-    for (more, wanted) in [
+    for (extra, expected) in [
         ("copies = 0", "line 5: invalid value for \"copies\""),
         ("user = \"u\"", "user requires password_file in [store]"),
         ("tls_cert = \"c\"", "tls_cert requires tls_key"),
@@ -90,8 +90,8 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
         ("[limits]\nframes_in_flight = 0", "line 6: frames_in_flight = 0 is out of range"),
         ("[limits]\nsessions = 1", "unknown key \"sessions\" in [limits]"),
     ] {
-        let error = core(&format!("{CORE}{more}\n")).unwrap_err();
-        assert!(error.contains("node.toml, line ") && error.contains(wanted), "{more}: {error}");
+        let error = core(&format!("{CORE}{extra}\n")).unwrap_err();
+        assert!(error.contains("node.toml, line ") && error.contains(expected), "{extra}: {error}");
         assert!(!error.contains('\n'), "{error}");
     }
     assert!(core("").unwrap_err().contains("missing key \"node\""));

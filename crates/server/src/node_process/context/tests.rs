@@ -8,26 +8,25 @@ use super::super::config::CoreConfig;
 use super::*;
 
 /// A directory with a valid configuration for a core.
-struct Folder {
+struct ConfigDir {
     dir: tempfile::TempDir,
     ca: MeshCa,
 }
 
-impl Folder {
+impl ConfigDir {
     fn new() -> Self {
-        let folder = Self { dir: tempfile::tempdir().unwrap(), ca: MeshCa::create().unwrap() };
-        folder.write(
+        let dir = Self { dir: tempfile::tempdir().unwrap(), ca: MeshCa::create().unwrap() };
+        dir.write(
             "world.toml",
             World::shipped("one-region").map(|_| topology::world::SHIPPED[2].1).unwrap(),
         );
-        folder
-            .write("nodes.toml", "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"127.0.0.1:7400\"\n");
-        folder.write(
+        dir.write("nodes.toml", "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"127.0.0.1:7400\"\n");
+        dir.write(
             "core.toml",
             "node = \"eu-west/core/1\"\n[store]\ncontact_points = [\"c\"]\ndatacenters = { eu-west = \"d\" }\n",
         );
-        folder.issue("r1/core/1");
-        folder
+        dir.issue("r1/core/1");
+        dir
     }
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
@@ -48,20 +47,20 @@ impl Folder {
         NodeContext::read(&config.common, role).map_err(|error| format!("{error:#}"))
     }
 
-    fn why(&self) -> String {
+    fn error(&self) -> String {
         self.context(NodeRole::Core).err().expect("a refusal")
     }
 }
 
 #[test]
 fn the_context_has_the_identity_and_address_of_the_node() {
-    let folder = Folder::new();
-    let context = folder.context(NodeRole::Core).unwrap();
+    let dir = ConfigDir::new();
+    let context = dir.context(NodeRole::Core).unwrap();
     assert_eq!(
         (context.node.to_string().as_str(), context.name.as_str(), context.region.as_str()),
         ("r1/core/1", "eu-west/core/1", "eu-west")
     );
-    let config = CoreConfig::read(&folder.dir.path().join("core.toml")).unwrap();
+    let config = CoreConfig::read(&dir.dir.path().join("core.toml")).unwrap();
     assert_eq!(context.mesh_bind(&config.common.mesh).to_string(), "0.0.0.0:7400");
     let bound = MeshSection { bind: Some("[::1]:9".parse().unwrap()), ..config.common.mesh };
     assert_eq!(context.mesh_bind(&bound).to_string(), "[::1]:9");
@@ -69,58 +68,54 @@ fn the_context_has_the_identity_and_address_of_the_node() {
 
 #[test]
 fn every_startup_error_has_a_hint() {
-    let folder = Folder::new();
-    let edge = folder.context(NodeRole::Edge).err().expect("a refusal");
+    let dir = ConfigDir::new();
+    let edge = dir.context(NodeRole::Edge).err().expect("a refusal");
     assert!(edge.contains("is a core: start it with `hearth core --config"), "{edge}");
 
-    folder.write("nodes.toml", "");
+    dir.write("nodes.toml", "");
     assert!(
-        folder.why().contains("has no address for eu-west/core/1: add [[node]]"),
+        dir.error().contains("has no address for eu-west/core/1: add [[node]]"),
         "{}",
-        folder.why()
+        dir.error()
     );
-    folder.write("nodes.toml", "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"nowhere\"\n");
-    assert!(folder.why().contains("nodes.toml, line 3: "), "{}", folder.why());
+    dir.write("nodes.toml", "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"nowhere\"\n");
+    assert!(dir.error().contains("nodes.toml, line 3: "), "{}", dir.error());
 
-    let folder = Folder::new();
-    folder.issue("r1/core/2");
+    let dir = ConfigDir::new();
+    dir.issue("r1/core/2");
     assert!(
-        folder.why().contains("belongs to eu-west/core/2, not to eu-west/core/1: issue one"),
+        dir.error().contains("belongs to eu-west/core/2, not to eu-west/core/1: issue one"),
         "{}",
-        folder.why()
+        dir.error()
     );
-    folder.write("node.pem", "rubbish");
+    dir.write("node.pem", "rubbish");
+    assert!(dir.error().contains("[mesh] ") && dir.error().contains("not PEM"), "{}", dir.error());
+    fs::remove_file(dir.dir.path().join("ca.pem")).unwrap();
     assert!(
-        folder.why().contains("[mesh] ") && folder.why().contains("not PEM"),
-        "{}",
-        folder.why()
-    );
-    fs::remove_file(folder.dir.path().join("ca.pem")).unwrap();
-    assert!(
-        folder.why().contains("[mesh] ca: cannot read")
-            && folder.why().contains("hearth admin ca issue")
+        dir.error().contains("[mesh] ca: cannot read")
+            && dir.error().contains("hearth admin ca issue")
     );
 
-    let folder = Folder::new();
-    let key = folder.dir.path().join("node.key.pem");
+    let dir = ConfigDir::new();
+    let key = dir.dir.path().join("node.key.pem");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(folder.why().contains("run chmod 600"), "{}", folder.why());
+    assert!(dir.error().contains("run chmod 600"), "{}", dir.error());
 
-    let folder = Folder::new();
-    folder.write("world.toml", "name = 7");
-    assert!(folder.why().contains("world.toml: line 1: "), "{}", folder.why());
-    fs::remove_file(folder.dir.path().join("world.toml")).unwrap();
-    assert!(folder.why().contains("cannot read the world"), "{}", folder.why());
+    let dir = ConfigDir::new();
+    dir.write("world.toml", "name = 7");
+    assert!(dir.error().contains("world.toml: line 1: "), "{}", dir.error());
+    fs::remove_file(dir.dir.path().join("world.toml")).unwrap();
+    assert!(dir.error().contains("cannot read the world"), "{}", dir.error());
 }
 
 #[test]
 fn a_secret_must_be_long_enough_and_private() {
-    let folder = Folder::new();
-    let path = folder.write("token", "0123456789abcdef\n");
-    assert_eq!(secret(&path).unwrap(), "0123456789abcdef");
+    let dir = ConfigDir::new();
+    let path = dir.write("token", "0123456789abcdef\n");
+    assert_eq!(read_secret(&path).unwrap(), "0123456789abcdef");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(secret(&path).unwrap_err().to_string().contains("chmod 600"));
-    let short = folder.write("token", "short");
-    assert!(secret(&short).unwrap_err().to_string().contains("at least 16"));
-    assert!(secret(&folder.dir.path().join("none")).is_err());
+    assert!(read_secret(&path).unwrap_err().to_string().contains("chmod 600"));
+    let short = dir.write("token", "short");
+    assert!(read_secret(&short).unwrap_err().to_string().contains("at least 16"));
+    assert!(read_secret(&dir.dir.path().join("none")).is_err());
 }

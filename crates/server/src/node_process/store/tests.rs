@@ -25,43 +25,44 @@ fn store_options_identify_regions_by_id() {
 #[test]
 fn missing_datacenters_and_unknown_regions_are_reported() {
     let world = World::default_world();
-    let why = |text: &str| options(&config(text), &world, RegionId(1)).unwrap_err().to_string();
+    let error_for =
+        |text: &str| options(&config(text), &world, RegionId(1)).unwrap_err().to_string();
     let first = &world.regions[0].name;
-    let lacking = why(&format!("{{ {first} = \"dc1\" }}"));
+    let error = error_for(&format!("{{ {first} = \"dc1\" }}"));
     assert!(
-        lacking.contains("core.toml: [store] datacenters is missing region")
-            && lacking.contains("add "),
-        "{lacking}"
+        error.contains("core.toml: [store] datacenters is missing region")
+            && error.contains("add "),
+        "{error}"
     );
-    assert!(why("{ atlantis = \"dc1\" }").contains("no region \"atlantis\""));
+    assert!(error_for("{ atlantis = \"dc1\" }").contains("no region \"atlantis\""));
 }
 
 #[test]
 fn a_store_failure_is_reported_until_it_recovers() {
     let health = Health::default();
-    assert_eq!(health.troubles(), ["store: not connected yet"]);
+    assert_eq!(health.problems(), ["store: not connected yet"]);
     health.set("connecting", Err("nobody".into()));
-    assert_eq!(health.troubles(), ["store: connecting: nobody"]);
-    health.opened();
-    assert!(health.troubles().is_empty());
+    assert_eq!(health.problems(), ["store: connecting: nobody"]);
+    health.mark_opened();
+    assert!(health.problems().is_empty());
     health.set("zone eu, region", Err("no quorum".into()));
     health.set("zone eu, region", Err("no quorum yet".into()));
-    assert_eq!(health.troubles(), ["store: zone eu, region: no quorum yet"]);
+    assert_eq!(health.problems(), ["store: zone eu, region: no quorum yet"]);
     health.set("zone eu, region", Ok(()));
-    assert!(health.troubles().is_empty());
+    assert!(health.problems().is_empty());
 }
 
 #[test]
 fn missing_tables_are_summarized_and_other_issues_are_listed() {
-    let wrong = |what: &str, hint: &str| SchemaIssue { what: what.into(), hint: hint.into() };
+    let issue = |what: &str, hint: &str| SchemaIssue { problem: what.into(), hint: hint.into() };
     let all = [
-        wrong("table a", "apply the schema"),
-        wrong("table b", "apply the schema"),
-        wrong("server c", "set d"),
+        issue("table a", "apply the schema"),
+        issue("table b", "apply the schema"),
+        issue("server c", "set d"),
     ];
-    let told = list(&all, "core.toml");
+    let message = format_issues(&all, "core.toml");
     assert_eq!(
-        told,
+        message,
         "2 keyspaces or tables are missing: run hearth admin schema apply --config \
          core.toml | server c: set d"
     );

@@ -42,7 +42,7 @@ pub(super) fn permits(allow: &[IpNet], address: IpAddr, has_tls: bool) -> bool {
 }
 
 /// Returns whether the host matches one of the patterns, each of the form `host` or `*.domain`.
-pub(super) fn lists(patterns: &[String], host: &str) -> bool {
+pub(super) fn matches_any(patterns: &[String], host: &str) -> bool {
     let host = host.to_ascii_lowercase();
     patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).any(|pattern| {
         let domain = pattern.strip_prefix('*').filter(|domain| domain.starts_with('.'));
@@ -70,9 +70,9 @@ mod tests {
     #[test]
     fn a_pattern_matches_only_whole_labels() {
         let patterns = ["*.example.eu".to_owned(), "hooks.test".to_owned()];
-        assert!(lists(&patterns, "A.b.example.eu") && lists(&patterns, "hooks.test"));
+        assert!(matches_any(&patterns, "A.b.example.eu") && matches_any(&patterns, "hooks.test"));
         for other in ["badexample.eu", "a.example.eu.test", "x.hooks.test"] {
-            assert!(!lists(&patterns, other), "{other}");
+            assert!(!matches_any(&patterns, other), "{other}");
         }
         for bad in ["https://a.example.eu@other.test/", "ftp://a.test/", "/path"] {
             assert!(target(&bad.parse().unwrap()).is_err(), "{bad}");

@@ -25,7 +25,7 @@ struct Lease {
 
 impl Roster {
     /// Returns the epoch of a shard's lease if `worker` holds it.
-    pub(super) fn held_by(&self, worker: &NodeId, shard: ShardId) -> Option<u64> {
+    pub(super) fn lease_epoch(&self, worker: &NodeId, shard: ShardId) -> Option<u64> {
         let lease = self.leases.get(&shard.to_string())?;
         (lease.holder == *worker && self.workers.contains(worker)).then_some(lease.epoch)
     }
@@ -39,13 +39,13 @@ impl Roster {
             let is_nearest = |shard: &ShardId| {
                 world.nearest_first(shard.home, &regions).first() == Some(&region)
             };
-            self.share(region, shards.iter().copied().filter(is_nearest).collect());
+            self.distribute(region, shards.iter().copied().filter(is_nearest).collect());
         }
     }
 
     /// Distributes `shards` among a region's workers. Each worker keeps its shards up to an even
     /// share, and the rest go to the workers with the fewest.
-    fn share(&mut self, region: RegionId, mut shards: Vec<ShardId>) {
+    fn distribute(&mut self, region: RegionId, mut shards: Vec<ShardId>) {
         let workers = self.workers.iter().filter(|worker| worker.region == region);
         let mut counts: BTreeMap<_, _> = workers.map(|worker| (worker, 0)).collect();
         let share = shards.len().div_ceil(counts.len());
@@ -87,7 +87,7 @@ mod tests {
         roster.assign(&world, &shards);
         assert_eq!(*roster, settled, "a renewal writes nothing");
         workers.map(|worker| {
-            shards.iter().filter_map(|&it| Some((it, roster.held_by(&worker, it)?))).collect()
+            shards.iter().filter_map(|&it| Some((it, roster.lease_epoch(&worker, it)?))).collect()
         })
     }
 
@@ -100,16 +100,19 @@ mod tests {
         let [again] = assigned(roster, ["r1/worker/1"]);
         assert_eq!((again.len(), &again & &all), (24, kept));
         assigned(roster, []);
-        assert_eq!(roster.held_by(&"r1/worker/1".parse().unwrap(), all.first().unwrap().0), None);
+        assert_eq!(
+            roster.lease_epoch(&"r1/worker/1".parse().unwrap(), all.first().unwrap().0),
+            None
+        );
     }
 
     #[test]
     fn a_shard_is_assigned_to_a_worker_in_its_home_region() {
         let roster = &mut Roster::default();
         assigned(roster, ["r1/worker/1"]);
-        let held = assigned(roster, ["r1/worker/1", "r2/worker/1", "r3/worker/1"]);
-        for (region, held) in (1..).zip(held) {
-            assert_eq!(held.iter().filter(|(shard, _)| shard.home.0 == region).count(), 8);
+        let leases = assigned(roster, ["r1/worker/1", "r2/worker/1", "r3/worker/1"]);
+        for (region, leases) in (1..).zip(leases) {
+            assert_eq!(leases.iter().filter(|(shard, _)| shard.home.0 == region).count(), 8);
         }
     }
 }

@@ -32,10 +32,10 @@ fn append(path: &Path, lines: &str) -> io::Result<()> {
     let complete_bytes = complete_lines_len(&file)?;
     file.set_len(complete_bytes)?;
     if complete_bytes == 0
-        && let Some(folder) = fs::canonicalize(path)?.parent()
+        && let Some(dir) = fs::canonicalize(path)?.parent()
     {
         // The directory entry of a new file must be durable before the cursors are.
-        fs::File::open(folder)?.sync_all()?;
+        fs::File::open(dir)?.sync_all()?;
     }
     file.write_all(lines.as_bytes())?;
     file.sync_data()

@@ -63,11 +63,11 @@ impl Sink for Nats {
             Some(context) => context,
             None => self.connect().await?,
         };
-        let mut shares = HashMap::<_, Vec<_>>::new();
+        let mut groups = HashMap::<_, Vec<_>>::new();
         for record in records {
-            shares.entry(record.conversation).or_default().push(record);
+            groups.entry(record.conversation).or_default().push(record);
         }
-        let all: Vec<_> = shares.into_values().map(|share| self.publish(&context, share)).collect();
+        let all: Vec<_> = groups.into_values().map(|group| self.publish(&context, group)).collect();
         stream::iter(all)
             .buffer_unordered(CONCURRENT_CONVERSATIONS_MAX)
             .try_collect::<()>()

@@ -38,16 +38,16 @@ impl Post {
         let is_json = body.trim_ascii_start().starts_with(b"{");
         let form = if is_json { None } else { serde_urlencoded::from_bytes::<Form>(body).ok() };
         let json = form.as_ref().map_or(body, |form| form.payload.as_bytes());
-        let unreadable =
+        let invalid =
             |error| bad_request(format!("body: {}", truncate_middle(&format!("{error}"))));
-        let value: Value = serde_json::from_slice(json).map_err(unreadable)?;
+        let value: Value = serde_json::from_slice(json).map_err(invalid)?;
         let is_foreign = value.get("body").is_none();
         let Native { body: text, client_msg_id, username } = if is_foreign {
             let username = value["username"].as_str().filter(|name| !name.is_empty());
             let client_msg_id = value["client_msg_id"].as_str().and_then(id_of_key);
             Native { body: slack::text(&value), client_msg_id, username: username.map(Into::into) }
         } else {
-            serde_json::from_value(value).map_err(unreadable)?
+            serde_json::from_value(value).map_err(invalid)?
         };
         if text.is_empty() {
             return Err(bad_request("no text found in body, text, blocks or attachments"));
@@ -94,8 +94,8 @@ mod tests {
         let unknown = r#"{"body":"x","sender":"ann"}"#;
         let name = r#"{"text":"x","username":"a\nb"}"#;
         for body in ["", "{}", "[]", "payload=x", r#"{"text":7}"#, unknown, name, &deep] {
-            let refused = Post::parse(body.as_bytes(), None).unwrap_err();
-            assert_eq!(refused.code, wire::ErrorCode::BadRequest, "{body:.40}");
+            let error = Post::parse(body.as_bytes(), None).unwrap_err();
+            assert_eq!(error.code, wire::ErrorCode::BadRequest, "{body:.40}");
         }
     }
 }

@@ -13,13 +13,13 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of tracked hooks. The least recently used one is evicted first.
 const HOOKS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
 
-pub(super) struct Rates {
+pub(super) struct RateLimiter {
     posts_max: u32,
     /// For each hook, the end of its window and the number of posts in it.
     windows: LruCache<String, (Instant, u32)>,
 }
 
-impl Rates {
+impl RateLimiter {
     pub(super) fn new(posts_max: u32) -> Self {
         Self { posts_max, windows: LruCache::new(HOOKS_MAX) }
     }
@@ -36,7 +36,7 @@ impl Rates {
         Err(Refusal { retry_after_ms, ..Refusal::new(ErrorCode::RateLimited, message) })
     }
 
-    pub(super) fn take(&mut self, hook: &str, now: Instant) -> Result<(), Refusal> {
+    pub(super) fn acquire(&mut self, hook: &str, now: Instant) -> Result<(), Refusal> {
         self.check(hook, now)?;
         let (end, posts) = self.window(hook, now);
         self.windows.put(hook.to_owned(), (end, posts + 1));
@@ -54,11 +54,11 @@ mod tests {
 
     #[test]
     fn a_rate_limited_hook_waits_for_the_next_window_without_affecting_others() {
-        let (mut rates, start) = (Rates::new(100), Instant::now());
-        assert_eq!((0..150).filter(|_| rates.take("a", start).is_ok()).count(), 100);
-        let refused = rates.take("a", start + Duration::from_secs(45)).unwrap_err();
-        assert_eq!(refused.retry_after_ms, Some(15_000));
-        rates.take("b", start).unwrap();
-        rates.take("a", start + WINDOW).unwrap();
+        let (mut rates, start) = (RateLimiter::new(100), Instant::now());
+        assert_eq!((0..150).filter(|_| rates.acquire("a", start).is_ok()).count(), 100);
+        let error = rates.acquire("a", start + Duration::from_secs(45)).unwrap_err();
+        assert_eq!(error.retry_after_ms, Some(15_000));
+        rates.acquire("b", start).unwrap();
+        rates.acquire("a", start + WINDOW).unwrap();
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::{Call, Chosen, Reply};
+use service::{Call, Reply, UrlSource};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
 use wire::command::{Query, Refusal};
@@ -110,12 +110,12 @@ impl Outgoing {
             created_ms: unix_ms(),
             state: State::Active,
         };
-        let add = |own: &mut Vec<Subscription>| {
-            own.retain(|other| other.id != subscription.id);
-            if own.len() >= SUBSCRIPTIONS_PER_USER {
+        let add = |list: &mut Vec<Subscription>| {
+            list.retain(|other| other.id != subscription.id);
+            if list.len() >= SUBSCRIPTIONS_PER_USER {
                 return Err(over_quota(SUBSCRIPTIONS_PER_USER, "subscriptions per user"));
             }
-            own.push(subscription.clone());
+            list.push(subscription.clone());
             Ok(())
         };
         self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
@@ -133,14 +133,14 @@ impl Outgoing {
 
     /// `GET /v1/subscriptions`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
-        let subscriptions = self.managed(call).await?.into_iter().map(view).collect();
+        let subscriptions = self.manageable(call).await?.into_iter().map(view).collect();
         Ok(Reply::json(200, &SubscriptionList { subscriptions }))
     }
 
     /// `DELETE /v1/subscriptions/{id}`
     pub(crate) async fn unsubscribe(&self, call: Call) -> Result<Reply, Refusal> {
         let actor = call.actor()?;
-        let (tenant, subscription) = self.named(call).await?;
+        let (tenant, subscription) = self.lookup(call).await?;
         let detail = json!({"subscription_id": subscription.id});
         self.remove(&tenant, &[subscription]).await?;
         audit(&self.context, &actor, "subscription.delete", detail).await;
@@ -153,28 +153,29 @@ impl Outgoing {
         tenant: &TenantId,
         user: &UserId,
     ) -> Result<(), Refusal> {
-        self.remove(tenant, &self.subscriptions.of_user(tenant, user).await?).await
+        self.remove(tenant, &self.subscriptions.for_user(tenant, user).await?).await
     }
 
     /// `POST /v1/subscriptions/{id}/test`: makes one delivery attempt, unordered relative to real
     /// events.
     pub(crate) async fn test(&self, call: Call) -> Result<Reply, Refusal> {
-        let (tenant, to) = self.named(call).await?;
+        let (tenant, subscription) = self.lookup(call).await?;
         let id = format!("evt_{}", names::random::<16>());
         let envelope = Envelope {
             id: Some(id.clone()),
-            conversation_id: to.conversation.map(|id| id.to_string()),
-            ..Envelope::new("subscription.test", json!({"subscription_id": to.id}))
+            conversation_id: subscription.conversation.map(|id| id.to_string()),
+            ..Envelope::new("subscription.test", json!({"subscription_id": subscription.id}))
         };
-        let attempt = self.attempt(self.zone(&tenant)?, &to, &id, envelope.to_json()).await;
+        let attempt =
+            self.attempt(self.zone(&tenant)?, &subscription, &id, envelope.to_json()).await;
         let (status, error) = (attempt.status(), attempt.error());
         Ok(Reply::json(200, &SubscriptionTest { delivered: error.is_none(), status, error }))
     }
 
     /// `GET /v1/subscriptions/{id}/dead-letters`
     pub(crate) async fn dead_letters(&self, call: Call) -> Result<Reply, Refusal> {
-        let (tenant, subscription) = self.named(call).await?;
-        let dead_letters = DeadLetters::of(&self.context, &tenant, &subscription).list().await?;
+        let (tenant, subscription) = self.lookup(call).await?;
+        let dead_letters = DeadLetters::new(&self.context, &tenant, &subscription).list().await?;
         Ok(Reply::json(200, &DeadLetterList { dead_letters }))
     }
 
@@ -186,35 +187,35 @@ impl Outgoing {
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
         let url = url.parse().map_err(|_| bad_request("url: not a valid URL"))?;
-        self.context.egress.check(self.zone(tenant)?, Chosen::ByUser, &url).await
+        self.context.egress.check(self.zone(tenant)?, UrlSource::User, &url).await
     }
 
     /// Removes the subscriptions, which must all have the same owner, and their dead letters.
     async fn remove(&self, tenant: &TenantId, removed: &[Subscription]) -> Result<(), Refusal> {
         let Some(first) = removed.first() else { return Ok(()) };
-        let remove = |own: &mut Vec<Subscription>| {
-            own.retain(|kept| removed.iter().all(|it| it.id != kept.id));
+        let remove = |list: &mut Vec<Subscription>| {
+            list.retain(|kept| removed.iter().all(|it| it.id != kept.id));
             Ok(())
         };
         self.subscriptions.update(tenant, &first.owner, remove).await?;
         for subscription in removed {
-            DeadLetters::of(&self.context, tenant, subscription).clear().await?;
+            DeadLetters::new(&self.context, tenant, subscription).clear().await?;
         }
         Ok(())
     }
 
-    async fn managed(&self, call: Call) -> Result<Vec<Subscription>, Refusal> {
+    async fn manageable(&self, call: Call) -> Result<Vec<Subscription>, Refusal> {
         let actor = call.actor()?;
         if call.require(ADMIN).is_ok() {
             self.subscriptions.all(&actor.tenant).await
         } else {
-            self.subscriptions.of_user(&actor.tenant, &actor.user).await
+            self.subscriptions.for_user(&actor.tenant, &actor.user).await
         }
     }
 
-    async fn named(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
+    async fn lookup(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
         let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
-        let found = self.managed(call).await?.into_iter().find(|it| it.id == id);
+        let found = self.manageable(call).await?.into_iter().find(|it| it.id == id);
         Ok((tenant, found.ok_or_else(|| not_found("subscription"))?))
     }
 }

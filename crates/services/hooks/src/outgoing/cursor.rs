@@ -57,7 +57,7 @@ impl Cursor {
     /// Claims the delivery, starting at the lowest cursor of any shard so that events stay in
     /// order.
     pub(super) fn claim(&self, stored: &mut Vec<Self>) {
-        let others = stored.iter().filter(|other| self.has_events_of(other));
+        let others = stored.iter().filter(|other| self.is_same_stream(other));
         let ver = others.map(|other| other.ver).fold(self.ver, u64::min);
         stored.retain(|other| !self.replaces(other));
         stored.push(Self { ver, ..self.clone() });
@@ -74,12 +74,12 @@ impl Cursor {
         stored.retain(|other| !self.replaces(other) || other.holder != self.holder);
     }
 
-    fn has_events_of(&self, other: &Self) -> bool {
+    fn is_same_stream(&self, other: &Self) -> bool {
         self.subscription == other.subscription && self.conversation == other.conversation
     }
 
     fn replaces(&self, other: &Self) -> bool {
-        self.has_events_of(other) && self.shard == other.shard
+        self.is_same_stream(other) && self.shard == other.shard
     }
 }
 

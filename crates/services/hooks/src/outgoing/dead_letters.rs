@@ -35,7 +35,7 @@ pub(super) struct DeadLetters<'a> {
 }
 
 impl<'a> DeadLetters<'a> {
-    pub(super) fn of(
+    pub(super) fn new(
         context: &ServiceContext,
         tenant: &TenantId,
         subscription: &'a Subscription,

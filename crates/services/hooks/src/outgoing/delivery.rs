@@ -75,8 +75,8 @@ impl Handle {
     /// Notifies the delivery of a change. Returns `false` if a new delivery must handle the change,
     /// because this one has ended or its cursor may include changes that were lost with a region.
     pub(super) fn wake(&mut self, outgoing: &Outgoing, change: &Change) -> bool {
-        let follows = self.woken_ver.replace(change.ver).is_some_and(|ver| ver < change.ver);
-        follows && !self.has_ended() && self.mailbox.put(outgoing, change)
+        let is_newer = self.woken_ver.replace(change.ver).is_some_and(|ver| ver < change.ver);
+        is_newer && !self.has_ended() && self.mailbox.put(outgoing, change)
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -87,7 +87,7 @@ impl Handle {
 #[derive(Default)]
 struct Mailbox {
     state: Mutex<MailboxState>,
-    woken: Notify,
+    wakeup: Notify,
 }
 
 #[derive(Default)]
@@ -112,15 +112,15 @@ impl Mailbox {
         {
             state.originals.insert(change.ver, (Box::new(change.clone()), permit));
         }
-        self.woken.notify_one();
+        self.wakeup.notify_one();
         !state.is_closed
     }
 
-    fn original(&self, read: &Change) -> Option<Box<Change>> {
+    fn original(&self, recorded: &Change) -> Option<Box<Change>> {
         let mut state = self.state.lock();
-        state.originals.retain(|ver, _| *ver >= read.ver);
-        let (original, _) = state.originals.remove(&read.ver)?;
-        (original.epoch == read.epoch).then_some(original)
+        state.originals.retain(|ver, _| *ver >= recorded.ver);
+        let (original, _) = state.originals.remove(&recorded.ver)?;
+        (original.epoch == recorded.epoch).then_some(original)
     }
 
     fn set_retrying(&self, is_retrying: bool) {
@@ -176,8 +176,9 @@ impl Delivery {
             Err(refusal) => {
                 metrics::counter!("hearth_hooks_overflows_total").increment(1);
                 tracing::error!(%conversation, ver, %refusal, "failed to store the webhook cursor, attempting its events only once");
-                while matches!(self.page().await, Ok(Next::Read)) || !self.mailbox.close_if_read() {
-                }
+                while matches!(self.deliver_page().await, Ok(Next::Read))
+                    || !self.mailbox.close_if_read()
+                {}
             }
         }
         *self.mailbox.state.lock() = MailboxState { is_closed: true, ..MailboxState::default() };
@@ -188,11 +189,11 @@ impl Delivery {
     async fn deliver(&mut self) {
         let mut mesh_backoff = MESH_BACKOFF;
         loop {
-            match self.page().await {
+            match self.deliver_page().await {
                 Ok(Next::Read) => {}
                 Ok(Next::Idle) => {
                     mesh_backoff.reset();
-                    if timeout(IDLE_TIMEOUT, self.mailbox.woken.notified()).await.is_err() {
+                    if timeout(IDLE_TIMEOUT, self.mailbox.wakeup.notified()).await.is_err() {
                         // The next delivery may claim the cursor before this one releases it.
                         self.checkpoint().await;
                         if self.mailbox.close_if_read() {
@@ -218,7 +219,7 @@ impl Delivery {
     }
 
     /// Posts the events in one page of changes, stopping at the first that must be retried.
-    async fn page(&mut self) -> Result<Next, Refusal> {
+    async fn deliver_page(&mut self) -> Result<Next, Refusal> {
         self.mailbox.state.lock().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
         let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
@@ -238,9 +239,9 @@ impl Delivery {
         if changes.is_empty() && self.cursor.ver < head_ver {
             return Err(Refusal::new(ErrorCode::HomeUnavailable, "a change is not projected yet"));
         }
-        for read in &changes {
-            let original = self.mailbox.original(&read.change);
-            let change = original.as_deref().unwrap_or(&read.change);
+        for recorded in &changes {
+            let original = self.mailbox.original(&recorded.change);
+            let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) {
                 if self.receiver().await?.is_none() {
                     return Ok(Next::End);
@@ -260,7 +261,7 @@ impl Delivery {
     async fn receiver(&self) -> Result<Option<Arc<Receiver>>, Refusal> {
         let Cursor { subscription, conversation, .. } = &self.cursor;
         let active = self.outgoing.subscriptions.active(&self.tenant, unix_ms()).await?;
-        let mut receivers = active.iter().flat_map(|active| active.of(*conversation));
+        let mut receivers = active.iter().flat_map(|active| active.receivers(*conversation));
         Ok(receivers.find(|it| it.subscription.id == *subscription).cloned())
     }
 
@@ -272,22 +273,22 @@ impl Delivery {
         self.outgoing.context.query(self.cursor.conversation, reader, query).await
     }
 
-    async fn post(&mut self, to: &Subscription, change: &Change) -> Verdict {
-        let (id, body) = (event::id(&to.id, change), event::body(change));
-        let attempt = self.outgoing.attempt(self.cursor.shard.zone, to, &id, body).await;
+    async fn post(&mut self, subscription: &Subscription, change: &Change) -> Verdict {
+        let (id, body) = (event::id(&subscription.id, change), event::body(change));
+        let attempt = self.outgoing.attempt(self.cursor.shard.zone, subscription, &id, body).await;
         let age = Duration::from_millis(unix_ms().saturating_sub(change.ts_ms));
-        let verdict = self.outgoing.policy.judge(attempt, age, self.backoff.next_pause());
+        let verdict = self.outgoing.policy.decide(attempt, age, self.backoff.next_pause());
         metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
         self.mailbox.set_retrying(matches!(verdict, Verdict::Retry(_)));
         match verdict {
             Verdict::Delivered => self.dead_from_ver = None,
-            Verdict::DeadLetter => self.give_up(to, change.ver, attempt).await,
+            Verdict::DeadLetter => self.dead_letter(subscription, change.ver, attempt).await,
             Verdict::Retry(_) | Verdict::Gone => {}
         }
         verdict
     }
 
-    async fn give_up(&mut self, subscription: &Subscription, ver: u64, attempt: Attempt) {
+    async fn dead_letter(&mut self, subscription: &Subscription, ver: u64, attempt: Attempt) {
         let conversation = self.cursor.conversation;
         let letter = DeadLetter {
             conversation_id: conversation,
@@ -297,7 +298,7 @@ impl Delivery {
             status: attempt.status(),
             error: attempt.error().unwrap_or_default().to_owned(),
         };
-        let letters = DeadLetters::of(&self.outgoing.context, &self.tenant, subscription);
+        let letters = DeadLetters::new(&self.outgoing.context, &self.tenant, subscription);
         if let Err(refusal) = retry_until_final(|| letters.add(&letter)).await {
             tracing::warn!(%conversation, ver, %refusal, "failed to record a dead letter, continuing");
         }

@@ -52,7 +52,8 @@ impl Dispatcher {
             return Ok(claims);
         };
         let (mut deliveries, conversation) = (self.deliveries.lock(), change.conversation);
-        let existing = active.of(conversation).filter(|it| it.subscription.created_ms < at_ms);
+        let existing =
+            active.receivers(conversation).filter(|it| it.subscription.created_ms < at_ms);
         for receiver in existing.filter(|it| it.subscription.wants(change)) {
             let key = (receiver.subscription.id.clone(), conversation);
             if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, change)) {
@@ -90,7 +91,7 @@ impl Consumer for Dispatcher {
         }
     }
 
-    async fn frame(
+    async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         consumer_context: &ConsumerContext,
@@ -101,7 +102,7 @@ impl Consumer for Dispatcher {
             // message.
             let is_creation = matches!(change.event, Event::Created(_));
             if !change.conversation.kind.is_chat()
-                || (!is_creation && EventType::of(change).is_none())
+                || (!is_creation && EventType::from_change(change).is_none())
             {
                 continue;
             }

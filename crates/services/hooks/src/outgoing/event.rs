@@ -30,7 +30,7 @@ pub(super) enum EventType {
 
 impl EventType {
     /// Returns the event type of a change, or `None` if the change is never sent to subscribers.
-    pub(super) fn of(change: &Change) -> Option<Self> {
+    pub(super) fn from_change(change: &Change) -> Option<Self> {
         let is_channel = change.conversation.kind == ConversationKind::Channel;
         match &change.event {
             Event::Message(_) => Some(Self::New),
@@ -86,5 +86,5 @@ pub(super) fn body(change: &Change) -> String {
 }
 
 fn envelope(change: &Change, kind: &str, payload: impl Serialize) -> String {
-    Envelope::of_change(change, kind, payload).to_json()
+    Envelope::for_change(change, kind, payload).to_json()
 }

@@ -77,7 +77,7 @@ impl Policy {
     }
 
     /// Decides what to do after an attempt. `pause` is the next delay of the [`Policy::backoff`].
-    pub(super) fn judge(&self, attempt: Attempt, age: Duration, pause: Duration) -> Verdict {
+    pub(super) fn decide(&self, attempt: Attempt, age: Duration, pause: Duration) -> Verdict {
         if attempt.error().is_none() {
             Verdict::Delivered
         } else if attempt.status() == Some(410) {
@@ -103,7 +103,7 @@ mod tests {
         let policy = Policy::new(&Config::default());
         let (mut age, mut attempts, mut backoff) = (Duration::ZERO, 0, policy.backoff());
         while let Verdict::Retry(pause) =
-            policy.judge(Attempt::Unreachable, age, backoff.next_pause())
+            policy.decide(Attempt::Unreachable, age, backoff.next_pause())
         {
             (age, attempts) = (age + pause, attempts + 1);
         }
@@ -124,7 +124,7 @@ mod tests {
             (500, None, 24 * HOUR, Verdict::DeadLetter),
         ] {
             let attempt = Attempt::Answered { status, retry_after };
-            assert_eq!(policy.judge(attempt, age, PAUSE_MIN), verdict, "{status}");
+            assert_eq!(policy.decide(attempt, age, PAUSE_MIN), verdict, "{status}");
         }
     }
 }

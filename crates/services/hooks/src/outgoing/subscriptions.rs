@@ -28,11 +28,11 @@ const CLOCK_SKEW: Duration = Duration::from_millis(500);
 const COPY_TTL: Duration = Duration::from_secs(60);
 const TENANTS_CACHED: usize = 1_024;
 /// Maximum number of concurrent requests from one node to one receiver. Further deliveries wait.
-const REQUESTS_OPEN_MAX: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 const REVISION: &str = "revision";
 /// Key prefix of the entry that lists a user's subscriptions. With one entry per user, no user can
 /// exhaust the table's keys.
-const OF_USER: &str = "user/";
+const USER_PREFIX: &str = "user/";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Subscription {
@@ -63,7 +63,7 @@ pub(super) enum State {
 impl Subscription {
     /// Returns whether the subscription includes changes of this type.
     pub(super) fn wants(&self, change: &Change) -> bool {
-        EventType::of(change).is_some_and(|kind| self.events.contains(&kind))
+        EventType::from_change(change).is_some_and(|kind| self.events.contains(&kind))
     }
 }
 
@@ -78,7 +78,10 @@ pub(super) struct Receiver {
 pub(super) struct Active(HashMap<Option<ConversationId>, Vec<Arc<Receiver>>>);
 
 impl Active {
-    pub(super) fn of(&self, conversation: ConversationId) -> impl Iterator<Item = &Arc<Receiver>> {
+    pub(super) fn receivers(
+        &self,
+        conversation: ConversationId,
+    ) -> impl Iterator<Item = &Arc<Receiver>> {
         self.0.get(&None).into_iter().chain(self.0.get(&Some(conversation))).flatten()
     }
 }
@@ -113,7 +116,8 @@ impl Subscriptions {
             return Ok(None);
         };
         let load = Box::pin(async { Ok((revision, self.load(tenant).await?)) });
-        let copy = self.copies.get_matching(tenant.clone(), |(of, _)| *of == revision, load);
+        let copy =
+            self.copies.get_matching(tenant.clone(), |(cached, _)| *cached == revision, load);
         Ok(Some(copy.await?.1))
     }
 
@@ -122,7 +126,7 @@ impl Subscriptions {
         for subscription in self.all(tenant).await? {
             if subscription.state == State::Active {
                 let receivers = active.0.entry(subscription.conversation).or_default();
-                let requests = Semaphore::new(REQUESTS_OPEN_MAX);
+                let requests = Semaphore::new(IN_FLIGHT_MAX);
                 receivers.push(Arc::new(Receiver { subscription, requests }));
             }
         }
@@ -130,16 +134,16 @@ impl Subscriptions {
     }
 
     pub(super) async fn all(&self, tenant: &TenantId) -> Result<Vec<Subscription>, Refusal> {
-        let entries = self.table(tenant).list::<Vec<Subscription>>(OF_USER).await?;
-        Ok(entries.into_iter().flat_map(|(_, of_user)| of_user).collect())
+        let entries = self.table(tenant).list::<Vec<Subscription>>(USER_PREFIX).await?;
+        Ok(entries.into_iter().flat_map(|(_, list)| list).collect())
     }
 
-    pub(super) async fn of_user(
+    pub(super) async fn for_user(
         &self,
         tenant: &TenantId,
         user: &UserId,
     ) -> Result<Vec<Subscription>, Refusal> {
-        Ok(self.table(tenant).get(&format!("{OF_USER}{user}")).await?.unwrap_or_default())
+        Ok(self.table(tenant).get(&format!("{USER_PREFIX}{user}")).await?.unwrap_or_default())
     }
 
     /// Changes a user's subscriptions and waits until no node can still be using an older copy.
@@ -155,7 +159,7 @@ impl Subscriptions {
             change(&mut subscriptions)?;
             Ok((!subscriptions.is_empty()).then_some(subscriptions))
         };
-        table.update(&format!("{OF_USER}{user}"), update).await?;
+        table.update(&format!("{USER_PREFIX}{user}"), update).await?;
         table.put(REVISION, &rand::random::<u64>()).await?;
         tokio::time::sleep(LEASE + CLOCK_SKEW).await;
         Ok(())

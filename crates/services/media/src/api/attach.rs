@@ -24,20 +24,20 @@ pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Re
     // This query also rejects a sender who is not a member.
     let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
     let head = shared.context.query(conversation, Some(sender.clone()), empty_page);
-    let described = try_join_all(files.iter().map(|file| describe(file, sender)));
-    let (Answer::History { head_seq, .. }, described) = try_join(head, described).await? else {
+    let attachments = try_join_all(files.iter().map(|file| describe(file, sender)));
+    let (Answer::History { head_seq, .. }, attachments) = try_join(head, attachments).await? else {
         return Err(Refusal::new(
             ErrorCode::Internal,
             "unexpected response type from the shard owner",
         ));
     };
     let pending = Reference::Pending { conversation, after_seq: head_seq, at_ms: unix_ms() };
-    try_join_all(files.iter().map(|file| refer(file, message_id, pending))).await?;
-    Ok(Reply::json(200, &described))
+    try_join_all(files.iter().map(|file| add_reference(file, message_id, pending))).await?;
+    Ok(Reply::json(200, &attachments))
 }
 
 async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refusal> {
-    let record = access::readable(file, sender).await?;
+    let record = access::authorize_read(file, sender).await?;
     let not_ready = || Refusal::new(ErrorCode::BadRequest, "attachments: a file is not ready");
     let content = record.content().ok_or_else(not_ready)?;
     Ok(AttachmentPayload {
@@ -50,6 +50,9 @@ async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refu
     })
 }
 
-async fn refer(file: &File, message_id: &str, pending: Reference) -> Result<(), Refusal> {
-    file.change(|record| record.refer(message_id, pending)).await?.map(drop).ok_or_else(not_found)
+async fn add_reference(file: &File, message_id: &str, pending: Reference) -> Result<(), Refusal> {
+    file.update(|record| record.add_reference(message_id, pending))
+        .await?
+        .map(drop)
+        .ok_or_else(not_found)
 }

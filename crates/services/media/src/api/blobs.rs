@@ -10,7 +10,7 @@ use service::{Body, Call, Reply};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::command::Refusal;
-use wire::service::{CallHead, locate};
+use wire::service::{CallHead, parse_locator};
 
 use super::uploads::check_open;
 use crate::inspect::{OPAQUE, disposition};
@@ -25,11 +25,11 @@ use crate::ticket::{Action, Ticket, Variant};
 const TRANSFERS_MAX: u32 = 24;
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
-    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let (file, record, ticket) = authorize(shared, &call.head).await?;
     let Action::Write(part) = ticket.action else { return Err(invalid()) };
     check_open(&record)?;
     let _permit = begin_transfer(&file, ticket)?;
-    let mut body = exactly(call.body, record.part_bytes(part).ok_or_else(invalid)?);
+    let mut body = require_length(call.body, record.part_bytes(part).ok_or_else(invalid)?);
     let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
     writer.put_stream(&mut body).await?;
     Ok(Reply::stream(200, stream::empty().boxed()))
@@ -37,7 +37,7 @@ pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
 
 pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let range = call.header("range").and_then(parse_range);
-    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let (file, record, ticket) = authorize(shared, &call.head).await?;
     let Action::Read(variant) = ticket.action else { return Err(invalid()) };
     let content = record.content().ok_or_else(not_found)?;
     let (objects, key) =
@@ -49,30 +49,30 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
             (&image.thumbnail_type, objects.head(&key).await.map_err(failed)?.size)
         }
     };
-    let wanted = range.as_ref().map_or(0..size, |range| range.as_range(size).unwrap_or_default());
-    if wanted.is_empty() {
+    let span = range.as_ref().map_or(0..size, |range| range.as_range(size).unwrap_or_default());
+    if span.is_empty() {
         let reply = Reply::stream(416, stream::empty().boxed());
         return Ok(reply.header("content-range", format!("bytes */{size}")));
     }
     // A single-chunk download needs no permit: it never waits for the client, and a page loads many
     // thumbnails concurrently.
-    let is_long = wanted.end - wanted.start > service::CHUNK_BYTES as u64;
+    let is_long = span.end - span.start > service::CHUNK_BYTES as u64;
     let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
-    let options = GetOptions { range: Some(wanted.clone().into()), ..GetOptions::default() };
+    let options = GetOptions { range: Some(span.clone().into()), ..GetOptions::default() };
     let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
     let body = body
         .inspect(move |_| {
-            let _held = &permit;
+            let _permit = &permit;
         })
         .boxed();
     let reply = match range {
         Some(_) => Reply::stream(206, body)
-            .header("content-range", format!("bytes {}-{}/{size}", wanted.start, wanted.end - 1)),
+            .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),
         None => Reply::stream(200, body),
     };
     Ok(reply
         .header("content-type", content_type.as_str())
-        .header("content-length", wanted.end - wanted.start)
+        .header("content-length", span.end - span.start)
         .header("content-disposition", disposition(&record.declared.name, content.image.is_some()))
         .header("accept-ranges", "bytes")
         .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s))
@@ -81,8 +81,11 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
         .header("content-security-policy", "default-src 'none'; sandbox"))
 }
 
-async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, Ticket), Refusal> {
-    let text = head.path.first().and_then(|locator| Some(locate(locator)?.2));
+async fn authorize(
+    shared: &Arc<Shared>,
+    head: &CallHead,
+) -> Result<(File, Record, Ticket), Refusal> {
+    let text = head.path.first().and_then(|locator| Some(parse_locator(locator)?.2));
     let (ticket, signature) = text.and_then(Ticket::parse).ok_or_else(invalid)?;
     let file = shared.file(&head.tenant, &ticket.id.to_string())?;
     let record = file.record().await?.ok_or_else(not_found)?;
@@ -102,15 +105,21 @@ fn invalid() -> Refusal {
 }
 
 /// Wraps a body so that it fails unless its length is exactly `bytes`.
-fn exactly(body: Body, bytes: u64) -> Body {
-    stream::try_unfold((body, bytes), move |(mut body, left)| async move {
-        let wrong = |code| Refusal::new(code, format!("this URL requires exactly {bytes} bytes"));
+fn require_length(body: Body, bytes: u64) -> Body {
+    stream::try_unfold((body, bytes), move |(mut body, remaining)| async move {
+        let length_error =
+            |code| Refusal::new(code, format!("this URL requires exactly {bytes} bytes"));
         let Some(chunk) = body.try_next().await? else {
-            return if left == 0 { Ok(None) } else { Err(wrong(ErrorCode::BadRequest)) };
+            return if remaining == 0 {
+                Ok(None)
+            } else {
+                Err(length_error(ErrorCode::BadRequest))
+            };
         };
-        let left =
-            left.checked_sub(chunk.len() as u64).ok_or_else(|| wrong(ErrorCode::TooLarge))?;
-        Ok(Some((chunk, (body, left))))
+        let remaining = remaining
+            .checked_sub(chunk.len() as u64)
+            .ok_or_else(|| length_error(ErrorCode::TooLarge))?;
+        Ok(Some((chunk, (body, remaining))))
     })
     .boxed()
 }

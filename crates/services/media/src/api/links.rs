@@ -49,7 +49,7 @@ impl<'a> Links<'a> {
     pub(super) async fn upload(
         &self,
         record: &Record,
-        arrived: &BTreeMap<u64, u64>,
+        uploaded: &BTreeMap<u64, u64>,
     ) -> Result<UploadResponse, Refusal> {
         let mut parts = Vec::new();
         for (number, range) in record.parts() {
@@ -59,7 +59,7 @@ impl<'a> Links<'a> {
                 offset,
                 bytes,
                 url,
-                uploaded: arrived.get(&number) == Some(&bytes),
+                uploaded: uploaded.get(&number) == Some(&bytes),
             });
         }
         let mut headers = BTreeMap::from([("content-type".to_owned(), OPAQUE.to_owned())]);
@@ -109,7 +109,7 @@ impl<'a> Links<'a> {
         let Some(Backend::Bucket { signer, .. }) = self.direct else {
             let ticket =
                 Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
-            let ticket = locator(tenant, self.file.folder_region(), &ticket.sign(&record.key));
+            let ticket = locator(tenant, self.file.storage_region(), &ticket.sign(&record.key));
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };
         let (method, key) = match action {

@@ -35,14 +35,14 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
     let response = links.upload(&record, &BTreeMap::new()).await?;
     let allowances = || file.limiters.allowances.lock();
     let (owner, bytes) = (&record.owner, record.declared.bytes);
-    allowances().take(owner, bytes, &shared.config, unix_ms())?;
-    announce(&file, &record).await.inspect_err(|_| allowances().refund(owner, bytes))?;
+    allowances().charge(owner, bytes, &shared.config, unix_ms())?;
+    register(&file, &record).await.inspect_err(|_| allowances().refund(owner, bytes))?;
     Ok(Reply::json(201, &response))
 }
 
 /// Reserves quota and stores the record. The marker is written before the record, so that the
 /// sweeper finds every file.
-async fn announce(file: &File, record: &Record) -> Result<(), Refusal> {
+async fn register(file: &File, record: &Record) -> Result<(), Refusal> {
     file.storage().await?.mark(&file.keys.due_marker).await?;
     quota::reserve(file, record.declared.bytes).await?;
     let stored = file.table().put(&file.id.to_string(), record).await;
@@ -55,19 +55,19 @@ async fn announce(file: &File, record: &Record) -> Result<(), Refusal> {
 /// `GET /v1/media/{id}/upload`
 pub(super) async fn resume(file: File, call: Call) -> Result<Reply, Refusal> {
     let links = Links::new(&file, &call)?;
-    let record = owned(&file, &call.actor()?).await?;
+    let record = owned_record(&file, &call.actor()?).await?;
     check_open(&record)?;
-    let arrived = file.storage().await?.arrived(&file.keys).await?;
-    Ok(Reply::json(200, &links.upload(&record, &arrived).await?))
+    let uploaded = file.storage().await?.uploaded_parts(&file.keys).await?;
+    Ok(Reply::json(200, &links.upload(&record, &uploaded).await?))
 }
 
 /// `POST /v1/media/{id}/complete`
 pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
     let (links, actor) = (Links::new(&file, &call)?, &call.actor()?);
-    let mut record = owned(&file, actor).await?;
+    let mut record = owned_record(&file, actor).await?;
     if record.state == State::Uploading {
         let storage = file.storage().await?;
-        if record.sources(&storage.arrived(&file.keys).await?).is_none() {
+        if record.source_parts(&storage.uploaded_parts(&file.keys).await?).is_none() {
             return Err(Refusal::new(ErrorCode::Conflict, "the upload is incomplete; resume it"));
         }
         storage.mark(&file.keys.scan_marker).await?;
@@ -77,13 +77,13 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
             }
             Ok(())
         };
-        record = file.change(close).await?.ok_or_else(not_found)?;
+        record = file.update(close).await?.ok_or_else(not_found)?;
     }
     if record.state == State::Scanning
         && let Some(check) = pipeline::begin(&file)
         && tokio::time::timeout(VERDICT_WAIT, check).await.is_ok()
     {
-        record = owned(&file, actor).await?;
+        record = owned_record(&file, actor).await?;
     }
     Ok(Reply::json(200, &links.describe(&record).await?))
 }
@@ -95,6 +95,6 @@ pub(super) fn check_open(record: &Record) -> Result<(), Refusal> {
     }
 }
 
-async fn owned(file: &File, actor: &Actor) -> Result<Record, Refusal> {
+async fn owned_record(file: &File, actor: &Actor) -> Result<Record, Refusal> {
     file.record().await?.filter(|record| record.owner == actor.user).ok_or_else(not_found)
 }

@@ -8,7 +8,7 @@ use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder as _, ImageError, ImageFormat, ImageReader, Limits};
 
 use super::metadata;
-use crate::record::ImageFacts;
+use crate::record::ImageInfo;
 
 /// Maximum length of a thumbnail's longer side.
 const THUMBNAIL_PIXELS: u32 = 480;
@@ -17,7 +17,7 @@ const JPEG_QUALITY: u8 = 88;
 pub(crate) struct Prepared {
     pub(crate) full: Vec<u8>,
     pub(crate) thumbnail: Vec<u8>,
-    pub(crate) facts: ImageFacts,
+    pub(crate) info: ImageInfo,
 }
 
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -71,8 +71,8 @@ pub(crate) fn prepare(
         true => (DynamicImage::from(image.into_rgba8()), ImageFormat::Png),
         false => (DynamicImage::from(image.into_rgb8()), ImageFormat::Jpeg),
     };
-    let facts = ImageFacts { width, height, thumbnail_type: small_format.to_mime_type().into() };
-    Ok(Prepared { full, thumbnail: encode(&small, small_format)?, facts })
+    let info = ImageInfo { width, height, thumbnail_type: small_format.to_mime_type().into() };
+    Ok(Prepared { full, thumbnail: encode(&small, small_format)?, info })
 }
 
 fn encode(image: &DynamicImage, format: ImageFormat) -> Result<Vec<u8>, ImageError> {
@@ -137,9 +137,9 @@ mod tests {
     #[test]
     fn the_orientation_is_applied_before_it_is_removed() {
         for format in FORMATS {
-            let Prepared { full, facts, .. } =
+            let Prepared { full, info, .. } =
                 prepare(&photo(format, 6), format, PIXELS_MAX).unwrap();
-            assert_eq!((facts.width, facts.height, decoded(&full).height()), (20, 600, 600));
+            assert_eq!((info.width, info.height, decoded(&full).height()), (20, 600, 600));
             assert!(!has_secret(&full), "{format:?}");
         }
     }

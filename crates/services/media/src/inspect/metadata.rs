@@ -21,7 +21,7 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
     const END: u8 = 0xd9;
     const START_OF_SCAN: u8 = 0xda;
     // Excludes stuffed zeros, restart markers and fill bytes.
-    let is_marker = |two: &[u8]| two[0] == 0xff && !matches!(two[1], 0 | 0xd0..=0xd7 | 0xff);
+    let is_marker = |pair: &[u8]| pair[0] == 0xff && !matches!(pair[1], 0 | 0xd0..=0xd7 | 0xff);
     let mut out = rest.split_off(..2)?.to_vec();
     let mut in_scan = false;
     loop {
@@ -52,7 +52,7 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
 
 /// Strips a PNG, keeping the chunks for pixels, colour and animation.
 fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
-    const KEPT: [&[u8]; 15] = [
+    const ALLOWED: [&[u8]; 15] = [
         b"IHDR", b"PLTE", b"IDAT", b"IEND", b"tRNS", b"gAMA", b"cHRM", b"sRGB", b"iCCP", b"cICP",
         b"sBIT", b"pHYs", b"acTL", b"fcTL", b"fdAT",
     ];
@@ -60,7 +60,7 @@ fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
     loop {
         let length = u32::from_be_bytes(*rest.first_chunk()?) as usize;
         let chunk = rest.split_off(..length.checked_add(12)?)?;
-        if KEPT.contains(&&chunk[4..8]) {
+        if ALLOWED.contains(&&chunk[4..8]) {
             out.extend_from_slice(chunk);
         }
         if &chunk[4..8] == b"IEND" {
@@ -71,7 +71,7 @@ fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
 
 /// Strips a WebP file (RFC 9649, section 2).
 fn webp(file: &[u8]) -> Option<Vec<u8>> {
-    const KEPT: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
+    const ALLOWED: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
     const EXIF_AND_XMP_FLAGS: u8 = 0b1100;
     let size = |chunk: &[u8]| {
         let length = u32::from_le_bytes(*chunk.get(4..)?.first_chunk()?) as usize;
@@ -80,12 +80,12 @@ fn webp(file: &[u8]) -> Option<Vec<u8>> {
     let mut rest = file.get(..size(file)?)?;
     let mut out = rest.split_off(..12)?.to_vec();
     while !rest.is_empty() {
-        let (at, chunk) = (out.len(), rest.split_off(..size(rest)?)?);
-        if KEPT.contains(&&chunk[..4]) {
+        let (offset, chunk) = (out.len(), rest.split_off(..size(rest)?)?);
+        if ALLOWED.contains(&&chunk[..4]) {
             out.extend_from_slice(chunk);
         }
         if chunk.starts_with(b"VP8X") {
-            *out.get_mut(at + 8)? &= !EXIF_AND_XMP_FLAGS;
+            *out.get_mut(offset + 8)? &= !EXIF_AND_XMP_FLAGS;
         }
     }
     let length = u32::try_from(out.len() - 8).ok()?;

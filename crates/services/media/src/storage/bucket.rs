@@ -18,7 +18,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{ClientOptions, RetryConfig};
-use service::{Chosen, Egress, EgressError, ServiceContext};
+use service::{Egress, EgressError, ServiceContext, UrlSource};
 use url::Url;
 use wire::{RegionId, ZoneId};
 
@@ -36,11 +36,12 @@ pub(super) fn open_all(
 ) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
     let mut buckets = HashMap::new();
     for config in configs {
-        let named = context
+        let location = context
             .world
             .zone_by_name(&config.zone)
             .zip(context.world.region_by_name(&config.region));
-        let Some((zone, region)) = named.filter(|(zone, region)| zone.regions.contains(&region.id))
+        let Some((zone, region)) =
+            location.filter(|(zone, region)| zone.regions.contains(&region.id))
         else {
             return Err(format!(
                 "{config:?}: the world has no such zone, or the region is not part of it"
@@ -115,15 +116,15 @@ impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (head, body) = request.into_parts();
         let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
-        let sent = self.egress.stream(self.zone, Chosen::ByOperator, request);
+        let sent = self.egress.stream(self.zone, UrlSource::Operator, request);
         let response = tokio::time::timeout(REQUEST_TIMEOUT, sent)
             .await
             .map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))?
             .map_err(|error| match error {
                 EgressError::Refused(refusal) => HttpError::new(HttpErrorKind::Unknown, refusal),
                 // `object_store` retries errors of this kind.
-                EgressError::Failed(why) => {
-                    HttpError::new_boxed(HttpErrorKind::Request, why.into())
+                EgressError::Failed(reason) => {
+                    HttpError::new_boxed(HttpErrorKind::Request, reason.into())
                 }
             })?;
         let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);

@@ -28,14 +28,14 @@ pub(super) struct Check {
     /// See [`Subject::earlier_ms`].
     pub(super) earlier_ms: Vec<u64>,
     /// The time at which the consumer received the frame.
-    pub(super) seen: Instant,
+    pub(super) received_at: Instant,
 }
 
 impl Check {
     pub(super) async fn run(self, tenant: Arc<Tenant>) {
         let checked = async {
-            let rules = retry(|| tenant.rules(self.seen)).await?;
-            let Some(rule) = self.broken(&tenant, &rules).await else { return Ok(()) };
+            let rules = retry(|| tenant.rules(self.received_at)).await?;
+            let Some(rule) = self.violated_rule(&tenant, &rules).await else { return Ok(()) };
             retry(|| Box::pin(self.enforce(&tenant, rule))).await
         };
         if let Err(Refusal { code, .. }) = checked.await {
@@ -46,13 +46,13 @@ impl Check {
     }
 
     /// Returns the strictest rule that the message violates.
-    async fn broken<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
+    async fn violated_rule<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
         let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
         let text = message.draft.body.text().unwrap_or_default();
-        let broken = rules.broken_by(&Subject { text, ts_ms: *ts_ms, earlier_ms });
-        let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return broken };
-        if text.is_empty() || broken.is_some_and(|broken| broken.action >= rule.action) {
-            return broken;
+        let violated = rules.violated_by(&Subject { text, ts_ms: *ts_ms, earlier_ms });
+        let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return violated };
+        if text.is_empty() || violated.is_some_and(|violated| violated.action >= rule.action) {
+            return violated;
         }
         let request = json!({
             "tenant": tenant.id,
@@ -66,14 +66,14 @@ impl Check {
         if score.is_none() {
             count_unchecked("classifier");
         }
-        if score.is_some_and(|score| score >= classifier.threshold) { Some(rule) } else { broken }
+        if score.is_some_and(|score| score >= classifier.threshold) { Some(rule) } else { violated }
     }
 
     /// Enforces the rule's verdict. The evidence is stored durably before the message is removed.
     async fn enforce(&self, tenant: &Tenant, rule: &Rule) -> Result<(), Refusal> {
         let Self { conversation, ver, ts_ms, ref message, .. } = *self;
         let (context, verdict) = (&tenant.context, rule.action);
-        let reports = Reports::of(context, &tenant.id);
+        let reports = Reports::new(context, &tenant.id);
         if actions::is_release(&reports, conversation, message).await? {
             return Ok(());
         }
@@ -82,7 +82,7 @@ impl Check {
             ..Report::new(conversation, message, rule.name.clone(), ts_ms)
         };
         let evidence = Evidence::new(message, ts_ms, &[], None);
-        let id = reports.file(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
+        let id = reports.insert(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
         if verdict >= Verdict::Hold {
             let user = UserId::new(RULES_USER).expect("the constant is a valid user id");
             let actor = Actor { tenant: tenant.id.clone(), user, device: None };

@@ -41,9 +41,9 @@ pub(crate) async fn resolve(
     id: EntryId,
     ResolveReport { action, reason, duration_s }: ResolveReport,
 ) -> Result<ReportView, Refusal> {
-    let reports = Reports::of(context, &moderator.tenant);
+    let reports = Reports::new(context, &moderator.tenant);
     let row = reports.row(&id).await?;
-    let audited = match action {
+    let audit_action = match action {
         Action::Dismiss => "report.dismiss",
         Action::DeleteMessage if row.report.has(Action::Release) => {
             return Err(conflict(
@@ -65,7 +65,7 @@ pub(crate) async fn resolve(
             "report.release"
         }
     };
-    audit::record(context, moderator, audited, row.report.detail(&id)).await?;
+    audit::record(context, moderator, audit_action, row.report.detail(&id)).await?;
     let decision = Decision { action, by: moderator.user.clone(), ts_ms: unix_ms() };
     let mark = |row: &mut Row| {
         if !row.report.has(action) {
@@ -99,7 +99,7 @@ async fn release(
     id: &EntryId,
     row: &Row,
 ) -> Result<(), Refusal> {
-    let (reports, report) = (Reports::of(context, &moderator.tenant), &row.report);
+    let (reports, report) = (Reports::new(context, &moderator.tenant), &row.report);
     if report.has(Action::Release) {
         return Ok(());
     }
@@ -155,7 +155,7 @@ pub(crate) async fn erase_evidence(
     by: &Actor,
     id: &EntryId,
 ) -> Result<(), Refusal> {
-    let reports = Reports::of(context, &by.tenant);
+    let reports = Reports::new(context, &by.tenant);
     let row = reports.row(id).await?;
     reports.evidence.delete(&row.evidence).await?;
     audit::record(context, by, "report.erase_evidence", row.report.detail(id)).await

@@ -46,7 +46,12 @@ struct MessageCopy {
 }
 
 impl Evidence {
-    pub(crate) fn new(of: &Message, ts_ms: u64, before: &[Recorded], note: Option<String>) -> Self {
+    pub(crate) fn new(
+        reported: &Message,
+        ts_ms: u64,
+        before: &[Recorded],
+        note: Option<String>,
+    ) -> Self {
         let context = before.iter().filter_map(|change| {
             let message = change.event.message().filter(|message| !message.is_deleted())?;
             let copy = MessageCopy::new(message, change.ts_ms);
@@ -54,7 +59,7 @@ impl Evidence {
             Some(MessageCopy { body, mentions: Vec::new(), meta_json: None, ..copy })
         });
         let mut this =
-            Self { message: MessageCopy::new(of, ts_ms), context: context.collect(), note };
+            Self { message: MessageCopy::new(reported, ts_ms), context: context.collect(), note };
         // JSON encodes a control character as six bytes. Drop the optional parts, so that such a
         // message can still be reported.
         if serde_json::to_vec(&this).is_ok_and(|json| json.len() > BYTES_MAX) {

@@ -36,7 +36,7 @@ pub(crate) struct CreateReport {
     note: Option<String>,
 }
 
-pub(crate) async fn file(
+pub(crate) async fn submit(
     context: &ServiceContext,
     reporter: &Actor,
     request: CreateReport,
@@ -74,7 +74,7 @@ pub(crate) async fn file(
         Report { reporter: by.clone(), ..Report::new(conversation, message, reason, ts_ms) };
     let evidence = Evidence::new(message, last.ts_ms, preceding, note);
     let id =
-        Reports::of(context, tenant).file(&format!("{name}/{user}"), &report, &evidence).await?;
+        Reports::new(context, tenant).insert(&format!("{name}/{user}"), &report, &evidence).await?;
     let (action, detail) = ("report.create".to_owned(), report.detail(&id));
     audit::append(context, tenant, &audit::Entry { ts_ms, by, action, detail }).await?;
     metrics::counter!("hearth_moderation_reports_total").increment(1);

@@ -21,7 +21,7 @@ impl RecentSends {
 
     /// Records a message and returns the timestamps of the sender's earlier messages. Must be
     /// called in log order.
-    pub(crate) fn note(&mut self, id: ConversationId, sender: &UserId, ts_ms: u64) -> Vec<u64> {
+    pub(crate) fn record(&mut self, id: ConversationId, sender: &UserId, ts_ms: u64) -> Vec<u64> {
         let times = self.0.get_or_insert_mut((id, sender.clone()), Vec::new);
         let earlier = times.clone();
         if times.len() == MESSAGES_MAX {
@@ -36,7 +36,7 @@ impl RecentSends {
 }
 
 /// Returns the number of timestamps within the window that ends at `ts_ms`.
-pub(super) fn within(earlier_ms: &[u64], ts_ms: u64, window_ms: u64) -> usize {
+pub(super) fn count_within(earlier_ms: &[u64], ts_ms: u64, window_ms: u64) -> usize {
     earlier_ms.iter().filter(|earlier| ts_ms.saturating_sub(**earlier) < window_ms).count()
 }
 
@@ -49,12 +49,12 @@ mod tests {
         let id = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
         let (mut sends, ann) = (RecentSends::new(), UserId::new("ann").unwrap());
         for ts_ms in 0..150 {
-            sends.note(id, &ann, ts_ms);
+            sends.record(id, &ann, ts_ms);
         }
-        assert_eq!(sends.note(id, &ann, 150), (50..150).collect::<Vec<_>>());
+        assert_eq!(sends.record(id, &ann, 150), (50..150).collect::<Vec<_>>());
         for other in 0..SENDERS_MAX {
-            assert!(sends.note(id, &UserId::new(other.to_string()).unwrap(), 151).is_empty());
+            assert!(sends.record(id, &UserId::new(other.to_string()).unwrap(), 151).is_empty());
         }
-        assert!(sends.note(id, &ann, 152).is_empty());
+        assert!(sends.record(id, &ann, 152).is_empty());
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// Maximum number of concurrent checks. At the limit, the consumer waits, unless a check is
 /// overdue, in which case further messages pass unchecked.
-const OPEN_MAX: usize = 2_048;
+const RUNNING_MAX: usize = 2_048;
 /// Time after which a check is overdue. It keeps running, but the cursor advances past it, so it is
 /// lost in a crash.
 const OVERDUE_AFTER: Duration = Duration::from_secs(15);
@@ -29,7 +29,7 @@ pub(crate) struct Checks {
 
 impl Checks {
     pub(super) fn new() -> Self {
-        Self { permits: Arc::new(Semaphore::new(OPEN_MAX)), overdue: watch::Sender::new(0) }
+        Self { permits: Arc::new(Semaphore::new(RUNNING_MAX)), overdue: watch::Sender::new(0) }
     }
 
     /// Starts a check as soon as a permit is available. Returns `None` if the check was shed.
@@ -47,12 +47,12 @@ impl Checks {
                 return None;
             }
         };
-        let (overdue, (pass, passed)) = (self.overdue.clone(), oneshot::channel());
+        let (overdue, (done_tx, done)) = (self.overdue.clone(), oneshot::channel());
         let mut check = Box::pin(check);
         tasks.spawn_unboxed_until_stop("moderation check", async move {
             let is_done = timeout(OVERDUE_AFTER, &mut check).await.is_ok();
             // The receiver is gone if the shard's term has ended.
-            _ = pass.send(());
+            _ = done_tx.send(());
             if !is_done {
                 overdue.send_modify(|count| *count += 1);
                 if timeout(OVERDUE_TIMEOUT, check).await.is_err() {
@@ -62,12 +62,12 @@ impl Checks {
             }
             drop(permit);
         });
-        Some(Box::pin(async { passed.await.is_ok() }))
+        Some(Box::pin(async { done.await.is_ok() }))
     }
 }
 
-pub(crate) fn count_unchecked(why: &'static str) {
-    metrics::counter!("hearth_moderation_unchecked_total", "why" => why).increment(1);
+pub(crate) fn count_unchecked(reason: &'static str) {
+    metrics::counter!("hearth_moderation_unchecked_total", "why" => reason).increment(1);
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_busy_tenant_loses_no_check() {
         let (checks, tasks) = (Checks::new(), Tasks::new("test"));
-        for _ in 0..3 * OPEN_MAX {
+        for _ in 0..3 * RUNNING_MAX {
             let check = async { sleep(OVERDUE_AFTER / 2).await };
             assert!(checks.start(&tasks, check).await.is_some());
         }
@@ -87,20 +87,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hanging_checks_delay_the_consumer_only_once() {
-        let (checks, tasks, began) = (Checks::new(), Tasks::new("test"), Instant::now());
+        let (checks, tasks, start) = (Checks::new(), Tasks::new("test"), Instant::now());
         let mut started = Vec::new();
-        for _ in 0..3 * OPEN_MAX {
+        for _ in 0..3 * RUNNING_MAX {
             started.extend(checks.start(&tasks, std::future::pending()).await);
         }
-        assert_eq!(futures_util::future::join_all(started).await, [true; OPEN_MAX]);
-        assert!(began.elapsed() < 2 * OVERDUE_AFTER);
+        assert_eq!(futures_util::future::join_all(started).await, [true; RUNNING_MAX]);
+        assert!(start.elapsed() < 2 * OVERDUE_AFTER);
     }
 
     #[tokio::test]
     async fn the_cursor_does_not_pass_a_check_cancelled_by_shutdown() {
         let (checks, tasks) = (Checks::new(), Tasks::new("test"));
-        let passed = checks.start(&tasks, std::future::pending()).await.unwrap();
+        let done = checks.start(&tasks, std::future::pending()).await.unwrap();
         tasks.begin_stop();
-        assert!(!passed.await);
+        assert!(!done.await);
     }
 }

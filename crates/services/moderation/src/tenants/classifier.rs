@@ -8,7 +8,7 @@ use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use service::{Chosen, ServiceContext};
+use service::{ServiceContext, UrlSource};
 use tasks::Backoff;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -33,7 +33,7 @@ pub(crate) struct ClassifierClient {
 
 #[derive(Default)]
 struct Failures {
-    in_a_row: u32,
+    consecutive: u32,
     last: Option<Instant>,
 }
 
@@ -71,7 +71,7 @@ impl ClassifierClient {
             None
         };
         let score = timeout(TIMEOUT, Box::pin(tries)).await.ok().flatten();
-        if self.failures.lock().note(score.is_some(), Instant::now()) == FAILURES_MAX {
+        if self.failures.lock().record(score.is_some(), Instant::now()) == FAILURES_MAX {
             tracing::warn!(%tenant, "the classifier is failing, messages are not being classified");
         }
         score
@@ -81,7 +81,7 @@ impl ClassifierClient {
 impl Failures {
     /// Returns whether a request may be sent. After each pause, one message probes the classifier.
     fn admit(&mut self, now: Instant) -> bool {
-        if self.in_a_row < FAILURES_MAX {
+        if self.consecutive < FAILURES_MAX {
             return true;
         }
         let is_due = self.last.is_none_or(|last| now >= last + PAUSE);
@@ -92,10 +92,10 @@ impl Failures {
     }
 
     /// Records an outcome and returns the number of consecutive failures.
-    fn note(&mut self, has_score: bool, now: Instant) -> u32 {
-        self.in_a_row = if has_score { 0 } else { self.in_a_row.saturating_add(1) };
+    fn record(&mut self, has_score: bool, now: Instant) -> u32 {
+        self.consecutive = if has_score { 0 } else { self.consecutive.saturating_add(1) };
         self.last = Some(now);
-        self.in_a_row
+        self.consecutive
     }
 }
 
@@ -110,7 +110,7 @@ async fn request_score(
         request = request.header(AUTHORIZATION, authorization);
     }
     let (zone, request) = (context.world.tenancy(tenant)?.zone, request.body(body).ok()?);
-    let response = context.egress.send(zone, Chosen::ByUser, request).await.ok()?;
+    let response = context.egress.send(zone, UrlSource::User, request).await.ok()?;
     let Score { score } = serde_json::from_slice(response.body()).ok()?;
     response.status().is_success().then_some(score)
 }
@@ -124,11 +124,11 @@ mod tests {
         let (mut failures, now) = (Failures::default(), Instant::now());
         for _ in 0..FAILURES_MAX {
             assert!(failures.admit(now));
-            failures.note(false, now);
+            failures.record(false, now);
         }
         let later = now + PAUSE;
         assert_eq!([now, later, later].map(|at| failures.admit(at)), [false, true, false]);
-        failures.note(true, later);
+        failures.record(true, later);
         assert!(failures.admit(later));
     }
 }

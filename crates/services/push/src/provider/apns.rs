@@ -8,7 +8,7 @@ use http::{Request, Response};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
-use service::Chosen;
+use service::UrlSource;
 use tasks::clock::unix_time;
 use wire::person::PushPreview;
 
@@ -80,7 +80,7 @@ impl Apns {
             .header("apns-priority", priority)
             .header("apns-collapse-id", tag)
             .header("apns-expiration", now_s + TTL_S);
-        outcome(&client.send(Chosen::ByOperator, head, payload.to_string()).await?)
+        outcome(&client.send(UrlSource::Operator, head, payload.to_string()).await?)
     }
 
     fn authorization(&self, now_s: u64) -> String {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::maybe_done;
 use http::request::Builder;
 use http::{Response, Uri};
-use service::{Cache, Chosen, Egress, EgressError};
+use service::{Cache, Egress, EgressError, UrlSource};
 use wire::ZoneId;
 
 use super::outcome::Failure;
@@ -24,13 +24,13 @@ pub(crate) struct Client<'a> {
 impl Client<'_> {
     pub(super) async fn send(
         self,
-        chosen: Chosen,
+        source: UrlSource,
         head: Builder,
         body: impl Into<Bytes>,
     ) -> Result<Response<Bytes>, Failure> {
         let request = head.body(body.into()).map_err(|_| Failure::Rejected)?;
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let mut exchange = Box::pin(maybe_done(self.egress.send(self.zone, chosen, request)));
+        let mut exchange = Box::pin(maybe_done(self.egress.send(self.zone, source, request)));
         // The pool discovers HTTP/2 support only from a handshake. Until then, each request in a
         // burst would open its own connection, so the first request is sent alone.
         let first = self.warm.get(host, async {
@@ -39,8 +39,8 @@ impl Client<'_> {
         });
         let _ = tokio::time::timeout(WARM_UP_TIMEOUT, first).await;
         exchange.as_mut().await;
-        let answer = exchange.as_mut().take_output().expect("the future has just completed");
-        answer.map_err(|error| match error {
+        let result = exchange.as_mut().take_output().expect("the future has just completed");
+        result.map_err(|error| match error {
             EgressError::Refused(_) => Failure::Forbidden,
             EgressError::Failed(_) => Failure::Unavailable { retry_after: None },
         })

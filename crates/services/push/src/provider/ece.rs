@@ -10,8 +10,12 @@ const RECORD_BYTES: u32 = 4_096;
 const PUBLIC_KEY_BYTES: u8 = 65;
 const LAST_RECORD: u8 = 2;
 
-/// Encrypts `clear`. Fails if `browser_key` is not a point on the curve.
-pub(super) fn seal(browser_key: &[u8], auth: &[u8], clear: &[u8]) -> Result<Vec<u8>, Unspecified> {
+/// Encrypts `plaintext`. Fails if `browser_key` is not a point on the curve.
+pub(super) fn seal(
+    browser_key: &[u8],
+    auth: &[u8],
+    plaintext: &[u8],
+) -> Result<Vec<u8>, Unspecified> {
     let random = SystemRandom::new();
     let private = EphemeralPrivateKey::generate(&ECDH_P256, &random)?;
     let public = private.compute_public_key()?;
@@ -23,7 +27,7 @@ pub(super) fn seal(browser_key: &[u8], auth: &[u8], clear: &[u8]) -> Result<Vec<
     let key: [u8; 16] = hkdf(&salt, &secret, &[b"Content-Encoding: aes128gcm\0"])?;
     let nonce =
         Nonce::assume_unique_for_key(hkdf(&salt, &secret, &[b"Content-Encoding: nonce\0"])?);
-    let mut record = [clear, &[LAST_RECORD]].concat();
+    let mut record = [plaintext, &[LAST_RECORD]].concat();
     let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &key)?);
     key.seal_in_place_append_tag(nonce, Aad::empty(), &mut record)?;
     Ok([&salt[..], &RECORD_BYTES.to_be_bytes(), &[PUBLIC_KEY_BYTES], public.as_ref(), &record]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::Chosen;
+use service::UrlSource;
 use tasks::clock::unix_time;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl Fcm {
             .header("authorization", format!("Bearer {access}"))
             .header("content-type", "application/json");
         let body = json!({"message": message(token, notification)}).to_string();
-        let response = client.send(Chosen::ByOperator, head, body).await?;
+        let response = client.send(UrlSource::Operator, head, body).await?;
         if response.status() == 401 {
             self.access.lock().await.take_if(|(_, cached)| cached.as_ref() == Ok(&access));
         }
@@ -81,13 +81,15 @@ impl Fcm {
 
     async fn access_token(&self, client: Client<'_>) -> Result<String, Failure> {
         let mut cached = self.access.lock().await;
-        if let Some((_, access)) = cached.as_ref().filter(|(until, _)| Instant::now() < *until) {
+        if let Some((_, access)) =
+            cached.as_ref().filter(|(expires_at, _)| Instant::now() < *expires_at)
+        {
             return access.clone();
         }
-        let (lasts, access) = match self.grant(client).await {
+        let (ttl, access) = match self.grant(client).await {
             Ok(Grant { access_token, expires_in }) => {
-                let lasts_s = expires_in.min(TOKEN_LIFE_S).saturating_sub(RENEW_BEFORE_S);
-                (Duration::from_secs(lasts_s), Ok(access_token))
+                let ttl_s = expires_in.min(TOKEN_LIFE_S).saturating_sub(RENEW_BEFORE_S);
+                (Duration::from_secs(ttl_s), Ok(access_token))
             }
             // Not cached: one zone's egress rule must not fail the pushes of another zone.
             Err(Failure::Forbidden) => return Err(Failure::Forbidden),
@@ -95,7 +97,7 @@ impl Fcm {
             Err(Failure::Rejected) => (FAILURE_PAUSE, Err(Failure::Unauthorized)),
             Err(failure) => (FAILURE_PAUSE, Err(failure)),
         };
-        *cached = Some((Instant::now() + lasts, access.clone()));
+        *cached = Some((Instant::now() + ttl, access.clone()));
         access
     }
 
@@ -113,7 +115,7 @@ impl Fcm {
         let head =
             Request::post(token_uri).header("content-type", "application/x-www-form-urlencoded");
         let body = format!("grant_type={GRANT_TYPE}&assertion={assertion}");
-        let response = client.send(Chosen::ByOperator, head, body).await?;
+        let response = client.send(UrlSource::Operator, head, body).await?;
         by_status(&response)?;
         serde_json::from_slice(response.body()).map_err(|_| Failure::Unauthorized)
     }

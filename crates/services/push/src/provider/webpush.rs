@@ -8,7 +8,7 @@ use http::{Request, Uri};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde_json::json;
-use service::Chosen;
+use service::UrlSource;
 use tasks::clock::unix_time;
 
 use super::client::Client;
@@ -55,21 +55,24 @@ impl WebPush {
     pub(crate) async fn send(
         &self,
         client: Client<'_>,
-        to: &Subscription,
+        subscription: &Subscription,
         notification: &Notification,
     ) -> Outcome {
         let gone = Failure::Gone { since_ms: None };
-        let clear = json!(notification).to_string();
-        let (key, auth) = to.keys.decode().ok_or(gone)?;
-        let sealed = ece::seal(&key, &auth, clear.as_bytes()).map_err(|_| gone)?;
-        let head = Request::post(&to.endpoint)
-            .header("authorization", self.authorization(&origin(&to.endpoint).ok_or(gone)?))
+        let plaintext = json!(notification).to_string();
+        let (key, auth) = subscription.keys.decode().ok_or(gone)?;
+        let sealed = ece::seal(&key, &auth, plaintext.as_bytes()).map_err(|_| gone)?;
+        let head = Request::post(&subscription.endpoint)
+            .header(
+                "authorization",
+                self.authorization(&origin(&subscription.endpoint).ok_or(gone)?),
+            )
             .header("content-encoding", "aes128gcm")
             .header("content-type", "application/octet-stream")
             .header("ttl", TTL_S)
             .header("urgency", "high")
             .header("topic", &notification.tag);
-        let response = client.send(Chosen::ByUser, head, sealed).await?;
+        let response = client.send(UrlSource::User, head, sealed).await?;
         if matches!(response.status().as_u16(), 404 | 410) {
             Err(gone)
         } else {

@@ -15,7 +15,7 @@ use super::schema::FIELDS;
 use crate::engine::{EngineError, unavailable};
 
 #[derive(Clone)]
-pub(super) struct Folder {
+pub(super) struct IndexDir {
     path: PathBuf,
     state: Arc<Mutex<State>>,
     /// One permit per processor. Further searches wait without occupying a thread.
@@ -30,18 +30,18 @@ struct State {
     reader: Option<IndexReader>,
 }
 
-impl Folder {
+impl IndexDir {
     /// Verifies every file and returns the checkpoint. Leaves no files open.
     pub(super) fn check(path: PathBuf) -> Result<(Self, Option<String>), EngineError> {
         let exists = path.try_exists().map_err(unavailable)?;
         let state = Arc::new(Mutex::new(State { exists, reader: None }));
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let folder = Self { path, state, searches: Arc::new(Semaphore::new(processors)) };
+        let dir = Self { path, state, searches: Arc::new(Semaphore::new(processors)) };
         if !exists {
-            return Ok((folder, None));
+            return Ok((dir, None));
         }
-        let damaged = |why: &str| EngineError::Damaged(why.to_owned());
-        let index = Index::open_in_dir(&folder.path)?;
+        let damaged = |reason: &str| EngineError::Damaged(reason.to_owned());
+        let index = Index::open_in_dir(&dir.path)?;
         if index.schema() != FIELDS.schema {
             return Err(damaged("it was written by an incompatible version"));
         }
@@ -50,7 +50,7 @@ impl Folder {
         }
         reader_of(&index)?;
         let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
-        Ok((folder, Some(checkpoint)))
+        Ok((dir, Some(checkpoint)))
     }
 
     /// Returns the index reader, or `None` before the first commit.

@@ -13,43 +13,43 @@ use tantivy::query::{
 use tantivy::schema::{Field, IndexRecordOption};
 use tantivy::{DocId, Searcher, Term};
 
-use super::folder::Folder;
+use super::folder::IndexDir;
 use super::schema::FIELDS;
 use crate::engine::{EngineError, Order, Rank, Reader, Request, blocking};
 use crate::query::Clause;
 
 #[async_trait]
-impl Reader for Folder {
+impl Reader for IndexDir {
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
-        let folder = self.clone();
+        let dir = self.clone();
         let permit = Arc::clone(&self.searches).acquire_owned().await;
         blocking(move || {
             let _permit = permit;
-            let Some(reader) = folder.reader()? else { return Ok(Vec::new()) };
-            Ok(highest(&reader.searcher(), &request)?)
+            let Some(reader) = dir.reader()? else { return Ok(Vec::new()) };
+            Ok(top_ranks(&reader.searcher(), &request)?)
         })
         .await
     }
 }
 
-fn highest(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>> {
+fn top_ranks(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>> {
     let weight = match request.order {
         Order::Newest => filter(request).weight(EnableScoring::disabled_from_searcher(searcher))?,
         Order::Best => scored(request).weight(EnableScoring::enabled_from_searcher(searcher))?,
     };
-    let mut highest = BinaryHeap::<Reverse<Rank>>::new();
+    let mut top = BinaryHeap::<Reverse<Rank>>::new();
     for segment in searcher.segment_readers() {
         let column = |name| segment.fast_fields().u64(name).map(|it| it.first_or_default_col(0));
         let (times, tags, seqs) = (column("ts_ms")?, column("tag")?, column("seq")?);
         let mut collect = |doc: DocId, score: u64, brevity: u64| {
             let (ts_ms, tag, seq) = (times.get_val(doc), tags.get_val(doc), seqs.get_val(doc));
             let rank = Rank { score, brevity, ts_ms, tag, seq };
-            let is_full = highest.len() >= request.limit;
-            let is_high = !is_full || highest.peek().is_some_and(|lowest| rank > lowest.0);
-            if is_high && !segment.is_deleted(doc) && is_wanted(request, rank) {
-                highest.push(Reverse(rank));
+            let is_full = top.len() >= request.limit;
+            let qualifies = !is_full || top.peek().is_some_and(|lowest| rank > lowest.0);
+            if qualifies && !segment.is_deleted(doc) && matches_filters(request, rank) {
+                top.push(Reverse(rank));
                 if is_full {
-                    highest.pop();
+                    top.pop();
                 }
             }
         };
@@ -65,11 +65,11 @@ fn highest(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>>
             }
         }
     }
-    Ok(highest.into_sorted_vec().into_iter().map(|rank| rank.0).collect())
+    Ok(top.into_sorted_vec().into_iter().map(|rank| rank.0).collect())
 }
 
 /// Checks the numeric conditions. As query clauses, they would need one clause per conversation.
-fn is_wanted(request: &Request, rank: Rank) -> bool {
+fn matches_filters(request: &Request, rank: Rank) -> bool {
     request.after.is_none_or(|after| rank < after)
         && request.sent_ms.contains(&rank.ts_ms)
         && request.scope.get(&rank.tag).is_some_and(|readable| rank.seq >= readable.from_seq)

@@ -101,15 +101,15 @@ async fn a_modified_truncated_or_missing_file_is_reported_as_damage() {
 #[tokio::test]
 async fn a_purge_removes_deleted_words_from_the_segments() {
     let (dir, _, mut index) = fresh().await;
-    let holders = || {
+    let doc_freq = || {
         let index = tantivy::Index::open_in_dir(dir.path().join("0")).unwrap();
         let word = tantivy::Term::from_field_text(FIELDS.words, "secret");
         index.reader().unwrap().searcher().doc_freq(&word).unwrap()
     };
     commit(&mut index, &[(1, 1, 1, "secret"), (2, 1, 2, "lamp")]).await.unwrap();
     commit(&mut index, &[(1, 1, 3, "")]).await.unwrap();
-    assert_eq!(holders(), 1);
+    assert_eq!(doc_freq(), 1);
     index.writer.purge().await.unwrap().await.unwrap();
-    assert_eq!(holders(), 0);
+    assert_eq!(doc_freq(), 0);
     assert_eq!(seqs(&index, "lamp").await, [2]);
 }

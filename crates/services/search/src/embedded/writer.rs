@@ -8,32 +8,32 @@ use tantivy::indexer::IndexWriterOptions;
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocSet as _, IndexReader, IndexWriter, Searcher, TERMINATED, TantivyDocument, Term};
 
-use super::folder::Folder;
+use super::folder::IndexDir;
 use super::schema::FIELDS;
 use crate::document::{Document, tag};
 use crate::engine::{EngineError, Purge, Writer, blocking};
 use crate::words::Terms;
 
-pub(super) struct FolderWriter {
-    folder: Folder,
+pub(super) struct DirWriter {
+    dir: IndexDir,
     /// The tantivy writer. While open, it holds three threads and the directory's lock.
-    open: Option<IndexWriter>,
+    writer: Option<IndexWriter>,
 }
 
-impl FolderWriter {
-    pub(super) fn new(folder: Folder) -> Self {
-        Self { folder, open: None }
+impl DirWriter {
+    pub(super) fn new(dir: IndexDir) -> Self {
+        Self { dir, writer: None }
     }
 
     /// Runs `work` on a blocking thread. That thread owns the writer while it runs, and drops it if
     /// the node has stopped.
-    async fn with<T: Send + 'static>(
+    async fn with_writer<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut IndexWriter, &IndexReader) -> tantivy::Result<T> + Send + 'static,
     ) -> Result<T, EngineError> {
-        let (folder, open) = (self.folder.clone(), self.open.take());
+        let (dir, open) = (self.dir.clone(), self.writer.take());
         let (writer, result) = blocking(move || {
-            let reader = folder.open_or_create()?;
+            let reader = dir.open_or_create()?;
             let options = IndexWriterOptions::builder().num_merge_threads(1).build();
             let mut writer = match open {
                 Some(writer) => writer,
@@ -43,26 +43,26 @@ impl FolderWriter {
             Ok((writer, result))
         })
         .await?;
-        self.open = Some(writer);
+        self.writer = Some(writer);
         Ok(result)
     }
 }
 
 /// Closes the index, because a failed disk can be checked only when no file on it is open.
-impl Drop for FolderWriter {
+impl Drop for DirWriter {
     fn drop(&mut self) {
-        self.folder.close();
+        self.dir.close();
     }
 }
 
 #[async_trait]
-impl Writer for FolderWriter {
+impl Writer for DirWriter {
     async fn commit(
         &mut self,
         batch: Vec<Document>,
         checkpoint: String,
     ) -> Result<(), EngineError> {
-        self.with(move |writer, reader| {
+        self.with_writer(move |writer, reader| {
             add(writer, &reader.searcher(), batch)?;
             let mut commit = writer.prepare_commit()?;
             commit.set_payload(&checkpoint);
@@ -73,7 +73,7 @@ impl Writer for FolderWriter {
     }
 
     async fn purge(&mut self) -> Result<Purge, EngineError> {
-        let merges = self.with(|writer, _| {
+        let merges = self.with_writer(|writer, _| {
             let segments = writer.index().searchable_segment_metas()?;
             let stale = segments.iter().filter(|segment| segment.has_deletes());
             Ok(stale.map(|segment| writer.merge(&[segment.id()])).collect::<Vec<_>>())
@@ -83,7 +83,7 @@ impl Writer for FolderWriter {
     }
 
     async fn release(&mut self) -> Result<(), EngineError> {
-        let (folder, open) = (self.folder.clone(), self.open.take());
+        let (dir, open) = (self.dir.clone(), self.writer.take());
         blocking(move || {
             if let Some(writer) = open {
                 writer.garbage_collect_files().wait()?;
@@ -91,7 +91,7 @@ impl Writer for FolderWriter {
                 // accumulate.
                 writer.wait_merging_threads()?;
             }
-            folder.close();
+            dir.close();
             Ok(())
         })
         .await
@@ -110,7 +110,7 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
             }
             writer.delete_term(term);
         }
-        let terms = Terms::of(&document.text, document.language);
+        let terms = Terms::new(&document.text, document.language);
         let mut fields = TantivyDocument::with_capacity(terms.words.len() * 2 + 128);
         fields.add_bytes(FIELDS.key, &key);
         fields.add_u64(FIELDS.version, document.version);

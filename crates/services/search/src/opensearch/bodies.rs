@@ -40,7 +40,7 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
 /// Returns the two lines that index a document in a bulk request.
 pub(super) fn bulk(document: &Document) -> String {
     let Document { conversation, seq, version, sender, ts_ms, text, language } = document;
-    let Terms { words, stems, brevity } = Terms::of(text, *language);
+    let Terms { words, stems, brevity } = Terms::new(text, *language);
     let id = format!("{conversation}:{seq}");
     let action = json!({"index": {"_id": id, "version": version, "version_type": "external"}});
     let fields = json!({
@@ -83,9 +83,9 @@ fn filter(request: &Request) -> Value {
 fn scope(request: &Request) -> Value {
     let mut all: Vec<_> = request.scope.iter().map(|(tag, it)| (it.from_seq, *tag)).collect();
     all.sort_unstable_by(|a, b| b.cmp(a));
-    let (bounded, whole) = all.split_at(all.partition_point(|it| it.0 > 1).min(BOUNDED_MAX));
-    let whole: Vec<u64> = whole.iter().map(|(_, tag)| *tag).collect();
-    let mut any = vec![json!({"terms": {"tag": whole}})];
+    let (bounded, unbounded) = all.split_at(all.partition_point(|it| it.0 > 1).min(BOUNDED_MAX));
+    let unbounded: Vec<u64> = unbounded.iter().map(|(_, tag)| *tag).collect();
+    let mut any = vec![json!({"terms": {"tag": unbounded}})];
     any.extend(bounded.iter().map(|(seq, tag)| {
         json!({"bool": {"filter": [{"term": {"tag": tag}}, {"range": {"seq": {"gte": seq}}}]}})
     }));

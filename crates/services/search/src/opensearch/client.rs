@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode, Uri};
 use serde_json::Value;
-use service::{Chosen, Egress, ServiceContext, StartError};
+use service::{Egress, ServiceContext, StartError, UrlSource};
 use wire::ZoneId;
 
 use crate::config::Cluster;
@@ -24,15 +24,15 @@ impl Client {
         zone: ZoneId,
         cluster: &Cluster,
     ) -> Result<Self, StartError> {
-        let wrong = |why: String| StartError(format!("search.opensearch: {why}"));
+        let invalid = |reason: String| StartError(format!("search.opensearch: {reason}"));
         let url = cluster.url.trim_end_matches('/').to_owned();
         if !url.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https"))) {
-            return Err(wrong("url must start with https:// or http://".into()));
+            return Err(invalid("url must start with https:// or http://".into()));
         }
         let mut authorization = None;
         if let Some(file) = &cluster.credentials_file {
             let credentials = std::fs::read(context.config_dir.join(file))
-                .map_err(|error| wrong(format!("{}: {error}", file.display())))?;
+                .map_err(|error| invalid(format!("{}: {error}", file.display())))?;
             let basic = format!("Basic {}", data_encoding::BASE64.encode(credentials.trim_ascii()));
             let value = HeaderValue::try_from(basic).expect("base64 is a valid header value");
             authorization.insert(value).set_sensitive(true);
@@ -57,15 +57,15 @@ impl Client {
         }
         let request = request.body(body.into()).map_err(unavailable)?;
         let response =
-            self.egress.send(self.zone, Chosen::ByOperator, request).await.map_err(unavailable)?;
+            self.egress.send(self.zone, UrlSource::Operator, request).await.map_err(unavailable)?;
         let status = response.status();
-        let answer: Value = serde_json::from_slice(response.body()).map_err(|_| {
+        let reply: Value = serde_json::from_slice(response.body()).map_err(|_| {
             unavailable(format!("OpenSearch returned {status} with a non-JSON body"))
         })?;
-        let kind = &answer["error"]["type"];
+        let kind = &reply["error"]["type"];
         // Another node may have created the index first.
         if status.is_success() || kind == "resource_already_exists_exception" {
-            Ok(Some(answer))
+            Ok(Some(reply))
         } else if status == StatusCode::NOT_FOUND {
             Ok(None)
         } else {

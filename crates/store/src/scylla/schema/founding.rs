@@ -19,7 +19,7 @@ pub(super) fn statements(options: &ScyllaOptions, zone: ZoneId, z: &str) -> Vec<
 
 fn founding_record(options: &ScyllaOptions, zone: ZoneId) -> Option<&str> {
     options
-        .founding
+        .founding_params
         .iter()
         .find(|(id, _)| *id == zone)
         .map(|(_, founding_record)| founding_record.as_str())
@@ -31,24 +31,24 @@ impl Schema<'_> {
         &self,
         zone: ZoneId,
     ) -> Result<Option<SchemaIssue>, SchemaError> {
-        let Some(ours) = founding_record(self.options, zone) else { return Ok(None) };
+        let Some(configured) = founding_record(self.options, zone) else { return Ok(None) };
         let (_, z) = keyspaces(self.options, zone);
-        let question = format!(
+        let query = format!(
             "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{z}' AND table_name = 'founding'"
         );
-        if self.read::<(String,)>(&question).await?.is_empty() {
+        if self.read::<(String,)>(&query).await?.is_empty() {
             return Ok(Some(SchemaIssue {
-                what: format!("table {z}.founding does not exist"),
+                problem: format!("table {z}.founding does not exist"),
                 hint: "apply the schema".to_owned(),
             }));
         }
         let rows: Vec<(String,)> =
             self.read(&format!("SELECT says FROM {z}.founding WHERE zone = {}", zone.0)).await?;
         Ok(match rows.first() {
-            Some((theirs,)) if theirs == ours => None,
-            Some((theirs,)) => Some(SchemaIssue {
-                what: format!(
-                    "zone {} was founded with `{theirs}`, but the world file specifies `{ours}`",
+            Some((stored,)) if stored == configured => None,
+            Some((stored,)) => Some(SchemaIssue {
+                problem: format!(
+                    "zone {} was founded with `{stored}`, but the world file specifies `{configured}`",
                     zone.0
                 ),
                 hint: "restore the original founding_regions and founding_shards: changing them \
@@ -56,10 +56,10 @@ impl Schema<'_> {
                     .to_owned(),
             }),
             None => Some(SchemaIssue {
-                what: format!("{z}.founding has no founding parameters for zone {}", zone.0),
+                problem: format!("{z}.founding has no founding parameters for zone {}", zone.0),
                 hint: format!(
                     "if the world file is correct, run INSERT INTO {z}.founding (zone, \
-                     says) VALUES ({}, '{ours}')",
+                     says) VALUES ({}, '{configured}')",
                     zone.0
                 ),
             }),

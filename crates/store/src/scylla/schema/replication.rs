@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use wire::ZoneId;
 
-use super::{Schema, SchemaError, SchemaIssue, missing, named};
+use super::{Schema, SchemaError, SchemaIssue, missing, zone_datacenters};
 
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
@@ -31,7 +31,7 @@ impl Schema<'_> {
         let class = actual.remove("class").unwrap_or_default();
         if class != STRATEGY {
             return Ok(Some(SchemaIssue {
-                what: format!("{keyspace} uses the replication strategy {class}"),
+                problem: format!("{keyspace} uses the replication strategy {class}"),
                 hint: "Hearth did not create this keyspace: set a unique [store] prefix".into(),
             }));
         }
@@ -39,7 +39,7 @@ impl Schema<'_> {
             .into_iter()
             .map(|(datacenter, copies)| (datacenter, copies.parse().unwrap_or_default()))
             .collect();
-        let configured = named(self.options, zone);
+        let configured = zone_datacenters(self.options, zone);
         let configured =
             configured.into_iter().map(|name| (name.to_owned(), self.options.copies)).collect();
         Ok(difference(&keyspace, &actual, &configured))
@@ -50,7 +50,7 @@ fn difference(keyspace: &str, actual: &Copies, configured: &Copies) -> Option<Sc
     if actual == configured {
         return None;
     }
-    let what = format!(
+    let problem = format!(
         "{keyspace} has copies in {{{}}}, but the configuration specifies {{{}}}",
         format_copies(actual),
         format_copies(configured)
@@ -70,7 +70,7 @@ fn difference(keyspace: &str, actual: &Copies, configured: &Copies) -> Option<Sc
             format_copies(configured)
         )
     };
-    Some(SchemaIssue { what, hint })
+    Some(SchemaIssue { problem, hint })
 }
 
 fn format_copies(copies: &Copies) -> String {

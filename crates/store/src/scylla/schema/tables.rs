@@ -10,30 +10,31 @@ pub(super) struct Table {
     pub(super) name: &'static str,
     pub(super) columns: &'static str,
     /// Default TTL of the rows, in days.
-    days: Option<u32>,
+    ttl_days: Option<u32>,
     pub(super) with: &'static str,
 }
 
 impl Table {
     /// Returns the table's TTL in seconds. The world file sets the TTL of the log
-    /// ([`ScyllaOptions::log_kept`]).
-    pub(super) fn seconds_kept(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
-        let log = options.log_kept.iter().find(|(id, _)| self.name == LOG && *id == zone);
-        log.map(|(_, kept)| kept.as_secs()).or(self.days.map(|days| u64::from(days) * 24 * 60 * 60))
+    /// ([`ScyllaOptions::log_retention`]).
+    pub(super) fn ttl_secs(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
+        let log = options.log_retention.iter().find(|(id, _)| self.name == LOG && *id == zone);
+        log.map(|(_, retention)| retention.as_secs())
+            .or(self.ttl_days.map(|days| u64::from(days) * 24 * 60 * 60))
     }
 
     /// Checks `seconds`, the TTL of the existing table, against the expected TTL.
-    pub(super) fn check_kept(
+    pub(super) fn check_ttl(
         &self,
         name: &str,
         seconds: u64,
         options: &ScyllaOptions,
         zone: ZoneId,
     ) -> Option<SchemaIssue> {
-        let wanted = self.seconds_kept(options, zone).unwrap_or(0);
-        (seconds != wanted).then(|| SchemaIssue {
-            what: format!("table {name} has default_time_to_live = {seconds}, not {wanted}"),
-            hint: format!("ALTER TABLE {name} WITH default_time_to_live = {wanted}"),
+        let expected = self.ttl_secs(options, zone).unwrap_or(0);
+        (seconds != expected).then(|| SchemaIssue {
+            problem: format!("table {name} has default_time_to_live = {seconds}, not {expected}"),
+            hint: format!("ALTER TABLE {name} WITH default_time_to_live = {expected}"),
         })
     }
 }
@@ -41,7 +42,7 @@ impl Table {
 const LOG: &str = "shard_log";
 
 const fn table(name: &'static str, columns: &'static str) -> Table {
-    Table { conditional: false, name, columns, days: None, with: "" }
+    Table { conditional: false, name, columns, ttl_days: None, with: "" }
 }
 
 pub(super) const TABLES: &[Table] = &[
@@ -56,7 +57,7 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         conditional: true,
-        days: Some(1),
+        ttl_days: Some(1),
         ..table(
             "core_lease",
             "region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)",
@@ -75,7 +76,7 @@ pub(super) const TABLES: &[Table] = &[
     // The write timestamp is the wall-clock time. A row is only ever written with the same content,
     // and compaction drops whole days at once.
     Table {
-        days: Some(14),
+        ttl_days: Some(14),
         with: "compaction = {'class': 'TimeWindowCompactionStrategy', 'compaction_window_unit': 'DAYS', \
                'compaction_window_size': 1}",
         ..table(
@@ -109,7 +110,7 @@ pub(super) const TABLES: &[Table] = &[
          PRIMARY KEY ((conv, bucket), kind, key)",
     ),
     Table {
-        days: Some(30),
+        ttl_days: Some(30),
         ..table(
             "row_by_sender",
             "conv blob, sender text, part tinyint, kind tinyint, key blob, value blob, \

@@ -24,8 +24,8 @@ fn send_parses_all_fields() {
     let RequestBody::Send { draft, .. } = &request.body else { panic!("not a send") };
     assert_eq!((draft.body.text(), draft.reply_to, draft.thread), (Some("hi"), Some(1), Some(2)));
     assert_eq!(draft.meta.as_deref(), Some(meta));
-    let nothing = Request::parse(&send(r#"{"body":"hi","meta":null}"#)).unwrap();
-    assert!(matches!(nothing.body, RequestBody::Send { draft, .. } if draft.meta.is_none()));
+    let null_meta = Request::parse(&send(r#"{"body":"hi","meta":null}"#)).unwrap();
+    assert!(matches!(null_meta.body, RequestBody::Send { draft, .. } if draft.meta.is_none()));
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
 }
 

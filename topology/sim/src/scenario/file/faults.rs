@@ -5,7 +5,7 @@ use topology::World;
 use wire::{NodeId, RegionId};
 
 use super::{millis, seconds};
-use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
+use crate::fault::{CutDirection, CutTraffic, Fault, ScheduledFault};
 
 config::section! {
     /// The keys of all fault kinds. [`KINDS`] selects those of one kind.
@@ -78,7 +78,7 @@ pub(super) fn read(
     table: &Table<'_>,
     world: Option<&World>,
     deadline_ms: Option<u64>,
-) -> Option<Planned> {
+) -> Option<ScheduledFault> {
     let (keys, errors) = (FaultKeys::read(table)?, table.errors());
     if let (Some(at), Some(deadline_ms)) = (&keys.at, deadline_ms) {
         check_deadline(at, keys.duration.as_ref(), deadline_ms, errors);
@@ -86,17 +86,17 @@ pub(super) fn read(
     let known = keys.kind.as_ref().and_then(|kind| {
         let known = KINDS.iter().find(|(name, _)| *name == kind.value);
         if known.is_none() {
-            unknown("fault kind", kind, KINDS.iter().map(|(name, _)| *name), errors);
+            report_unknown("fault kind", kind, KINDS.iter().map(|(name, _)| *name), errors);
         }
         known
     });
-    let Some(&(kind, own)) = known else {
+    let Some(&(kind, kind_keys)) = known else {
         table.reject_unknown(&FaultKeys::FIELDS.iter().map(|field| field.key).collect::<Vec<_>>());
         return None;
     };
-    table.reject_unknown(&[&COMMON_KEYS, own].concat());
+    table.reject_unknown(&[&COMMON_KEYS, kind_keys].concat());
     for field in FaultKeys::FIELDS {
-        if own.contains(&field.key) && matches!(field.kind, Kind::Optional(_)) {
+        if kind_keys.contains(&field.key) && matches!(field.kind, Kind::Optional(_)) {
             table.require(field);
         }
     }
@@ -108,7 +108,7 @@ pub(super) fn read(
     }
     let fault = fault(kind, &keys, world, errors)?;
     let for_ms = keys.duration.map(|duration| millis(*duration));
-    Some(Planned { at_ms: millis(*keys.at?), for_ms, fault })
+    Some(ScheduledFault { at_ms: millis(*keys.at?), for_ms, fault })
 }
 
 fn check_deadline(
@@ -151,13 +151,13 @@ fn fault(
         "power-loss" => Fault::PowerLoss { node: node()? },
         "pause" => Fault::Pause { node: node()? },
         "clock" => Fault::Clock { node: node()?, rate, jump_ms },
-        "shut-out" => Fault::ShutOut { node: node()? },
-        "liar" => Fault::Liar { node: node()? },
+        "shut-out" => Fault::Isolate { node: node()? },
+        "liar" => Fault::FalseGossip { node: node()? },
         "drain" => Fault::Drain { node: node()? },
         "lose-region" => Fault::LoseRegion { region: region()? },
         "fail-over" => Fault::FailOver { region: region()? },
         "drain-region" => Fault::DrainRegion { region: region()? },
-        "cut" => link().map(|(a, b)| Fault::Cut { a, b, ways, what })?,
+        "cut" => link().map(|(a, b)| Fault::Cut { a, b, direction: ways, traffic: what })?,
         "loss" => link().zip(share).map(|((a, b), share)| Fault::Loss { a, b, share })?,
         "delay" => {
             let (a, b) = link()?;
@@ -165,10 +165,12 @@ fn fault(
         }
         "replica-down" => Fault::ReplicaDown { region: region()?, power_loss },
         "slow-disk" => Fault::SlowDisk { region: region()?, sync_ms: keys.sync_ms? },
-        "late-writes" => Fault::LateWrites { region: region()?, share: share?, by_ms: keys.by_ms? },
+        "late-writes" => {
+            Fault::LateWrites { region: region()?, share: share?, delay_ms: keys.by_ms? }
+        }
         "diverge" => Fault::Diverge { region: region()?, share: share? },
         "flap" => Fault::Flap { region: region()?, every_ms: keys.every_ms? },
-        "rolling-restart" => Fault::RollingRestart { older },
+        "rolling-restart" => Fault::RollingRestart { is_upgrade: older },
         _ => return None,
     })
 }
@@ -176,7 +178,12 @@ fn fault(
 fn find_region(world: &World, name: &Located<String>, errors: &Diagnostics) -> Option<RegionId> {
     let known = world.region_by_name(name).map(|region| region.id);
     if known.is_none() {
-        unknown("region", name, world.regions.iter().map(|region| region.name.as_str()), errors);
+        report_unknown(
+            "region",
+            name,
+            world.regions.iter().map(|region| region.name.as_str()),
+            errors,
+        );
     }
     known
 }
@@ -203,15 +210,16 @@ fn find_node(world: &World, name: &Located<String>, errors: &Diagnostics) -> Opt
     let nodes = world.nodes();
     let names: Vec<String> = nodes.iter().map(|node| world.name_of(node)).collect();
     let mut named = nodes.into_iter().zip(&names);
-    let known = named.find(|(node, long)| name.value == **long || name.value == node.to_string());
+    let known =
+        named.find(|(node, full_name)| name.value == **full_name || name.value == node.to_string());
     if known.is_none() {
-        unknown("node", name, names.iter().map(String::as_str), errors);
+        report_unknown("node", name, names.iter().map(String::as_str), errors);
     }
     known.map(|(node, _)| node)
 }
 
-fn unknown<'a>(
-    what: &str,
+fn report_unknown<'a>(
+    label: &str,
     name: &Located<String>,
     known: impl Iterator<Item = &'a str>,
     errors: &Diagnostics,
@@ -219,5 +227,5 @@ fn unknown<'a>(
     let known: Vec<&str> = known.collect();
     let hint = suggest(name, known.iter().copied());
     let hint = hint.unwrap_or_else(|| format!("use one of {}", known.join(", ")));
-    errors.add(name.line, format!("unknown {what} \"{}\"", name.value), hint);
+    errors.add(name.line, format!("unknown {label} \"{}\"", name.value), hint);
 }

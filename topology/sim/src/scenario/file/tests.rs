@@ -5,10 +5,10 @@ use wire::RegionId;
 
 use super::faults::{COMMON_KEYS, FaultKeys, KINDS};
 use super::*;
-use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
+use crate::fault::{CutDirection, CutTraffic, Fault, ScheduledFault};
 use crate::scenario::shipped::SHIPPED;
 
-const TOP: &str = "name = \"x\"\nworld = \"three-regions\"\nseconds = 40\n";
+const HEADER: &str = "name = \"x\"\nworld = \"three-regions\"\nseconds = 40\n";
 
 fn world(name: &str) -> Result<World, String> {
     World::shipped(name).ok_or_else(|| "no such file".into())
@@ -19,30 +19,33 @@ fn parse(text: &str) -> Result<Scenario, String> {
 }
 
 fn fault(keys: &str) -> Result<Fault, String> {
-    let text = format!("{TOP}[[fault]]\nat = 1\n{keys}\n");
+    let text = format!("{HEADER}[[fault]]\nat = 1\n{keys}\n");
     parse(&text).map(|scenario| scenario.faults[0].fault.clone())
 }
 
-/// Asserts that parsing fails with exactly the `wanted` errors.
-fn refused(text: &str, wanted: &[&str]) {
+/// Asserts that parsing fails with exactly the `expected` errors.
+fn assert_errors(text: &str, expected: &[&str]) {
     let errors = parse(text).expect_err(text);
-    for wanted in wanted {
-        assert!(errors.contains(wanted), "{errors}\nlacks\n{wanted}");
+    for expected in expected {
+        assert!(errors.contains(expected), "{errors}\ndoes not contain\n{expected}");
     }
-    assert_eq!(errors.lines().count(), wanted.len(), "{errors}");
+    assert_eq!(errors.lines().count(), expected.len(), "{errors}");
 }
 
 #[test]
 fn a_minimal_scenario_is_parsed() {
     let scenario = parse(&format!(
-        "{TOP}[load]\nclients = 5\nmessages_per_s = 1_2\n[[fault]]\nat = 10.5\nfor = 15\nkind = \"lose-region\"\nregion = \"eu-west\"\n"
+        "{HEADER}[load]\nclients = 5\nmessages_per_s = 1_2\n[[fault]]\nat = 10.5\nfor = 15\nkind = \"lose-region\"\nregion = \"eu-west\"\n"
     ))
     .unwrap();
     assert_eq!((scenario.load_ms, scenario.quiet_ms), (40_000, 10_000));
     assert_eq!((scenario.converge_ms, scenario.tick_ms), (30_000, 2));
     assert_eq!(scenario.load, Load { clients: 5, messages_per_s: 12.0, ..Load::default() });
     let lost = Fault::LoseRegion { region: RegionId(1) };
-    assert_eq!(scenario.faults, [Planned { at_ms: 10_500, for_ms: Some(15_000), fault: lost }]);
+    assert_eq!(
+        scenario.faults,
+        [ScheduledFault { at_ms: 10_500, for_ms: Some(15_000), fault: lost }]
+    );
 }
 
 #[test]
@@ -51,7 +54,7 @@ fn omitted_keys_have_their_defaults() {
     assert_eq!((scenario.quiet_ms, scenario.about.as_str()), (2_000, ""));
     assert_eq!(scenario.load, Load::default());
     assert!(scenario.faults.is_empty());
-    let scenario = parse(&format!("{TOP}quiet_s = 0.5\nconverge_s = 7\ntick_ms = 5\n")).unwrap();
+    let scenario = parse(&format!("{HEADER}quiet_s = 0.5\nconverge_s = 7\ntick_ms = 5\n")).unwrap();
     assert_eq!((scenario.quiet_ms, scenario.converge_ms, scenario.tick_ms), (500, 7_000, 5));
 }
 
@@ -71,18 +74,18 @@ fn every_kind_of_fault_is_parsed() {
             "kind = \"clock\"\nnode = \"r2/core/1\"\nrate = 2",
             Fault::Clock { node: node.clone(), rate: 2.0, jump_ms: 0 },
         ),
-        ("kind = \"shut-out\"\nnode = \"r2/core/1\"", Fault::ShutOut { node: node.clone() }),
-        ("kind = \"liar\"\nnode = \"r2/core/1\"", Fault::Liar { node: node.clone() }),
+        ("kind = \"shut-out\"\nnode = \"r2/core/1\"", Fault::Isolate { node: node.clone() }),
+        ("kind = \"liar\"\nnode = \"r2/core/1\"", Fault::FalseGossip { node: node.clone() }),
         ("kind = \"drain\"\nnode = \"r2/core/1\"", Fault::Drain { node }),
         ("kind = \"lose-region\"\nregion = \"eu-west\"", Fault::LoseRegion { region: eu }),
         ("kind = \"drain-region\"\nregion = \"eu-west\"", Fault::DrainRegion { region: eu }),
         (
             "kind = \"cut\"\nbetween = [\"us-east\", \"eu-west\"]\nways = \"one\"\nwhat = \"store\"",
-            Fault::Cut { a: us, b: eu, ways: CutDirection::AToB, what: CutTraffic::Store },
+            Fault::Cut { a: us, b: eu, direction: CutDirection::AToB, traffic: CutTraffic::Store },
         ),
         (
             "kind = \"cut\"\nbetween = [\"us-east\", \"eu-west\"]",
-            Fault::Cut { a: us, b: eu, ways: CutDirection::Both, what: CutTraffic::All },
+            Fault::Cut { a: us, b: eu, direction: CutDirection::Both, traffic: CutTraffic::All },
         ),
         (
             "kind = \"loss\"\nbetween = [\"us-east\", \"eu-west\"]\nshare = 1",
@@ -102,7 +105,7 @@ fn every_kind_of_fault_is_parsed() {
         ),
         (
             "kind = \"late-writes\"\nregion = \"eu-west\"\nshare = 0.5\nby_ms = 9",
-            Fault::LateWrites { region: eu, share: 0.5, by_ms: 9 },
+            Fault::LateWrites { region: eu, share: 0.5, delay_ms: 9 },
         ),
         (
             "kind = \"diverge\"\nregion = \"eu-west\"\nshare = 0.5",
@@ -113,10 +116,10 @@ fn every_kind_of_fault_is_parsed() {
             Fault::Flap { region: eu, every_ms: 90 },
         ),
         ("kind = \"fail-over\"\nregion = \"us-east\"", Fault::FailOver { region: us }),
-        ("kind = \"rolling-restart\"", Fault::RollingRestart { older: false }),
+        ("kind = \"rolling-restart\"", Fault::RollingRestart { is_upgrade: false }),
     ];
-    for (keys, wanted) in &cases {
-        assert_eq!(fault(keys).as_ref(), Ok(wanted), "{keys}");
+    for (keys, expected) in &cases {
+        assert_eq!(fault(keys).as_ref(), Ok(expected), "{keys}");
     }
     for (kind, _) in KINDS {
         assert!(cases.iter().any(|(keys, _)| keys.contains(&format!("\"{kind}\""))), "{kind}");
@@ -127,7 +130,7 @@ fn every_kind_of_fault_is_parsed() {
 fn all_errors_are_reported_with_line_and_hint() {
     let text = "nam = \"x\"\nworld = \"three-region\"\nseconds = \"40\"\ntick_ms = 0\n[load]\nclient = 3\nresend = 2\n\
                 [[fault]]\nat = -1\nkind = \"lose-regoin\"\n[[fault]]\nkind = \"loss\"\nshare = 1.5\nregion = \"eu-west\"\n";
-    refused(
+    assert_errors(
         text,
         &[
             "line 1: unknown key \"nam\"; did you mean \"name\"?",
@@ -174,8 +177,8 @@ fn unknown_region_and_node_names_are_rejected() {
             "line 7: \"between\" must list two different regions",
         ),
     ];
-    for (keys, wanted) in faults {
-        refused(&format!("{TOP}[[fault]]\nat = 1\n{keys}\n"), &[wanted]);
+    for (keys, expected) in faults {
+        assert_errors(&format!("{HEADER}[[fault]]\nat = 1\n{keys}\n"), &[expected]);
     }
 }
 
@@ -204,23 +207,26 @@ fn invalid_values_are_rejected() {
             "the fault ends at 31 s, but faults must end by 30 s; use for = 29",
         ),
     ];
-    for (keys, wanted) in faults {
-        refused(&format!("{TOP}[[fault]]\nat = 1\n{keys}\n"), &[wanted]);
+    for (keys, expected) in faults {
+        assert_errors(&format!("{HEADER}[[fault]]\nat = 1\n{keys}\n"), &[expected]);
     }
-    refused(
-        &format!("{TOP}[[fault]]\nat = 30\nkind = \"rolling-restart\"\n"),
+    assert_errors(
+        &format!("{HEADER}[[fault]]\nat = 30\nkind = \"rolling-restart\"\n"),
         &["the fault starts at 30 s, but faults must end by 30 s"],
     );
-    refused(
-        &format!("{TOP}quiet_s = 40\n"),
+    assert_errors(
+        &format!("{HEADER}quiet_s = 40\n"),
         &["line 4: quiet_s = 40 leaves no time for faults; use a value below seconds = 40"],
     );
-    refused(&format!("{TOP}[load]\ngroups = 0\ndirects = 0\n"), &["the load has no conversations"]);
-    refused(
-        &format!("load = 3\nfault = 4\n{TOP}"),
+    assert_errors(
+        &format!("{HEADER}[load]\ngroups = 0\ndirects = 0\n"),
+        &["the load has no conversations"],
+    );
+    assert_errors(
+        &format!("load = 3\nfault = 4\n{HEADER}"),
         &["line 1: \"load\" must be a table", "line 2: \"fault\" must be a table"],
     );
-    refused("name = \n", &["line 1: invalid TOML"]);
+    assert_errors("name = \n", &["line 1: invalid TOML"]);
 }
 
 #[test]
@@ -230,7 +236,7 @@ fn a_world_that_is_too_large_is_rejected() {
         world.regions[0].cores = 64;
         Ok(world)
     };
-    let errors = Scenario::parse(TOP, &large).unwrap_err().to_string();
+    let errors = Scenario::parse(HEADER, &large).unwrap_err().to_string();
     assert!(
         errors.starts_with(
             "line 2: world \"three-regions\" has 71 nodes; the simulator supports at most 24"
@@ -241,12 +247,12 @@ fn a_world_that_is_too_large_is_rejected() {
 
 #[test]
 fn a_region_id_that_does_not_fit_an_address_is_rejected() {
-    let far = |_: &str| {
+    let high_id = |_: &str| {
         let mut world = World::default_world();
         world.regions[1].id = wire::RegionId(255);
         Ok(world)
     };
-    let errors = Scenario::parse(TOP, &far).unwrap_err().to_string();
+    let errors = Scenario::parse(HEADER, &high_id).unwrap_err().to_string();
     assert!(
         errors
             .starts_with("line 2: region \"us-east\" of world \"three-regions\" has id 255; the simulator supports"),
@@ -257,13 +263,16 @@ fn a_region_id_that_does_not_fit_an_address_is_rejected() {
 #[test]
 fn a_missing_world_causes_no_follow_up_errors_in_faults() {
     let text = "name = \"x\"\nworld = \"a.toml\"\nseconds = 9\n[[fault]]\nat = 1\nkind = \"kill\"\nnode = \"n/core/1\"\n";
-    refused(text, &["line 2: cannot load world \"a.toml\": no such file; use a built-in world"]);
+    assert_errors(
+        text,
+        &["line 2: cannot load world \"a.toml\": no such file; use a built-in world"],
+    );
 }
 
 /// Parses many slightly corrupted files. This is a smoke test and not exhaustive.
 #[test]
 fn malformed_input_never_panics() {
-    const BITS: [&str; 16] = [
+    const FRAGMENTS: [&str; 16] = [
         "",
         "\"",
         "[",
@@ -289,7 +298,7 @@ fn malformed_input_never_panics() {
             for _ in 0..rng.random_range(1..4) {
                 let from = rng.random_range(0..mutated.len());
                 let to = (from + rng.random_range(0..6)).min(mutated.len());
-                mutated.splice(from..to, BITS[rng.random_range(0..BITS.len())].chars());
+                mutated.splice(from..to, FRAGMENTS[rng.random_range(0..FRAGMENTS.len())].chars());
             }
             let _ = parse(&mutated.into_iter().collect::<String>());
         }
@@ -312,13 +321,13 @@ fn malformed_input_never_panics() {
 
 #[test]
 fn the_fault_keys_and_the_fault_kinds_are_consistent() {
-    for (kind, own) in KINDS {
-        for name in *own {
+    for (kind, kind_keys) in KINDS {
+        for name in *kind_keys {
             assert!(FaultKeys::FIELDS.iter().any(|key| key.key == *name), "{kind}: {name}");
         }
     }
     for key in FaultKeys::FIELDS.iter().filter(|key| !COMMON_KEYS.contains(&key.key)) {
-        assert!(KINDS.iter().any(|(_, own)| own.contains(&key.key)), "{}", key.key);
+        assert!(KINDS.iter().any(|(_, kind_keys)| kind_keys.contains(&key.key)), "{}", key.key);
     }
 }
 
@@ -333,11 +342,11 @@ fn the_simulation_docs_cover_every_key_and_kind() {
             key.key
         );
     }
-    for (kind, own) in KINDS {
+    for (kind, kind_keys) in KINDS {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{kind}` |")));
         let row =
             row.unwrap_or_else(|| panic!("docs/internals/simulation.md has no row for `{kind}`"));
-        assert!(own.iter().all(|key| row.contains(&format!("`{key}`"))), "{row}");
+        assert!(kind_keys.iter().all(|key| row.contains(&format!("`{key}`"))), "{row}");
     }
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     assert!(parse(example).is_ok(), "{:?}", parse(example).err());
