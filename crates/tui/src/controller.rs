@@ -194,7 +194,7 @@ impl Controller {
         self.failures.clear();
     }
 
-    fn report_failure(&mut self, reason: String) {
+    fn fail(&mut self, reason: String) {
         let reason = sanitize(&reason);
         self.model.show_status(reason.clone());
         self.failures.push(reason);
@@ -209,7 +209,7 @@ impl Controller {
         if self.model.typed_ahead.len() < TYPED_AHEAD_MAX {
             self.model.typed_ahead.push_back(text.to_owned());
         } else {
-            self.report_failure(
+            self.fail(
                 "input discarded: too many lines are waiting for the conversation to open".into(),
             );
         }
@@ -269,14 +269,12 @@ impl Controller {
                 None => {
                     // Later input must not go to the previous room.
                     self.model.current = None;
-                    self.report_failure(format!(
-                        "unknown room {to:?}; use /rooms to list your rooms"
-                    ));
+                    self.fail(format!("unknown room {to:?}; use /rooms to list your rooms"));
                 }
             },
             Input::Help => HELP.iter().for_each(|line| self.model.show_status((*line).to_owned())),
             Input::Quit => return Flow::Quit,
-            Input::Invalid(why) => self.report_failure(why),
+            Input::Invalid(why) => self.fail(why),
         }
         Flow::Continue
     }
@@ -284,8 +282,7 @@ impl Controller {
     fn with_room(&mut self, action: impl FnOnce(&mut Self, ConversationId)) {
         match self.model.room().map(|room| room.id) {
             Some(id) => action(self, id),
-            None => self
-                .report_failure("no room is open; use /switch N, /direct USER or /new NAME".into()),
+            None => self.fail("no room is open; use /switch N, /direct USER or /new NAME".into()),
         }
     }
 
@@ -312,7 +309,7 @@ impl Controller {
                 self.sending += 1;
                 self.tasks.spawn(async move { Outcome::Sent(id, message_id, pending.await) });
             }
-            Err(error) => self.report_failure(format!("not sent: {error}")),
+            Err(error) => self.fail(format!("not sent: {error}")),
         }
     }
 
@@ -445,7 +442,7 @@ impl Controller {
                 self.model.show_status(sanitize(&format!("{}: {}", error.code, error.message)))
             }
             Event::Closed { why: reason } => {
-                self.report_failure(reason);
+                self.fail(reason);
                 return Flow::Rejected;
             }
             _ => {}

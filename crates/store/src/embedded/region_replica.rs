@@ -186,11 +186,9 @@ impl RegionReplica {
         let opened_on = self.device.load(Ordering::Acquire);
         let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
         let found = self.dir.ancestors().find_map(|dir| Some((dir, device(dir)?)));
-        let Some((existing, current)) = found else { return false };
+        let Some((path, now_on)) = found else { return false };
         // If the device differs from that of the parent directory, a new disk is mounted there.
-        opened_on != 0
-            && current != opened_on
-            && existing.parent().and_then(device) == Some(current)
+        opened_on != 0 && now_on != opened_on && path.parent().and_then(device) == Some(now_on)
     }
 
     /// Returns whether the replica stopped because of a failure.
@@ -420,10 +418,8 @@ impl Replicas for Arc<Shared> {
         let write = Arc::clone(write);
         let Some(delay) = self.delay(from, to) else {
             let (done, written) = oneshot::channel();
-            return match self
-                .find(to)
-                .and_then(|replica| replica.submit(write, Completion::Notify(done)))
-            {
+            let done = Completion::Notify(done);
+            return match self.find(to).and_then(|replica| replica.submit(write, done)) {
                 Ok(()) => {
                     written.map(|result| result.unwrap_or(Err(ReplicaError::Unreachable))).boxed()
                 }

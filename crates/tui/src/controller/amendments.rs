@@ -42,7 +42,7 @@ impl Controller {
     pub(super) fn find_message(&mut self, text: &str, own_only: bool) -> Option<u64> {
         let seq = self.model.room().and_then(|room| room.find_message(text, own_only));
         if seq.is_none() {
-            self.report_failure("no matching message in the loaded history".into());
+            self.fail("no matching message in the loaded history".into());
         }
         seq
     }

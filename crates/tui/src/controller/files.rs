@@ -34,7 +34,7 @@ impl Controller {
 
     pub(super) fn save(&mut self, text: &str) {
         let Some(file) = self.model.room().and_then(|room| room.last_file(text)).cloned() else {
-            return self.report_failure("no matching file in the loaded history".into());
+            return self.fail("no matching file in the loaded history".into());
         };
         let name = local_name(file.name.as_deref().unwrap_or_default());
         let progress = self.begin_transfer(format!("saving {name}"));
@@ -58,7 +58,7 @@ impl Controller {
         self.sending -= 1;
         self.model.transfer = None;
         if let Err(error) = result {
-            self.report_failure(format!("{error:#}"));
+            self.fail(format!("{error:#}"));
         }
     }
 

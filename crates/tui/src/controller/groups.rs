@@ -31,7 +31,7 @@ impl Controller {
             Input::Leave => self.with_room(|controller, id| {
                 if id.kind == ConversationKind::Direct {
                     let reason = "you cannot leave a direct conversation; use /block USER or /mute";
-                    return controller.report_failure(reason.into());
+                    return controller.fail(reason.into());
                 }
                 controller
                     .spawn_request(move |http| async move { Outcome::Left(http.leave(id).await) });
@@ -79,7 +79,7 @@ impl Controller {
                     invite.code
                 )));
             }
-            Err(error) => self.report_failure(format!("failed to create an invite: {error}")),
+            Err(error) => self.fail(format!("failed to create an invite: {error}")),
         }
     }
 }

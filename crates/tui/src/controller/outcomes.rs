@@ -46,9 +46,7 @@ impl Controller {
                 self.opening -= 1;
                 match inbox {
                     Ok(entries) => self.on_inbox(&entries),
-                    Err(error) => {
-                        self.report_failure(format!("failed to load your inbox: {error}"))
-                    }
+                    Err(error) => self.fail(format!("failed to load your inbox: {error}")),
                 }
                 self.open_initial_room();
             }
@@ -62,22 +60,23 @@ impl Controller {
                     Err(error) => {
                         // Later input must not go to the previous room.
                         self.model.current = None;
-                        self.report_failure(format!("failed to open the conversation: {error}"));
+                        self.fail(format!("failed to open the conversation: {error}"));
                     }
                 }
             }
-            Outcome::Details(Ok(group)) => drop(self.model.upsert(&group)),
+            // Added and removed members are reported when the event arrives.
+            Outcome::Details(Ok(group)) | Outcome::MembersChanged(Ok(group)) => {
+                self.model.upsert(&group);
+            }
             Outcome::Joined(Ok(group)) => {
                 let index = self.model.upsert(&group);
                 let title = self.model.rooms[index].title.clone();
-                self.model
-                    .show_status(format!("you joined {title}; open it with /switch {}", index + 1));
+                let status = format!("you joined {title}; open it with /switch {}", index + 1);
+                self.model.show_status(status);
             }
             Outcome::Details(Err(_)) | Outcome::Joined(Err(_)) => {}
-            // The added and removed members are reported when the event arrives.
-            Outcome::MembersChanged(Ok(group)) => drop(self.model.upsert(&group)),
             Outcome::MembersChanged(Err(error)) => {
-                self.report_failure(format!("failed to change the members: {error}"))
+                self.fail(format!("failed to change the members: {error}"))
             }
             Outcome::Newest(id, Ok(page)) | Outcome::Older(id, Ok(page)) => {
                 for message in &page.messages {
@@ -88,33 +87,26 @@ impl Controller {
                 self.model.show_status(format!("failed to load recent messages: {error}"));
             }
             Outcome::Older(_, Err(error)) => {
-                self.report_failure(format!("failed to load the history: {error}"))
+                self.fail(format!("failed to load the history: {error}"))
             }
             Outcome::Thread(Ok(page)) => self.model.show_thread(&page),
             Outcome::Thread(Err(error)) => {
-                self.report_failure(format!("failed to load the thread: {error}"));
+                self.fail(format!("failed to load the thread: {error}"));
             }
             Outcome::Receipts(id, Ok(receipts)) => self.model.apply_receipts(id, &receipts),
             // Later receipt events still update the check marks.
             Outcome::Receipts(_, Err(_)) => {}
             Outcome::Members(Ok(members)) => self.list_members(&members),
             Outcome::Members(Err(error)) => {
-                self.report_failure(format!("failed to load the members: {error}"))
+                self.fail(format!("failed to load the members: {error}"))
             }
-            Outcome::Updated(Ok(())) => {}
-            Outcome::Updated(Err(error)) => {
-                self.report_failure(format!("the change failed: {error}"))
-            }
-            // The room is removed when the event arrives.
-            Outcome::Left(Ok(())) => {}
-            Outcome::Left(Err(error)) => {
-                self.report_failure(format!("failed to leave the room: {error}"))
-            }
+            Outcome::Updated(Err(error)) => self.fail(format!("the change failed: {error}")),
+            // The room is updated or removed when the event arrives.
+            Outcome::Updated(Ok(())) | Outcome::Left(Ok(())) => {}
+            Outcome::Left(Err(error)) => self.fail(format!("failed to leave the room: {error}")),
             Outcome::Invited(outcome) => self.on_invite(outcome),
             Outcome::Notice(Ok(info)) => self.model.show_status(cli_io::text::sanitize(&info)),
-            Outcome::Notice(Err(error)) => {
-                self.report_failure(format!("the command failed: {error}"))
-            }
+            Outcome::Notice(Err(error)) => self.fail(format!("the command failed: {error}")),
             Outcome::SearchResults(page) => self.on_search_results(page),
             Outcome::Jumped(context) => self.on_jump(context),
             Outcome::Transfer(transfer) => self.on_transfer(transfer),
@@ -123,11 +115,8 @@ impl Controller {
                 if let Err(error) = &outcome {
                     self.failures.push(format!("not sent: {error}"));
                 }
-                self.model.on_send_result(
-                    id,
-                    &message_id,
-                    outcome.as_ref().map_err(ToString::to_string),
-                );
+                let result = outcome.as_ref().map_err(ToString::to_string);
+                self.model.on_send_result(id, &message_id, result);
             }
         }
     }

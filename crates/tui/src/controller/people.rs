@@ -42,9 +42,8 @@ impl Controller {
         self.with_room(|controller, id| {
             let Some((seq, line)) = controller.model.room().and_then(|room| room.reportable(text))
             else {
-                return controller.report_failure(
-                    "no matching message from another user in the loaded history".into(),
-                );
+                return controller
+                    .fail("no matching message from another user in the loaded history".into());
             };
             controller.spawn_request(move |http| async move {
                 let reported = http.report(id, seq, &reason, None).await;

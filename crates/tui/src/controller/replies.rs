@@ -32,7 +32,7 @@ impl Controller {
     fn last_incoming(&mut self) -> Option<u64> {
         let seq = self.model.room().and_then(|room| room.last_incoming());
         if seq.is_none() {
-            self.report_failure("there is no message from another user to reply to".into());
+            self.fail("there is no message from another user to reply to".into());
         }
         seq
     }

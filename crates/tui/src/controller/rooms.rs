@@ -45,7 +45,7 @@ impl Controller {
         } else if let Ok(id) = target.parse::<ConversationId>() {
             self.spawn_open(move |http| async move { http.group(id).await });
         } else {
-            self.report_failure(format!(
+            self.fail(format!(
                 "{target:?} is not one of your conversations; specify cnv_…, @user or the \
                  name of one of your groups"
             ));

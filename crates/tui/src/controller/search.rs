@@ -39,7 +39,7 @@ impl Controller {
                 self.hits = page.hits.iter().map(|hit| (hit.conversation_id, hit.seq)).collect();
                 self.model.show_hits(&page);
             }
-            Err(error) => self.report_failure(format!("the search failed: {error}")),
+            Err(error) => self.fail(format!("the search failed: {error}")),
         }
     }
 
@@ -47,9 +47,8 @@ impl Controller {
         let hit = number.checked_sub(1).and_then(|index| self.hits.get(index));
         let found = hit.and_then(|&(id, seq)| Some((self.model.find(&id.to_string())?, id, seq)));
         let Some((room, id, seq)) = found else {
-            return self.report_failure(format!(
-                "there is no result {number}; use /search WORDS to list results"
-            ));
+            return self
+                .fail(format!("there is no result {number}; use /search WORDS to list results"));
         };
         self.switch_room(room);
         self.opening += 1;
@@ -74,7 +73,7 @@ impl Controller {
                 }
                 self.model.show_context(seq, &around);
             }
-            Err(error) => self.report_failure(format!("failed to load the history: {error}")),
+            Err(error) => self.fail(format!("failed to load the history: {error}")),
         }
     }
 }

@@ -68,42 +68,30 @@ impl Service {
             Frame::Edited(edit) => {
                 let at = ChangeVersion { epoch: edit.epoch, ver: edit.ver };
                 let edit = Box::new(edit);
-                self.receive_change(&envelope, at, |conversation| Event::Edited {
-                    conversation,
-                    edit,
-                });
+                self.on_change(&envelope, at, |conversation| Event::Edited { conversation, edit });
             }
             Frame::Deleted(deletion) => {
                 let at = ChangeVersion { epoch: deletion.epoch, ver: deletion.ver };
-                self.receive_change(&envelope, at, |conversation| Event::Deleted {
+                self.on_change(&envelope, at, |conversation| Event::Deleted {
                     conversation,
                     deletion,
                 });
             }
             Frame::Reaction(reaction) => {
                 let at = ChangeVersion { epoch: reaction.epoch, ver: reaction.ver };
-                self.receive_change(&envelope, at, |conversation| Event::Reaction {
+                self.on_change(&envelope, at, |conversation| Event::Reaction {
                     conversation,
                     reaction,
                 });
             }
             Frame::Typing(typing) => {
-                self.emit_unordered(&envelope, |conversation| Event::Typing {
-                    conversation,
-                    typing,
-                });
+                self.emit_for(&envelope, |conversation| Event::Typing { conversation, typing });
             }
             Frame::Receipt(receipt) => {
-                self.emit_unordered(&envelope, |conversation| Event::Receipt {
-                    conversation,
-                    receipt,
-                });
+                self.emit_for(&envelope, |conversation| Event::Receipt { conversation, receipt });
             }
             Frame::Settings(settings) => {
-                self.emit_unordered(&envelope, |conversation| Event::Settings {
-                    conversation,
-                    settings,
-                });
+                self.emit_for(&envelope, |conversation| Event::Settings { conversation, settings });
             }
             Frame::Me(me) => self.emit(Event::Me(Box::new(me))),
             Frame::Blocked(blocked) => self.emit(Event::Blocked(blocked)),
@@ -112,7 +100,7 @@ impl Service {
             Frame::Updated(update) => {
                 let at = ChangeVersion { epoch: update.epoch, ver: update.ver };
                 let update = Box::new(update);
-                self.receive_change(&envelope, at, |conversation| Event::Updated {
+                self.on_change(&envelope, at, |conversation| Event::Updated {
                     conversation,
                     update,
                 });
@@ -143,11 +131,7 @@ impl Service {
     }
 
     /// Emits an unordered event for the conversation in the envelope.
-    fn emit_unordered(
-        &mut self,
-        envelope: &Envelope<()>,
-        event: impl FnOnce(ConversationId) -> Event,
-    ) {
+    fn emit_for(&mut self, envelope: &Envelope<()>, event: impl FnOnce(ConversationId) -> Event) {
         if let Some(conversation) = conversation_of(envelope) {
             self.emit(event(conversation));
         }
@@ -177,7 +161,7 @@ impl Service {
     }
 
     /// Handles a change other than a new message.
-    fn receive_change(
+    fn on_change(
         &mut self,
         envelope: &Envelope<()>,
         version: ChangeVersion,
