@@ -5,7 +5,7 @@ import { type Account, lastAccount } from "./identity/account.ts";
 import { refreshConfig } from "./identity/config.ts";
 import { installWorker } from "./install.ts";
 import { start } from "./model/start.ts";
-import { go, paths, route } from "./route.ts";
+import { navigate, paths, route } from "./route.ts";
 import { language, loadLanguage } from "./text/language.ts";
 import { App } from "./views/app.tsx";
 import { SignIn } from "./views/sign-in.tsx";
@@ -15,29 +15,29 @@ const root = document.getElementById("root") as HTMLElement;
 
 async function main(): Promise<void> {
   // Remove a provider's authorization code from the address bar before anything else runs.
-  const answer = new URLSearchParams(location.search);
+  const params = new URLSearchParams(location.search);
   history.replaceState(null, "", `/${location.hash}`);
-  const configured = refreshConfig();
+  const configLoaded = refreshConfig();
   installWorker();
   await loadLanguage().catch((error) => console.warn("the page stays in English", error));
   language.subscribe(loadLanguage);
 
-  const ask = async (error?: Error) => {
-    await configured;
+  const promptSignIn = async (error?: Error) => {
+    await configLoaded;
     return new Promise<Account>((resolve) =>
       render(<SignIn error={error} onDone={resolve} />, root),
     );
   };
-  await start((await knownAccount(answer).catch(ask)) ?? (await ask()));
-  if (route.value.view === "login") go(paths.home, { replace: true });
+  await start((await knownAccount(params).catch(promptSignIn)) ?? (await promptSignIn()));
+  if (route.value.view === "login") navigate(paths.home, { replace: true });
   route.subscribe(({ view }) => view === "login" && location.reload());
   render(<App />, root);
 }
 
-async function knownAccount(answer: URLSearchParams): Promise<Account | undefined> {
-  const fresh =
-    answer.has("state") && (await (await import("./identity/oidc.ts")).complete(answer));
-  if (fresh) return fresh;
+async function knownAccount(params: URLSearchParams): Promise<Account | undefined> {
+  const signedIn =
+    params.has("state") && (await (await import("./identity/oidc.ts")).complete(params));
+  if (signedIn) return signedIn;
   const last = lastAccount();
   return route.value.view === "login" && route.value.user !== last?.user ? undefined : last;
 }

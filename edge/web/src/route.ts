@@ -23,7 +23,7 @@ export const paths = {
   details: (id: string) => `#/c/${id}/details`,
 };
 
-export function go(path: string, { replace = false } = {}): void {
+export function navigate(path: string, { replace = false } = {}): void {
   history[replace ? "replaceState" : "pushState"](null, "", path);
   route.value = parse(path);
 }
@@ -55,5 +55,5 @@ addEventListener("click", (event) => {
   const link = (event.target as Element).closest<HTMLAnchorElement>(".body a");
   if (!link || !edgeUrls().includes(link.origin) || !link.hash.startsWith(paths.invite(""))) return;
   event.preventDefault();
-  go(link.hash);
+  navigate(link.hash);
 });

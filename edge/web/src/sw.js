@@ -10,7 +10,9 @@ const NETWORK_TIMEOUT_MS = 2_000;
 self.addEventListener("install", (event) => event.waitUntil(precache()));
 self.addEventListener("activate", (event) => event.waitUntil(dropOlderBuilds()));
 self.addEventListener("push", (event) => event.waitUntil(notify(event.data.json())));
-self.addEventListener("notificationclick", (event) => event.waitUntil(follow(event.notification)));
+self.addEventListener("notificationclick", (event) =>
+  event.waitUntil(openNotification(event.notification)),
+);
 
 self.addEventListener("fetch", (event) => {
   const { origin, pathname } = new URL(event.request.url);
@@ -32,8 +34,8 @@ async function dropOlderBuilds() {
 // Network first, because the page's CSP lists the edges, which can change.
 async function page() {
   const signal = AbortSignal.timeout(NETWORK_TIMEOUT_MS);
-  const fresh = await fetch("./", { signal }).catch(() => undefined);
-  return fresh?.ok ? fresh : file("./");
+  const response = await fetch("./", { signal }).catch(() => undefined);
+  return response?.ok ? response : file("./");
 }
 
 async function file(request) {
@@ -51,33 +53,33 @@ async function notify({
   sender,
   body,
 }) {
-  const { inbox, profiles, words } = await cached(conversation).catch(() => ({}));
+  const { inbox, profiles, words } = await readCache(conversation).catch(() => ({}));
   const row = inbox?.get(conversation);
   const nameOf = (user) => profiles?.get(user)?.display_name ?? user;
   const heading = title ?? row?.name ?? nameOf(sender ?? row?.counterpart) ?? "Hearth";
   const from = sender && heading !== nameOf(sender) ? `\u2068${nameOf(sender)}\u2069: ` : "";
   // The page also tags its own notifications with the conversation.
-  const same = { tag: conversation ?? tag };
-  const [shown] = await self.registration.getNotifications(same);
+  const filter = { tag: conversation ?? tag };
+  const [existing] = await self.registration.getNotifications(filter);
   await self.registration.showNotification(heading, {
-    ...same,
+    ...filter,
     body: from + (body || words?.[type] || ""),
     data: { conversation, seq, path: conversation ? `#/c/${conversation}` : "#/" },
     // A push may arrive twice. Alert the user again only for a newer message.
-    renotify: seq > shown?.data.seq,
+    renotify: seq > existing?.data.seq,
   });
   await navigator.setAppBadge?.(badge);
 }
 
 // Reads names and texts from the page's cache, using the account that contains the conversation.
-async function cached(conversation) {
+async function readCache(conversation) {
   const found = {};
   for (const { name } of await indexedDB.databases()) {
     if (!name.endsWith("/cache") || found.inbox?.has(conversation)) continue;
-    const database = await answer(indexedDB.open(name));
+    const database = await toPromise(indexedDB.open(name));
     try {
       for (const key of ["inbox", "profiles", "words"])
-        found[key] = await answer(database.transaction("values").objectStore("values").get(key));
+        found[key] = await toPromise(database.transaction("values").objectStore("values").get(key));
     } finally {
       database.close();
     }
@@ -85,14 +87,14 @@ async function cached(conversation) {
   return found;
 }
 
-function answer(request) {
+function toPromise(request) {
   return new Promise((resolve, reject) => {
     request.onsuccess = () => resolve(request.result);
     request.onerror = reject;
   });
 }
 
-async function follow(notification) {
+async function openNotification(notification) {
   notification.close();
   const { path } = notification.data;
   const windows = await self.clients.matchAll({ type: "window", includeUncontrolled: true });

@@ -13,7 +13,7 @@ import { Http } from "./http.ts";
 import { type Options, withDefaults } from "./options.ts";
 import { type SendOptions, Sends, type Sent } from "./sends.ts";
 import { Service } from "./service.ts";
-import type { Parts } from "./session/receive.ts";
+import type { ClientParts } from "./session/receive.ts";
 import type { MessageContent, PresenceChoice } from "./types.gen.ts";
 import { deferred } from "./waiting.ts";
 
@@ -26,7 +26,7 @@ const CLOSED: Failure = { code: "closed", message: "closed by the program" };
 export class Client {
   /** The HTTP API for groups, members, the inbox and users. Uses this client's edges and tokens. */
   readonly http: Http;
-  readonly #parts: Parts;
+  readonly #parts: ClientParts;
   readonly #service: Service;
 
   constructor(options: Options) {

@@ -16,14 +16,14 @@ export class Emitter {
   /** The queues of the readers that are not keeping up. */
   readonly #full = new Set<ClientEvent[]>();
   readonly #capacity: number;
-  readonly #onRoom: () => void;
+  readonly #onDrain: () => void;
 
-  constructor(capacity: number, onRoom: () => void) {
+  constructor(capacity: number, onDrain: () => void) {
     this.#capacity = capacity;
-    this.#onRoom = onRoom;
+    this.#onDrain = onDrain;
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#full.size === 0;
   }
 
@@ -63,19 +63,19 @@ export class Emitter {
     const queue: ClientEvent[] = [];
     let readable = deferred();
     let ended: "stopped" | "overflowed" | undefined;
-    const end = (how: typeof ended) => {
-      ended ??= how;
+    const end = (reason: typeof ended) => {
+      ended ??= reason;
       queue.length = 0;
       unlisten();
       signal?.removeEventListener("abort", stop);
-      this.#measure(queue);
+      this.#updateFull(queue);
       readable.resolve();
       return { done: true, value: undefined } as const;
     };
     const stop = () => end("stopped");
     const unlisten = this.listen((event) => {
       if (queue.push(event) > this.#capacity + RESERVE) end("overflowed");
-      this.#measure(queue);
+      this.#updateFull(queue);
       readable.resolve();
       readable = deferred();
     });
@@ -87,7 +87,7 @@ export class Emitter {
         throw new HearthError({ code: "overloaded", message: "the reader of events is too slow" });
       }
       const value = queue.shift();
-      this.#measure(queue);
+      this.#updateFull(queue);
       return value ? { value } : stop();
     };
     const reader = { next, return: async () => stop(), [Symbol.asyncIterator]: () => reader };
@@ -95,8 +95,8 @@ export class Emitter {
   }
 
   /** Updates whether a queue is full. A full queue accepts events again once it is half empty. */
-  #measure(queue: ClientEvent[]): void {
+  #updateFull(queue: ClientEvent[]): void {
     if (queue.length >= this.#capacity) this.#full.add(queue);
-    else if (queue.length <= this.#capacity / 2 && this.#full.delete(queue)) this.#onRoom();
+    else if (queue.length <= this.#capacity / 2 && this.#full.delete(queue)) this.#onDrain();
   }
 }

@@ -62,15 +62,15 @@ export function isRetryable({ code }: Failure): boolean {
  * Returns whether the error may be temporary: `internal` means an unknown outcome, and tokens can
  * be renewed.
  */
-export function isDoubtful({ code }: Failure): boolean {
+export function mayBeTransient({ code }: Failure): boolean {
   return code === "internal" || code === "token_expired";
 }
 
-export function isTokenRefused(failure: Failure | undefined): boolean {
+export function isTokenRejected(failure: Failure | undefined): boolean {
   return failure?.code === "unauthenticated" || failure?.code === "token_expired";
 }
 
 /** Returns whether neither retrying later nor trying another edge can help. */
 export function isPermanent(error: HearthError): boolean {
-  return !isRetryable(error) && !isDoubtful(error) && error.alternatives.length === 0;
+  return !isRetryable(error) && !mayBeTransient(error) && error.alternatives.length === 0;
 }

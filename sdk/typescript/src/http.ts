@@ -6,12 +6,12 @@
  */
 
 import { Rotation } from "./core/rotation.ts";
-import { asHearthError, type HearthError, isPermanent, isTokenRefused } from "./error.ts";
+import { asHearthError, type HearthError, isPermanent, isTokenRejected } from "./error.ts";
 import type { Call, Method } from "./http/routes.ts";
 import { request } from "./http/transport.ts";
 import { EDGES_MAX } from "./nearest.ts";
 import { type HttpOptions, type Settings, withDefaults } from "./options.ts";
-import { sleep, within } from "./waiting.ts";
+import { sleep, withTimeout } from "./waiting.ts";
 
 /** Timeout for one attempt. Longer than an edge waits for a shard takeover. */
 const ATTEMPT_MS = 20_000;
@@ -55,37 +55,37 @@ export class Http {
     const deadline = now() + httpTimeoutMs + pollMs;
     const rotation = new Rotation(this.#settings);
     const target = targetOf(route, input);
-    let last: HearthError | undefined;
+    let lastError: HearthError | undefined;
     for (;;) {
-      let pauseMs = rotation.failed(random());
+      let delayMs = rotation.nextBackoff(random());
       for (const edge of rotation.round(this.#edges)) {
         try {
           const timeoutMs = Math.min(ATTEMPT_MS + pollMs, deadline - now());
-          return await within(timeoutMs, input.signal, async (signal) => {
-            const token = await this.#token(route, last);
+          return await withTimeout(timeoutMs, input.signal, async (signal) => {
+            const token = await this.#token(route, lastError);
             const attempt = { url: edge + target, method, token, body: input.body, signal };
             return request(this.#settings.fetch, attempt);
           });
         } catch (thrown) {
           if (input.signal?.aborted) throw input.signal.reason;
           const error = asHearthError(thrown);
-          if (isFinal(error, last) || now() >= deadline) throw error;
-          last = error;
-          pauseMs = Math.max(pauseMs, error.retryAfterMs ?? 0);
+          if (isFinal(error, lastError) || now() >= deadline) throw error;
+          lastError = error;
+          delayMs = Math.max(delayMs, error.retryAfterMs ?? 0);
           // Rate limits apply to the user. Trying another region would only circumvent the limit.
           if (error.code === "rate_limited") break;
           if (error.code === "unreachable") this.prefer(...this.#edges.filter((it) => it !== edge));
           rotation.avoid(edge, error.alternatives);
         }
       }
-      if (now() + pauseMs >= deadline) throw last;
-      await sleep(pauseMs, input.signal);
+      if (now() + delayMs >= deadline) throw lastError;
+      await sleep(delayMs, input.signal);
     }
   }
 
-  async #token(route: string, last: HearthError | undefined): Promise<string | undefined> {
+  async #token(route: string, lastError: HearthError | undefined): Promise<string | undefined> {
     if (WITHOUT_TOKEN.includes(route)) return undefined;
-    return this.#settings.token?.({ reason: isTokenRefused(last) ? "refused" : "request" });
+    return this.#settings.token?.({ reason: isTokenRejected(lastError) ? "refused" : "request" });
   }
 }
 
@@ -93,8 +93,8 @@ export class Http {
  * Returns whether to stop retrying. After a rejected token, one more attempt is made with a fresh
  * token.
  */
-function isFinal(error: HearthError, before: HearthError | undefined): boolean {
-  if (isTokenRefused(error)) return isTokenRefused(before);
+function isFinal(error: HearthError, previous: HearthError | undefined): boolean {
+  if (isTokenRejected(error)) return isTokenRejected(previous);
   return isPermanent(error);
 }
 

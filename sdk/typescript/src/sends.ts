@@ -2,7 +2,7 @@
  * Drives the outbox: writes its entries to the store and reports their outcome to the application.
  */
 
-import { checked } from "./core/frames.ts";
+import { validateOperation } from "./core/frames.ts";
 import { type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
 import type { Emitter } from "./emitter.ts";
 import { type Failure, HearthError } from "./error.ts";
@@ -10,7 +10,7 @@ import type { Settings } from "./options.ts";
 import { MemoryStore } from "./store/memory.ts";
 import type { Store } from "./store.ts";
 import type { AckPayload } from "./types.gen.ts";
-import { type Deferred, deferred, within } from "./waiting.ts";
+import { type Deferred, deferred, withTimeout } from "./waiting.ts";
 
 /** A store operation that takes longer than this counts as failed. */
 const STORE_TIMEOUT_MS = 15_000;
@@ -106,13 +106,13 @@ export class Sends {
     }
   }
 
-  async #admit(id: string, given: Operation, acked: Deferred<AckPayload>): Promise<void> {
+  async #admit(id: string, input: Operation, acked: Deferred<AckPayload>): Promise<void> {
     if (this.#emitter.isClosed) throw new HearthError({ code: "closed", message: "client closed" });
-    const operation = checked(id, given);
+    const operation = validateOperation(id, input);
     await this.#restored;
     const known = this.outbox.find(id);
     const isPending = known !== undefined && known.status !== "failed";
-    if (isPending && JSON.stringify(checked(id, known)) !== JSON.stringify(operation)) {
+    if (isPending && JSON.stringify(validateOperation(id, known)) !== JSON.stringify(operation)) {
       throw new HearthError({ code: "client_msg_id_reused", message: "another entry has this id" });
     }
     if (!known && this.outbox.entries.length >= this.#capacity) {
@@ -150,7 +150,7 @@ export class Sends {
    * store again.
    */
   #withStore<Value>(call: (store: Store) => Promise<Value>): Promise<Value | undefined> {
-    const result = within(STORE_TIMEOUT_MS, undefined, () => call(this.#store))
+    const result = withTimeout(STORE_TIMEOUT_MS, undefined, () => call(this.#store))
       .catch(() => void this.#emitter.update({ storeFailed: true }))
       .finally(() => this.#writes.delete(result));
     this.#writes.add(result);

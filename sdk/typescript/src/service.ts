@@ -1,23 +1,23 @@
 /** The connection loop: finds an edge, runs a session until it ends, and reconnects. */
 
 import { Rotation } from "./core/rotation.ts";
-import { asHearthError, type Failure, isPermanent, isTokenRefused } from "./error.ts";
+import { asHearthError, type Failure, isPermanent, isTokenRejected } from "./error.ts";
 import type { Http } from "./http.ts";
 import { Nearest } from "./nearest.ts";
 import { type Connection, dial } from "./session/dial.ts";
-import type { Parts } from "./session/receive.ts";
+import type { ClientParts } from "./session/receive.ts";
 import { Session } from "./session.ts";
-import { sleep, within } from "./waiting.ts";
+import { sleep, withTimeout } from "./waiting.ts";
 
 /**
  * This many consecutive permanent errors close the client. A single one may come from an edge that
  * is starting up.
  */
-const REFUSALS_MAX = 3;
+const REJECTIONS_MAX = 3;
 /** A shorter session counts as a failed attempt. */
-const SETTLED_MIN_MS = 1_000;
+const STABLE_MIN_MS = 1_000;
 /** Upper bound on any delay that an edge requests. */
-const PAUSE_MAX_MS = 60_000;
+const DELAY_MAX_MS = 60_000;
 /**
  * Maximum number of times that the stall timeout doubles while successive edges acknowledge
  * nothing.
@@ -29,17 +29,17 @@ const WAKE_EVENTS = ["visibilitychange", "pageshow", "online", "offline"];
 
 export class Service {
   session: Session | undefined;
-  readonly #parts: Parts;
+  readonly #parts: ClientParts;
   readonly #http: Http;
   readonly #nearest: Nearest;
   readonly #rotation: Rotation;
   readonly #stop = new AbortController();
   #ticket: string | undefined;
-  #isTokenRefused = false;
-  #refusals = 0;
+  #isTokenRejected = false;
+  #rejections = 0;
   #stalls = 0;
 
-  constructor(parts: Parts, http: Http) {
+  constructor(parts: ClientParts, http: Http) {
     this.#parts = parts;
     this.#http = http;
     this.#nearest = new Nearest(parts.settings);
@@ -49,7 +49,7 @@ export class Service {
       globalThis.addEventListener?.(type, () => this.session?.probe(), { signal });
     }
     void this.#run(signal);
-    void this.#seekNearer(signal);
+    void this.#watchForNearerEdge(signal);
   }
 
   close(error: Failure): Promise<void> {
@@ -64,7 +64,7 @@ export class Service {
     // This yields even without a measurement, so the token source is never called from inside a
     // constructor.
     await (discovery === "nearest" && this.#measure());
-    while (!signal.aborted) await sleep(Math.min(await this.#round(), PAUSE_MAX_MS), signal);
+    while (!signal.aborted) await sleep(Math.min(await this.#round(), DELAY_MAX_MS), signal);
   }
 
   /**
@@ -74,35 +74,37 @@ export class Service {
   async #round(): Promise<number> {
     const { settings, emitter } = this.#parts;
     let error: Failure | undefined;
-    let slotMs = 0;
+    let retryAfterMs = 0;
     for (const edge of this.#rotation.round(this.#nearest.edges)) {
       try {
         const session = await this.#dial(edge);
-        return this.#ended(session, await session.ended);
+        return this.#onSessionEnd(session, await session.ended);
       } catch (thrown) {
-        const refusal = asHearthError(thrown);
-        error = { code: refusal.code, message: `${edge}: ${refusal.message}` };
-        slotMs = Math.max(slotMs, refusal.retryAfterMs ?? 0);
-        if (error.code !== "unreachable") this.#rotation.avoid(edge, refusal.alternatives);
+        const rejection = asHearthError(thrown);
+        error = { code: rejection.code, message: `${edge}: ${rejection.message}` };
+        retryAfterMs = Math.max(retryAfterMs, rejection.retryAfterMs ?? 0);
+        if (error.code !== "unreachable") this.#rotation.avoid(edge, rejection.alternatives);
         if (error.code === "wrong_zone") this.#nearest.exclude(edge);
-        this.#isTokenRefused ||= isTokenRefused(error);
-        if (isPermanent(refusal) && ++this.#refusals >= REFUSALS_MAX) void this.close(error);
+        this.#isTokenRejected ||= isTokenRejected(error);
+        if (isPermanent(rejection) && ++this.#rejections >= REJECTIONS_MAX) void this.close(error);
       }
     }
     emitter.update({ phase: "offline", moving: undefined, error });
-    return Math.max(this.#rotation.failed(settings.random()), slotMs);
+    return Math.max(this.#rotation.nextBackoff(settings.random()), retryAfterMs);
   }
 
   #dial(edge: string): Promise<Session> {
     const { settings } = this.#parts;
-    return within(settings.dialTimeoutMs, this.#stop.signal, async (signal) => {
-      const token = await settings.token({ reason: this.#isTokenRefused ? "refused" : "connect" });
-      this.#isTokenRefused = false;
-      return dial(settings, { edge, token, signal }, (connection) => this.#begin(connection));
+    return withTimeout(settings.dialTimeoutMs, this.#stop.signal, async (signal) => {
+      const token = await settings.token({ reason: this.#isTokenRejected ? "refused" : "connect" });
+      this.#isTokenRejected = false;
+      return dial(settings, { edge, token, signal }, (connection) =>
+        this.#startSession(connection),
+      );
     });
   }
 
-  #begin(connection: Connection): Session {
+  #startSession(connection: Connection): Session {
     const { settings, emitter, syncs } = this.#parts;
     const { resume, ...hello } = connection.hello;
     this.session = new Session(this.#parts, connection, {
@@ -111,7 +113,7 @@ export class Service {
       regionOf: (edge) => this.#nearest.regionOf(edge),
     });
     this.#ticket = resume;
-    this.#refusals = 0;
+    this.#rejections = 0;
     this.#http.prefer(connection.edge);
     if (!this.#nearest.isMeasured) void this.#measure();
     emitter.update({
@@ -127,19 +129,19 @@ export class Service {
   }
 
   /** Handles the end of a session. Returns the delay before the next round. */
-  #ended({ edge, move, beganAt, acknowledged }: Session, error: Failure): number {
+  #onSessionEnd({ edge, move, startedAt, acknowledged }: Session, error: Failure): number {
     const { now, random, backoffMinMs } = this.#parts.settings;
-    const isSettled = now() - beganAt >= SETTLED_MIN_MS;
+    const isStable = now() - startedAt >= STABLE_MIN_MS;
     const isStalled = error.code === "home_unavailable";
     this.session = undefined;
-    this.#isTokenRefused = isTokenRefused(error);
+    this.#isTokenRejected = isTokenRejected(error);
     this.#stalls = (acknowledged ? 0 : this.#stalls) + Number(isStalled);
     if (error.code === "session_ended") void this.close(error);
     else this.#parts.emitter.update({ phase: "connecting", behind: false, error });
-    if (isSettled) this.#rotation.settled();
-    if (move || isStalled || !isSettled) this.#rotation.avoid(edge, move?.alternatives);
+    if (isStable) this.#rotation.resetBackoff();
+    if (move || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);
     if (move) return move.at - now();
-    return isSettled ? backoffMinMs * random() : this.#rotation.failed(random());
+    return isStable ? backoffMinMs * random() : this.#rotation.nextBackoff(random());
   }
 
   async #measure(): Promise<void> {
@@ -148,7 +150,7 @@ export class Service {
     if (this.session) this.#http.prefer(this.session.edge);
   }
 
-  async #seekNearer(signal: AbortSignal): Promise<void> {
+  async #watchForNearerEdge(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await sleep(MEASURE_INTERVAL_MS, signal);
       await this.#measure();

@@ -7,8 +7,8 @@ import { type ClientFrame, frameOf, parse } from "./core/frames.ts";
 import { Liveness } from "./core/liveness.ts";
 import { Typing } from "./core/typing.ts";
 import type { Failure } from "./error.ts";
-import { type Connection, hangUp } from "./session/dial.ts";
-import { type Parts, receive } from "./session/receive.ts";
+import { type Connection, closeSocket } from "./session/dial.ts";
+import { type ClientParts, receive } from "./session/receive.ts";
 import { renewals } from "./session/renewal.ts";
 import { deferred } from "./waiting.ts";
 
@@ -24,7 +24,7 @@ export interface Move {
   at: number;
 }
 
-export interface Start {
+export interface SessionOptions {
   /** The resume ticket of the session that this one replaces. */
   ticket: string | undefined;
   stallMaxMs: number;
@@ -33,12 +33,12 @@ export interface Start {
 
 export class Session {
   readonly edge: string;
-  readonly beganAt: number;
+  readonly startedAt: number;
   move: Move | undefined;
   /** Whether any operation was acknowledged in this session. */
   acknowledged = false;
-  readonly #parts: Parts;
-  readonly #start: Start;
+  readonly #parts: ClientParts;
+  readonly #options: SessionOptions;
   readonly #socket: WebSocket;
   readonly #liveness: Liveness;
   readonly #typing = new Typing();
@@ -46,22 +46,22 @@ export class Session {
   readonly #ended = deferred<Failure>();
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isWriteQueued = false;
-  #heardAt: number;
+  #lastReceivedAt: number;
   /**
    * The reason why the edge rejected the user. It is sent separately, because it does not fit into
    * a close frame.
    */
-  #forbidden: string | undefined;
+  #forbiddenReason: string | undefined;
 
-  constructor(parts: Parts, connection: Connection, start: Start) {
+  constructor(parts: ClientParts, connection: Connection, options: SessionOptions) {
     const { now, silenceMaxMs } = parts.settings;
     const heartbeatMs = Math.max(connection.hello.heartbeat_ms, HEARTBEAT_MIN_MS);
     this.edge = connection.edge;
-    this.beganAt = this.#heardAt = now();
+    this.startedAt = this.#lastReceivedAt = now();
     this.#parts = parts;
-    this.#start = start;
+    this.#options = options;
     this.#liveness = new Liveness(
-      { heartbeatMs, silenceMaxMs, stallMaxMs: start.stallMaxMs },
+      { heartbeatMs, silenceMaxMs, stallMaxMs: options.stallMaxMs },
       now(),
     );
     this.#socket = connection.socket;
@@ -69,9 +69,9 @@ export class Session {
     this.#socket.onclose = ({ code, reason }) =>
       this.end(
         CLOSE_CODES[code] ?? "unreachable",
-        this.#forbidden ?? `connection closed: ${code} ${reason}`.trim(),
+        this.#forbiddenReason ?? `connection closed: ${code} ${reason}`.trim(),
       );
-    if (start.ticket) this.#send(parts.syncs.resume(start.ticket));
+    if (options.ticket) this.#send(parts.syncs.resume(options.ticket));
     this.wake();
     void this.#renew(connection);
   }
@@ -96,7 +96,7 @@ export class Session {
   }
 
   typing(conversation: string, active: boolean): void {
-    if (!this.#typing.isNews(conversation, active, this.#parts.settings.now())) return;
+    if (!this.#typing.shouldSend(conversation, active, this.#parts.settings.now())) return;
     const state = active ? "start" : "stop";
     this.#send({ type: "typing.send", conversation_id: conversation, payload: { state } });
   }
@@ -106,7 +106,7 @@ export class Session {
     if (this.move) return;
     const [edge] = alternatives;
     this.move = { alternatives, at: this.#parts.settings.now() + afterMs };
-    this.#parts.emitter.update({ moving: { edge, region: edge && this.#start.regionOf(edge) } });
+    this.#parts.emitter.update({ moving: { edge, region: edge && this.#options.regionOf(edge) } });
     this.wake();
   }
 
@@ -117,27 +117,28 @@ export class Session {
     if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
     this.#stop.abort();
     clearTimeout(this.#timer);
-    hangUp(this.#socket);
-    syncs.disconnected();
-    receipts.disconnected(this.#heardAt);
-    presence.disconnected();
-    for (const entry of sends.outbox.disconnected()) void sends.changed(entry);
+    closeSocket(this.#socket);
+    syncs.onDisconnect();
+    receipts.onDisconnect(this.#lastReceivedAt);
+    presence.onDisconnect();
+    for (const entry of sends.outbox.onDisconnect()) void sends.changed(entry);
     this.#ended.resolve({ code, message });
   }
 
   #read(text: string): void {
     const frame = parse(text);
-    this.#heardAt = this.#parts.settings.now();
-    this.#liveness.heard();
+    this.#lastReceivedAt = this.#parts.settings.now();
+    this.#liveness.onFrame();
     if (frame?.type === "message.ack") {
       this.acknowledged = true;
-      this.#liveness.acknowledged();
+      this.#liveness.onAck();
     } else if (frame?.type === "goaway") {
       this.moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
     } else if (frame?.type === "error" && !frame.re && !frame.conversation_id) {
-      this.#forbidden = frame.payload.code === "forbidden" ? frame.payload.message : undefined;
+      this.#forbiddenReason =
+        frame.payload.code === "forbidden" ? frame.payload.message : undefined;
     }
-    if (frame) receive(this.#parts, frame, this.#heardAt);
+    if (frame) receive(this.#parts, frame, this.#lastReceivedAt);
     this.wake();
   }
 
@@ -151,16 +152,18 @@ export class Session {
     }
     emitter.update({ behind: syncs.isBehind });
     const ack = sends.outbox.entries.some((entry) => entry.status !== "failed");
-    this.#liveness.waits({ ack, sync: syncs.isOwed }, now);
-    this.#checkTime(now);
+    this.#liveness.setAwaiting({ ack, sync: syncs.isAwaitingResponse }, now);
+    this.#checkDeadlines(now);
     if (this.#stop.signal.aborted) return;
-    const times = [this.#liveness, syncs, receipts, sends.outbox].map((part) => part.wakesAt());
-    const wakesAt = Math.min(this.move?.at ?? Infinity, ...times);
+    const times = [this.#liveness, syncs, receipts, sends.outbox].map((part) =>
+      part.nextDeadline(),
+    );
+    const deadline = Math.min(this.move?.at ?? Infinity, ...times);
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.wake(), Math.max(Math.ceil(wakesAt - now), 0));
+    this.#timer = setTimeout(() => this.wake(), Math.max(Math.ceil(deadline - now), 0));
   }
 
-  #checkTime(now: number): void {
+  #checkDeadlines(now: number): void {
     const due = this.#liveness.due(now);
     if (this.move && this.move.at <= now) this.end("draining", "moving to another edge");
     else if (due === "lost") this.end("unreachable", "the edge is not responding");

@@ -109,8 +109,8 @@ export class FileUpload {
   async #complete(id: string, signal?: AbortSignal): Promise<MediaPayload> {
     const request = { path: { id }, query: this.#query, signal };
     let media = await this.#http.post("/v1/media/{id}/complete", request);
-    for (let pauseMs = POLL_MIN_MS; media.state === "scanning"; pauseMs *= 1.5) {
-      await sleep(Math.min(pauseMs, POLL_MAX_MS), signal);
+    for (let delayMs = POLL_MIN_MS; media.state === "scanning"; delayMs *= 1.5) {
+      await sleep(Math.min(delayMs, POLL_MAX_MS), signal);
       media = await this.#http.post("/v1/media/{id}/complete", request);
     }
     return media;

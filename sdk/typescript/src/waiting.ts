@@ -18,14 +18,14 @@ export function deferred<Value = void>(): Deferred<Value> {
 
 /** Resolves after `ms`, or as soon as the signal aborts. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  return within(ms, signal, () => deferred().promise).catch(() => {});
+  return withTimeout(ms, signal, () => deferred().promise).catch(() => {});
 }
 
 /**
  * Runs `work` with a timeout. After `ms`, or when `outer` aborts, it aborts the signal passed to
  * `work` and rejects.
  */
-export async function within<Value>(
+export async function withTimeout<Value>(
   ms: number,
   outer: AbortSignal | undefined,
   work: (signal: AbortSignal) => Promise<Value>,

@@ -10,54 +10,59 @@ import { type Options, withDefaults } from "../src/options.ts";
 
 vi.useFakeTimers();
 
-const refusal = (code: string, more = {}) => Response.json({ code, ...more }, { status: 400 });
+const rejection = (code: string, fields = {}) =>
+  Response.json({ code, ...fields }, { status: 400 });
 
 /** Returns a client that receives these responses in order. After them, the network is down. */
-function answering(...answers: Response[]) {
-  const asked: string[] = [];
+function clientWith(...responses: Response[]) {
+  const requests: string[] = [];
   const http = new Http({
     edges: ["http://a/", "http://b"],
     token: ({ reason }) => reason,
     fetch: async (url, init) => {
-      asked.push(`${url} ${new Headers(init?.headers).get("authorization")}`);
-      return answers.shift() ?? Promise.reject(new TypeError("fetch failed"));
+      requests.push(`${url} ${new Headers(init?.headers).get("authorization")}`);
+      return responses.shift() ?? Promise.reject(new TypeError("fetch failed"));
     },
   });
-  return { http, asked };
+  return { http, requests };
 }
 
 test("a request skips a broken edge and follows alternatives", async () => {
-  const elsewhere = refusal("wrong_zone", { alternatives: ["http://c"] });
-  const { http, asked } = answering(new Response("", { status: 502 }), elsewhere, Response.json(1));
+  const redirect = rejection("wrong_zone", { alternatives: ["http://c"] });
+  const { http, requests } = clientWith(
+    new Response("", { status: 502 }),
+    redirect,
+    Response.json(1),
+  );
   const group = await http.get("/v1/groups/{id}", {
     path: { id: "x/y" },
     query: { members_after: "a&b" },
   });
   expectTypeOf(group).toEqualTypeOf<GroupPayload>();
   const target = "/v1/groups/x%2Fy?members_after=a%26b";
-  expect(asked).toEqual([..."abc"].map((edge) => `http://${edge}${target} Bearer request`));
+  expect(requests).toEqual([..."abc"].map((edge) => `http://${edge}${target} Bearer request`));
 });
 
 test("a rejected token is replaced once", async () => {
-  const { http, asked } = answering(refusal("token_expired"), refusal("unauthenticated"));
+  const { http, requests } = clientWith(rejection("token_expired"), rejection("unauthenticated"));
   await expect(http.get("/v1/inbox")).rejects.toMatchObject({ code: "unauthenticated" });
-  expect(asked.map((line) => line.split(" ").at(-1))).toEqual(["request", "refused"]);
+  expect(requests.map((line) => line.split(" ").at(-1))).toEqual(["request", "refused"]);
 });
 
 test("a rate-limited request is retried at the same edge after the delay", async () => {
-  const { http, asked } = answering(
-    refusal("rate_limited", { retry_after_ms: 5_000 }),
+  const { http, requests } = clientWith(
+    rejection("rate_limited", { retry_after_ms: 5_000 }),
     Response.json(1),
   );
-  const answer = http.get("/v1/config");
+  const response = http.get("/v1/config");
   await vi.advanceTimersByTimeAsync(4_999);
-  expect(asked).toHaveLength(1);
-  await Promise.all([answer, vi.advanceTimersByTimeAsync(1)]);
-  expect(asked).toEqual(Array(2).fill("http://a/v1/config null"));
+  expect(requests).toHaveLength(1);
+  await Promise.all([response, vi.advanceTimersByTimeAsync(1)]);
+  expect(requests).toEqual(Array(2).fill("http://a/v1/config null"));
 });
 
 test("without a network a request ends on its timeout or its abort signal", async () => {
-  const [{ http }, stop] = [answering(), new AbortController()];
+  const [{ http }, stop] = [clientWith(), new AbortController()];
   const both = Promise.allSettled([
     http.get("/v1/inbox"),
     http.get("/v1/inbox", { signal: stop.signal }),
@@ -68,10 +73,10 @@ test("without a network a request ends on its timeout or its abort signal", asyn
 });
 
 async function measured(discovery: Options["discovery"]) {
-  const tripsMs: Record<string, number> = { far: 200, silent: 9_000, close: 30, near: 20 };
-  const edges = Object.keys(tripsMs).map((region) => ({ region, url: `http://${region}` }));
+  const rttsMs: Record<string, number> = { far: 200, silent: 9_000, close: 30, near: 20 };
+  const edges = Object.keys(rttsMs).map((region) => ({ region, url: `http://${region}` }));
   const fetch = async (url: unknown) => {
-    await new Promise((resolve) => setTimeout(resolve, tripsMs[new URL(String(url)).host]));
+    await new Promise((resolve) => setTimeout(resolve, rttsMs[new URL(String(url)).host]));
     return Response.json({ edges });
   };
   const nearest = new Nearest(

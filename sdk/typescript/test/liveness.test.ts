@@ -3,7 +3,8 @@ import { Liveness } from "../src/core/liveness.ts";
 
 const start = () =>
   new Liveness({ heartbeatMs: 20_000, silenceMaxMs: 8_000, stallMaxMs: 10_000 }, 0);
-const next = (liveness: Liveness) => `${liveness.wakesAt()} ${liveness.due(liveness.wakesAt())}`;
+const next = (liveness: Liveness) =>
+  `${liveness.nextDeadline()} ${liveness.due(liveness.nextDeadline())}`;
 
 test("an idle edge is lost after two silent heartbeats", () => {
   const liveness = start();
@@ -12,15 +13,15 @@ test("an idle edge is lost after two silent heartbeats", () => {
 
 test("an edge with an outstanding response is considered lost sooner", () => {
   const liveness = start();
-  liveness.waits({ ack: false, sync: true }, 1_000);
+  liveness.setAwaiting({ ack: false, sync: true }, 1_000);
   expect([next(liveness), next(liveness)]).toEqual(["5000 ping", "9000 lost"]);
 });
 
 test("the client leaves an edge that responds to pings but acknowledges nothing", () => {
   const liveness = start();
-  liveness.waits({ ack: true, sync: false }, 0);
+  liveness.setAwaiting({ ack: true, sync: false }, 0);
   expect(next(liveness)).toBe("4000 ping");
-  liveness.heard();
+  liveness.onFrame();
   expect(next(liveness)).toBe("10000 stalled");
 });
 

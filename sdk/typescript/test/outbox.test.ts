@@ -28,15 +28,16 @@ test("each conversation is appended in order despite any rejections and disconne
   const outcomes = fc.array(fc.constantFrom("ack", "refused", "frame lost", "ack lost"));
   const property = fc.property(fc.array(fc.constantFrom(..."abc")), outcomes, (sends, outcomes) => {
     const outbox = outboxOf(sends);
-    const [queued, appended, fates] = [ids(outbox.entries), new Set<string>(), [...outcomes]];
-    while (outbox.wakesAt() < Infinity) {
-      const now = outbox.wakesAt();
+    const [queued, appended, remaining] = [ids(outbox.entries), new Set<string>(), [...outcomes]];
+    while (outbox.nextDeadline() < Infinity) {
+      const now = outbox.nextDeadline();
       for (const { id } of outbox.due(now)) {
-        const fate = fates.pop() ?? "ack";
-        if (fate.startsWith("ack")) appended.add(id);
-        if (fate === "ack") outbox.acked(id, ACK);
-        else if (fate === "refused") outbox.refused(id, { code: "overloaded", message: "" }, now);
-        else outbox.disconnected();
+        const outcome = remaining.pop() ?? "ack";
+        if (outcome.startsWith("ack")) appended.add(id);
+        if (outcome === "ack") outbox.acked(id, ACK);
+        else if (outcome === "refused")
+          outbox.onRejected(id, { code: "overloaded", message: "" }, now);
+        else outbox.onDisconnect();
       }
     }
     const byConversation = (a: string, b: string) => a.charCodeAt(0) - b.charCodeAt(0);
@@ -49,15 +50,15 @@ test("each conversation is appended in order despite any rejections and disconne
 test("a retry waits for the delay that the edge specifies", () => {
   const outbox = outboxOf("aab");
   expect(ids(outbox.due(0))).toEqual(["a0", "b2"]);
-  outbox.refused("a0", { code: "rate_limited", message: "", retryAfterMs: 700 }, 100);
+  outbox.onRejected("a0", { code: "rate_limited", message: "", retryAfterMs: 700 }, 100);
   expect([ids(outbox.due(799)), ids(outbox.due(800))]).toEqual([[], ["a0"]]);
 });
 
 test("an entry fails after nine internal errors, stays in the outbox, and blocks no other", () => {
   const outbox = outboxOf("aa");
   for (let attempt = 0; attempt < 9; attempt++) {
-    expect(ids(outbox.due(outbox.wakesAt()))).toEqual(["a0"]);
-    outbox.refused("a0", { code: "internal", message: "" }, 0);
+    expect(ids(outbox.due(outbox.nextDeadline()))).toEqual(["a0"]);
+    outbox.onRejected("a0", { code: "internal", message: "" }, 0);
   }
   expect([outbox.find("a0")?.status, ids(outbox.due(0))]).toEqual(["failed", ["a1"]]);
 });

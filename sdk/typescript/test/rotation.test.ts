@@ -20,11 +20,11 @@ test("a round ends although two edges suggest each other", () => {
 
 test("the delay doubles up to its limit, and resets after a successful session", () => {
   const rotation = new Rotation(BACKOFF);
-  expect([1, 1, 1, 1, 0.5].map((random) => rotation.failed(random))).toEqual([
+  expect([1, 1, 1, 1, 0.5].map((random) => rotation.nextBackoff(random))).toEqual([
     100, 200, 400, 500, 250,
   ]);
-  rotation.settled();
-  expect(rotation.failed(1)).toBe(100);
+  rotation.resetBackoff();
+  expect(rotation.nextBackoff(1)).toBe(100);
 });
 
 test("an edge with TLS cannot redirect to one without TLS", () => {

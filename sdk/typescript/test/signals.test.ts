@@ -19,7 +19,7 @@ test("the next session resends only the receipts that may have been lost", () =>
   receipts.due(0);
   receipts.add("recent", "read", 1);
   receipts.due(50_000);
-  receipts.disconnected(51_000);
+  receipts.onDisconnect(51_000);
   expect(receipts.due(900_000)).toMatchObject([{ conversation_id: "recent" }]);
 });
 
@@ -28,7 +28,7 @@ test("the next session sends the user's own presence first, then the current wat
   presence.watch(["ann", "bob"]);
   presence.set("invisible");
   expect([[...presence.due()].length, [...presence.due()].length]).toEqual([2, 0]);
-  presence.disconnected();
+  presence.onDisconnect();
   presence.unwatch(["bob"]);
   expect([...presence.due()]).toEqual([
     { type: "presence.set", payload: { state: "invisible" } },
@@ -49,6 +49,6 @@ test("after a rewind, lower numbers get receipts again", () => {
 test("typing starts and stops once in each conversation", () => {
   const typing = new Typing();
   for (const active of [true, false]) {
-    expect([..."aba"].map((id) => typing.isNews(id, active, 0))).toEqual([true, true, false]);
+    expect([..."aba"].map((id) => typing.shouldSend(id, active, 0))).toEqual([true, true, false]);
   }
 });

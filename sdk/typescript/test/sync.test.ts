@@ -5,29 +5,29 @@ import type { ClientEvent } from "../src/events.ts";
 import { CHANNEL, GROUP, historyOf, messages } from "./history.ts";
 
 function setUp() {
-  const shown: ClientEvent[] = [];
+  const delivered: ClientEvent[] = [];
   const emitter = new Emitter(4, () => {});
-  emitter.listen((event) => shown.push(event));
-  return { emitter, shown, syncs: new Syncs(emitter) };
+  emitter.listen((event) => delivered.push(event));
+  return { emitter, delivered, syncs: new Syncs(emitter) };
 }
 
 test("a slow reader pauses delivery, and missed changes are requested when it has room", async () => {
-  const { emitter, shown, syncs } = setUp();
+  const { emitter, delivered, syncs } = setUp();
   const [reader, history] = [emitter.read(), historyOf(GROUP, messages(6))];
-  for (const change of history) syncs.take(change);
-  expect([shown.length, syncs.isBehind, [...syncs.due(0)]]).toEqual([4, true, []]);
+  for (const change of history) syncs.accept(change);
+  expect([delivered.length, syncs.isBehind, [...syncs.due(0)]]).toEqual([4, true, []]);
   await Promise.all([reader.next(), reader.next()]);
   expect([...syncs.due(0)]).toMatchObject([{ payload: { after_ver: { [GROUP]: 5 } } }]);
-  for (const change of history.slice(4)) syncs.take(change);
+  for (const change of history.slice(4)) syncs.accept(change);
   syncs.done("#1", { heads: { [GROUP]: 6 }, vers: { [GROUP]: 7 } }, 0);
-  expect([shown, syncs.isBehind]).toEqual([history, false]);
+  expect([delivered, syncs.isBehind]).toEqual([history, false]);
 });
 
 test("a stalled reader fails and unblocks the others", async () => {
   const { emitter } = setUp();
   const reader = emitter.read();
   for (let n = 0; n < 9_000; n++) emitter.emit({ type: "outdated", conversation: GROUP });
-  expect(emitter.hasRoom).toBe(true);
+  expect(emitter.hasCapacity).toBe(true);
   await expect(reader.next()).rejects.toMatchObject({ code: "overloaded" });
 });
 
@@ -42,18 +42,18 @@ test("after a rejected ticket its conversations are synced immediately", () => {
   const { syncs } = setUp();
   syncs.follow(GROUP, { seq: 3 });
   syncs.resume("used");
-  syncs.refused("#1", undefined, { code: "resume_invalid", message: "" }, 0);
+  syncs.onRejected("#1", undefined, { code: "resume_invalid", message: "" }, 0);
   expect([...syncs.due(0)]).toMatchObject([{ type: "sync", payload: { after: { [GROUP]: 3 } } }]);
 });
 
 test("an error affects only its own conversation", () => {
-  const { syncs, shown } = setUp();
+  const { syncs, delivered } = setUp();
   for (const id of [GROUP, CHANNEL]) syncs.follow(id, { seq: 3 });
   expect([...syncs.due(0)]).toHaveLength(1);
-  syncs.refused("#1", GROUP, { code: "not_a_member", message: "" }, 0);
-  syncs.refused("#1", CHANNEL, { code: "home_unavailable", message: "", retryAfterMs: 900 }, 0);
+  syncs.onRejected("#1", GROUP, { code: "not_a_member", message: "" }, 0);
+  syncs.onRejected("#1", CHANNEL, { code: "home_unavailable", message: "", retryAfterMs: 900 }, 0);
   syncs.done("#1", { heads: {}, vers: {} }, 0);
-  expect(shown).toEqual([{ type: "left", conversation: GROUP }]);
+  expect(delivered).toEqual([{ type: "left", conversation: GROUP }]);
   expect([...syncs.due(899)]).toEqual([]);
   expect([...syncs.due(900)][0]).toHaveProperty("payload.after", { [CHANNEL]: 3 });
 });
@@ -70,9 +70,9 @@ test("the response to an earlier follow does not apply to a later one", () => {
 
 test("the client stays behind until the announced message arrives", () => {
   const { syncs } = setUp();
-  const states = historyOf(GROUP, messages(3)).map((change, at) => {
-    syncs.take(change);
-    if (at === 0) syncs.behind(GROUP, 3);
+  const states = historyOf(GROUP, messages(3)).map((change, index) => {
+    syncs.accept(change);
+    if (index === 0) syncs.behind(GROUP, 3);
     return syncs.isBehind;
   });
   expect(states).toEqual([true, true, false]);

@@ -4,24 +4,24 @@ import { test } from "./support/stage.ts";
 import { Tab } from "./support/tab.ts";
 import { User } from "./support/user.ts";
 
-test("a message written offline survives a reload and is sent once", async ({ stage }) => {
-  const [user, ravi] = [stage.user("quinn"), stage.user("ravi", "ap-south")];
-  const id = await ravi.direct(user);
+test("a message written offline survives a reload and is sent once", async ({ chat }) => {
+  const [user, ravi] = [chat.user("quinn"), chat.user("ravi", "ap-south")];
+  const id = await ravi.openDirect(user);
   const seq = await ravi.post(id, "Platform 4");
-  const quinn = await stage.signIn(user, id);
+  const quinn = await chat.signIn(user, id);
   const { page } = quinn;
-  await quinn.cached("Platform 4");
+  await quinn.waitUntilCached("Platform 4");
   await page.context().setOffline(true);
   await page.reload();
   await expect(quinn.bodies).toHaveText(["Platform 4"]);
-  await quinn.say("In a tunnel");
-  await quinn.say("A long one");
+  await quinn.sendMessage("In a tunnel");
+  await quinn.sendMessage("A long one");
   await quinn.composer.fill("Half a thou");
   await page.reload();
   await expect(quinn.bodies).toHaveText(["Platform 4", "In a tunnel", "A long one"]);
   await expect(quinn.composer).toHaveValue("Half a thou");
   await expect(quinn.connection).toHaveText("Offline · 2 messages wait");
-  await quinn.inspect("offline");
+  await quinn.checkView("offline");
 
   const body = { client_msg_id: "edit", body: "Platform 9" };
   await ravi.http.patch("/v1/conversations/{id}/messages/{seq}", { path: { id, seq }, body });
@@ -33,13 +33,13 @@ test("a message written offline survives a reload and is sent once", async ({ st
   expect(await ravi.history(id)).toEqual(all);
 });
 
-test("two tabs share one socket, and the second takes over", async ({ stage }) => {
-  const [sam, tess] = [stage.user("sam"), stage.user("tess")];
-  const id = await sam.direct(tess);
-  const first = await stage.signIn(sam, id);
+test("two tabs share one socket, and the second takes over", async ({ chat }) => {
+  const [sam, tess] = [chat.user("sam"), chat.user("tess")];
+  const id = await sam.openDirect(tess);
+  const first = await chat.signIn(sam, id);
   const second = new Tab(await first.page.context().newPage());
   await second.page.goto(first.page.url());
-  await second.say("one");
+  await second.sendMessage("one");
   await expect(first.message("one")).toContainText("Saved");
   await tess.post(id, "two");
   for (const tab of [first, second]) await expect(tab.bodies).toHaveText(["one", "two"]);
@@ -48,22 +48,22 @@ test("two tabs share one socket, and the second takes over", async ({ stage }) =
 
   await first.page.close();
   await tess.post(id, "three");
-  await second.say("four");
+  await second.sendMessage("four");
   await expect(second.message("four")).toContainText("Saved");
   await expect(second.bodies).toHaveText(["one", "two", "three", "four"]);
 });
 
 test("a follower tab preserves a slow edit, reconnects, and sees a mute expire", async ({
-  stage,
+  chat,
 }) => {
-  const [user, other] = [stage.user("slowpoke"), stage.user("hare")];
-  const [id, muted] = [await user.group("Slow", []), await other.direct(user)];
+  const [user, other] = [chat.user("slowpoke"), chat.user("hare")];
+  const [id, muted] = [await user.createGroup("Slow", []), await other.openDirect(user)];
   await user.post(id, "first");
-  const first = await stage.signIn(user, id);
+  const first = await chat.signIn(user, id);
   const second = new Tab(await first.page.context().newPage());
   await second.page.goto(first.page.url());
   await expect(second.connection).toContainText("Connected");
-  await second.act("first", "More", "Edit");
+  await second.messageAction("first", "More", "Edit");
   await expect(second.composer).toHaveValue("first");
   // Both edits happen in one event loop turn, so the outbox cannot respond in between.
   await second.composer.evaluate((field: HTMLTextAreaElement) => {
@@ -81,7 +81,7 @@ test("a follower tab preserves a slow edit, reconnects, and sees a mute expire",
     await expect(second.button("Reconnect")).toBeVisible({ timeout: 2_000 });
   }).toPass();
   await second.press("Reconnect");
-  await second.say("back");
+  await second.sendMessage("back");
   await expect.poll(() => user.history(id)).toEqual(["edited", "back"]);
 
   const body = { muted_until_ms: Date.now() + 3_000 };
@@ -91,11 +91,11 @@ test("a follower tab preserves a slow edit, reconnects, and sees a mute expire",
 });
 
 test("a frozen leader tab is replaced, and the message it blocked is sent once", async ({
-  stage,
+  chat,
 }) => {
-  const user = stage.user("frost");
-  const id = await user.group("Ice", []);
-  const first = await stage.signIn(user, id);
+  const user = chat.user("frost");
+  const id = await user.createGroup("Ice", []);
+  const first = await chat.signIn(user, id);
   const second = new Tab(await first.page.context().newPage());
   await second.page.goto(first.page.url());
   await expect(second.connection).toContainText("Connected");
@@ -114,7 +114,7 @@ test("a frozen leader tab is replaced, and the message it blocked is sent once",
       return put.apply(this, args);
     };
   });
-  await user.group("Snow", []);
+  await user.createGroup("Snow", []);
   await frozen;
   await second.composer.fill("once");
   await second.composer.press("Enter");
@@ -125,45 +125,45 @@ test("a frozen leader tab is replaced, and the message it blocked is sent once",
 
   await devtools.send("Debugger.disable");
   await expect.poll(() => first.sockets.every((socket) => socket.isClosed())).toBe(true);
-  await first.say("thawed");
+  await first.sendMessage("thawed");
   await expect(first.message("thawed")).toContainText("Saved");
   await expect(first.bodies).toHaveText(["once", "thawed"]);
   expect(await user.history(id)).toEqual(["once", "thawed"]);
 });
 
-test("full browser storage is reported, and the chat keeps working", async ({ stage }) => {
-  const user = stage.user("uma");
-  const id = await user.group("Attic", []);
-  const uma = await stage.device();
+test("full browser storage is reported, and the chat keeps working", async ({ chat }) => {
+  const user = chat.user("uma");
+  const id = await user.createGroup("Attic", []);
+  const uma = await chat.newDevice();
   await uma.page.goto(`${user.edge}/#/login/uma`);
   const devtools = await uma.page.context().newCDPSession(uma.page);
   await devtools.send("Storage.overrideQuotaForOrigin", { origin: user.edge, quotaSize: 1 });
   await uma.press("Sign in");
   await uma.inboxRow("Attic").click();
-  await uma.say("No room");
+  await uma.sendMessage("No room");
   await expect(uma.connection).toContainText("cannot save");
   await expect.poll(() => user.history(id)).toEqual(["No room"]);
 });
 
 test("the page survives the loss of its region without errors, gaps or reordering", async ({
-  stage,
+  chat,
 }) => {
   test.slow();
   const mesh = await Mesh.up();
   try {
     const near = new User("vera", mesh.region("eu-west").edge);
     const far = new User("will", mesh.region("us-east").edge);
-    const id = await near.group("Watch", [far], { home_region: "eu-west" });
-    const [vera, will] = [await stage.signIn(near, id), await stage.signIn(far, id)];
+    const id = await near.createGroup("Watch", [far], { home_region: "eu-west" });
+    const [vera, will] = [await chat.signIn(near, id), await chat.signIn(far, id)];
     const lines = Array.from({ length: 9 }, (_, index) => `line ${index}`);
-    for (const line of lines.slice(0, 3)) await vera.say(line);
+    for (const line of lines.slice(0, 3)) await vera.sendMessage(line);
     const killed = mesh.run("region", "kill", "eu-west");
-    for (const line of lines.slice(3, 6)) await vera.say(line);
+    for (const line of lines.slice(3, 6)) await vera.sendMessage(line);
     await killed;
-    for (const line of lines.slice(6)) await vera.say(line);
+    for (const line of lines.slice(6)) await vera.sendMessage(line);
 
     await expect(will.bodies).toHaveText(lines, { timeout: 120_000 });
-    await will.say("All here");
+    await will.sendMessage("All here");
     for (const tab of [vera, will]) {
       await expect(tab.bodies).toHaveText([...lines, "All here"]);
       await expect(tab.page.getByRole("alert")).toHaveCount(0);
@@ -171,7 +171,7 @@ test("the page survives the loss of its region without errors, gaps or reorderin
     await expect(vera.connection).toHaveText(/^Connected to .(us-east|ap-south).$/);
 
     // The page's edge is down, so only the service worker can load the page.
-    await vera.cached("All here");
+    await vera.waitUntilCached("All here");
     await vera.page.reload();
     await expect(vera.bodies).toHaveText([...lines, "All here"]);
     await expect(vera.connection).toContainText("Connected");

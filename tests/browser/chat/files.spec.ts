@@ -4,11 +4,11 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
 test("files can be attached by button, drop and paste, and arrive in another region", async ({
-  stage,
+  chat,
 }) => {
-  const [user, other] = [stage.user("painter"), stage.user("patron", "us-east")];
-  const id = await user.direct(other);
-  const [painter, patron] = [await stage.signIn(user, id), await stage.signIn(other, id)];
+  const [user, other] = [chat.user("painter"), chat.user("patron", "us-east")];
+  const id = await user.openDirect(other);
+  const [painter, patron] = [await chat.signIn(user, id), await chat.signIn(other, id)];
   const buffer = await painter.page.screenshot({ clip: { x: 0, y: 0, width: 800, height: 500 } });
   const [chooser] = await Promise.all([
     painter.page.waitForEvent("filechooser"),
@@ -16,41 +16,41 @@ test("files can be attached by button, drop and paste, and arrive in another reg
   ]);
   await chooser.setFiles({ name: "view.png", mimeType: "image/png", buffer });
   await painter.composer.evaluate((field) => {
-    const holding = (name: string) => {
+    const transferWith = (name: string) => {
       const data = new DataTransfer();
       data.items.add(new File([`This is ${name}`], name));
       return data;
     };
     const bubbles = true;
     for (const name of ["dropped.txt", "mistake.txt"])
-      field.dispatchEvent(new DragEvent("drop", { bubbles, dataTransfer: holding(name) }));
+      field.dispatchEvent(new DragEvent("drop", { bubbles, dataTransfer: transferWith(name) }));
     field.dispatchEvent(
-      new ClipboardEvent("paste", { bubbles, clipboardData: holding("pasted.txt") }),
+      new ClipboardEvent("paste", { bubbles, clipboardData: transferWith("pasted.txt") }),
     );
   });
   await painter.press("Remove: mistake.txt");
   await expect(painter.page.locator(".uploads img")).toHaveJSProperty("naturalWidth", 800);
-  await painter.inspectWideAndNarrow("uploads");
+  await painter.checkWideAndNarrow("uploads");
   await painter.press("Send");
 
   await expect(patron.feed.locator(".file bdi")).toHaveText(["dropped.txt", "pasted.txt"]);
   await expect(patron.button("view.png").locator("img")).not.toHaveJSProperty("naturalWidth", 0);
-  await patron.inspectWideAndNarrow("attachments");
+  await patron.checkWideAndNarrow("attachments");
   await patron.press("view.png");
   await expect(patron.dialog.getByAltText("view.png")).toHaveJSProperty("naturalWidth", 800);
-  await patron.inspect("picture");
+  await patron.checkView("picture");
   await patron.press("Close");
-  await painter.act("", "More", "Delete");
+  await painter.messageAction("", "More", "Delete");
   await painter.press("Delete");
   await expect(patron.feed.locator(".attachments")).toHaveCount(0);
 });
 
 test("an interrupted upload blocks no other message, and resumes at the missing part", async ({
-  stage,
+  chat,
 }) => {
-  const user = stage.user("hauler");
-  const id = await user.group("Cargo", []);
-  const tab = await stage.signIn(user, id);
+  const user = chat.user("hauler");
+  const id = await user.createGroup("Cargo", []);
+  const tab = await chat.signIn(user, id);
   const { page } = tab;
   // The second part hangs until the test aborts it.
   await page.evaluate(() => {
@@ -73,14 +73,14 @@ test("an interrupted upload blocks no other message, and resumes at the missing 
   const path = test.info().outputPath("crate.bin");
   await writeFile(path, buffer);
   await page.locator("input[type=file]").setInputFiles(path);
-  await tab.say("The crate");
-  await tab.say("Meanwhile");
+  await tab.sendMessage("The crate");
+  await tab.sendMessage("Meanwhile");
   // `waitForFunction` would evaluate a string inside the page, which its CSP forbids.
   await expect.poll(() => page.evaluate(() => "cut" in window)).toBe(true);
   await expect(page.getByRole("progressbar")).toHaveJSProperty("value", part);
   await page.evaluate("cut()");
   await expect(page.getByRole("alert")).toHaveText("The upload was interrupted.");
-  await tab.inspectWideAndNarrow("broken upload");
+  await tab.checkWideAndNarrow("broken upload");
 
   await page.getByRole("link", { name: "Hearth" }).click();
   await expect(tab.inboxRow("Cargo")).toContainText("Draft: The crate");

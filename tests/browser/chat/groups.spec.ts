@@ -1,29 +1,29 @@
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("a group can be created, joined by link, administered and left", async ({ stage }) => {
-  const gil = await stage.signIn(stage.user("gil"));
+test("a group can be created, joined by link, administered and left", async ({ chat }) => {
+  const gil = await chat.signIn(chat.user("gil"));
   await gil.press("New conversation", "Group");
   await gil.page.getByLabel("Name", { exact: true }).fill("Choir");
   await gil.page.getByLabel("Find people").fill("never-seen");
   await gil.page.keyboard.press("Enter");
-  await gil.inspect("new group");
+  await gil.checkView("new group");
   await gil.press("Create", "Details", "Invite link");
-  await gil.inspect("new invite link");
+  await gil.checkView("new invite link");
   await gil.press("Create link");
   const link = await gil.dialog.getByRole("textbox").inputValue();
-  await gil.inspect("invite link");
+  await gil.checkView("invite link");
   await gil.press("Close");
 
-  const hana = await stage.device();
+  const hana = await chat.newDevice();
   await hana.page.goto(link);
   await hana.page.getByLabel("Your name").fill("hana");
   await hana.press("Sign in");
   await expect(hana.page.getByText("You are invited")).toBeVisible();
-  await hana.inspect("invitation");
+  await hana.checkView("invitation");
   await hana.page.getByRole("button", { name: /^Join as .hana/ }).click();
   await expect(gil.header).toContainText("3 members");
-  await gil.inspect("details");
+  await gil.checkView("details");
 
   await gil.toggle("Members can post", false);
   await expect(hana.page.getByText("Only admins post here")).toBeVisible();
@@ -31,7 +31,7 @@ test("a group can be created, joined by link, administered and left", async ({ s
   await gil.page.getByRole("menuitem", { name: "Make admin" }).click();
   await hana.press("Details", "Name and topic");
   await hana.dialog.getByRole("textbox", { name: "Name" }).fill("Night choir");
-  await hana.inspect("name and topic");
+  await hana.checkView("name and topic");
   await hana.press("Save");
   await expect(gil.inboxRow("Night choir")).toBeVisible();
   await hana.press("Leave", "Leave");
@@ -39,37 +39,40 @@ test("a group can be created, joined by link, administered and left", async ({ s
   await expect(gil.header).toContainText("2 members");
 });
 
-test("a channel reader can react but not post, until they are removed", async ({ stage }) => {
-  const [ida, jon] = [await stage.signIn(stage.user("ida")), await stage.signIn(stage.user("jon"))];
+test("a channel reader can react but not post, until they are removed", async ({ chat }) => {
+  const [ida, jon] = [await chat.signIn(chat.user("ida")), await chat.signIn(chat.user("jon"))];
   await ida.press("New conversation", "Channel");
   await ida.page.getByLabel("Name", { exact: true }).fill("News");
   await ida.page.getByLabel("Find people").fill("jon");
   await ida.press("Create");
-  await ida.say("The roof is mended");
+  await ida.sendMessage("The roof is mended");
   await jon.inboxRow("News").click();
   await expect(jon.page.getByText("Only admins post here")).toBeVisible();
-  await jon.act("roof", "React");
+  await jon.messageAction("roof", "React");
   await jon.press("🎉");
   await expect(ida.button("🎉 1")).toBeVisible();
-  await jon.inspect("channel");
+  await jon.checkView("channel");
   await ida.press("Details", "Manage people");
   await ida.page.getByLabel("Find people").fill("jon");
   await ida.page.getByLabel("Action").selectOption("Remove");
-  await ida.inspect("manage people");
+  await ida.checkView("manage people");
   await ida.press("Save");
   await expect(jon.page.getByText("You are not in this conversation")).toBeVisible();
-  await jon.inspect("removed");
+  await jon.checkView("removed");
 });
 
-test("unread counts, pins, mutes and archiving stay in sync on two devices", async ({ stage }) => {
-  const [kim, leo] = [stage.user("kim"), stage.user("leo")];
-  const [garden, market] = [await leo.group("Garden", [kim]), await leo.group("Market", [kim])];
-  const [desk, phone] = [await stage.signIn(kim), await stage.signIn(stage.user("kim", "us-east"))];
+test("unread counts, pins, mutes and archiving stay in sync on two devices", async ({ chat }) => {
+  const [kim, leo] = [chat.user("kim"), chat.user("leo")];
+  const [garden, market] = [
+    await leo.createGroup("Garden", [kim]),
+    await leo.createGroup("Market", [kim]),
+  ];
+  const [desk, phone] = [await chat.signIn(kim), await chat.signIn(chat.user("kim", "us-east"))];
   await expect(desk.page.locator(".inbox .name")).toHaveCount(2);
   await leo.post(garden, "Frost tonight");
   await leo.post(market, "Pears, @kim?", { mentions: ["kim"] });
   await expect(desk.page.locator(".toast", { hasText: "Pears" })).toBeVisible();
-  await desk.inspect("toasts");
+  await desk.checkView("toasts");
   await expect(phone.page).toHaveTitle(/^\(2\)/);
   const names = phone.page.locator(".inbox .name");
   await phone.press("Mentions");
@@ -95,13 +98,13 @@ test("unread counts, pins, mutes and archiving stay in sync on two devices", asy
 });
 
 test("an invite link from another edge opens in the current page for the current user", async ({
-  stage,
+  chat,
 }) => {
-  const [host, guest] = [stage.user("hosting"), stage.user("visiting", "ap-south")];
-  const [id, direct] = [await host.group("Porch", []), await host.direct(guest)];
+  const [host, guest] = [chat.user("hosting"), chat.user("visiting", "ap-south")];
+  const [id, direct] = [await host.createGroup("Porch", []), await host.openDirect(guest)];
   const { code } = await host.http.post("/v1/groups/{id}/invites", { path: { id }, body: {} });
   await host.post(direct, `${host.edge}/#/invite/${code}`);
-  const tab = await stage.signIn(guest, direct);
+  const tab = await chat.signIn(guest, direct);
   await tab.bodies.getByRole("link").click();
   await tab.page.getByRole("button", { name: /^Join as .visiting/ }).click();
   await expect(tab.header).toContainText("Porch");

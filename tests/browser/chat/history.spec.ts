@@ -11,11 +11,11 @@ const MESSAGES = 5_000;
 /** Enough authors that none exceeds the per-user burst limit. */
 const AUTHORS = 100;
 
-test("scrolling through 5,000 messages never makes the view jump", async ({ stage }) => {
+test("scrolling through 5,000 messages never makes the view jump", async ({ chat }) => {
   test.slow();
-  const [host, reader] = [stage.user("xia"), stage.user("yann")];
-  const authors = Array.from({ length: AUTHORS }, (_, index) => stage.user(`irc-${index}`));
-  const id = await host.group("#ubuntu", [reader, ...authors]);
+  const [host, reader] = [chat.user("xia"), chat.user("yann")];
+  const authors = Array.from({ length: AUTHORS }, (_, index) => chat.user(`irc-${index}`));
+  const id = await host.createGroup("#ubuntu", [reader, ...authors]);
   const lines = ircLines();
   await Promise.all(
     authors.map(async (author) => {
@@ -24,7 +24,7 @@ test("scrolling through 5,000 messages never makes the view jump", async ({ stag
     }),
   );
 
-  const tab = await stage.signIn(reader, id);
+  const tab = await chat.signIn(reader, id);
   const row = (seq: number) => tab.feed.locator(`[aria-posinset="${seq}"]`);
   await expect(row(1), "it opens at the first unread message").toBeInViewport();
   await tab.page.locator(".to-latest").click();
@@ -33,10 +33,10 @@ test("scrolling through 5,000 messages never makes the view jump", async ({ stag
   const heapBefore = await heapMb(tab.page);
 
   await tab.feed.evaluate((feed) => feed.scrollBy(0, -900));
-  const reading = await anchor(tab);
+  const anchorBefore = await anchor(tab);
   await host.post(id, "Out of sight");
   await expect(tab.inboxRow("#ubuntu")).toContainText("Out of sight");
-  expect(await anchor(tab), "a new message moves nothing").toEqual(reading);
+  expect(await anchor(tab), "a new message moves nothing").toEqual(anchorBefore);
 
   const pages = await scrollToStart(tab);
   // The list may have prefetched a page before the test started intercepting requests.
@@ -52,13 +52,13 @@ test("scrolling through 5,000 messages never makes the view jump", async ({ stag
  * Delays each page until the list stops moving, and compares the anchor before and after it loads.
  */
 async function scrollToStart(tab: Tab): Promise<number> {
-  const held: Route[] = [];
-  await tab.page.route(/messages\?before=/, (route) => held.push(route));
+  const pending: Route[] = [];
+  await tab.page.route(/messages\?before=/, (route) => pending.push(route));
   for (let pages = 0; ; pages++) {
     const before = await anchor(tab, { atTop: true });
     if (before.seq === 1) return pages;
-    await expect.poll(() => held.length, { intervals: [20] }).toBeGreaterThan(0);
-    for (const route of held.splice(0)) await route.continue();
+    await expect.poll(() => pending.length, { intervals: [20] }).toBeGreaterThan(0);
+    for (const route of pending.splice(0)) await route.continue();
     await tab.page.waitForFunction(() => document.querySelector("[role=feed]")?.scrollTop);
     expect(await anchor(tab, { seq: before.seq })).toEqual(before);
   }
@@ -67,25 +67,25 @@ async function scrollToStart(tab: Tab): Promise<number> {
 /**
  * Returns a visible message and its screen position, once the list has not moved for a few frames.
  */
-function anchor(tab: Tab, wanted: { seq?: number; atTop?: boolean } = {}) {
+function anchor(tab: Tab, options: { seq?: number; atTop?: boolean } = {}) {
   return tab.feed.evaluate(async (feed, { seq, atTop }) => {
     const box = feed.getBoundingClientRect();
-    for (let still = 0, last = ""; ; ) {
+    for (let stableFrames = 0, last = ""; ; ) {
       if (atTop) feed.scrollTo(0, 0);
       await new Promise(requestAnimationFrame);
       const row = seq
         ? feed.querySelector(`[aria-posinset="${seq}"]`)
         : document.elementFromPoint(box.left + 4, box.top + 4)?.closest("article");
-      const place = {
+      const position = {
         seq: Number(row?.ariaPosInSet),
         top: row?.querySelector(".body")?.getBoundingClientRect().top,
       };
-      const now = JSON.stringify([place, feed.scrollTop]);
-      still = now === last && (row || seq) ? still + 1 : 0;
-      last = now;
-      if (still === 4) return place;
+      const current = JSON.stringify([position, feed.scrollTop]);
+      stableFrames = current === last && (row || seq) ? stableFrames + 1 : 0;
+      last = current;
+      if (stableFrames === 4) return position;
     }
-  }, wanted);
+  }, options);
 }
 
 async function heapMb(page: Page): Promise<number> {

@@ -7,7 +7,7 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
 test("an admin creates hooks and a bot, and a hook's message is labelled as such", async ({
-  stage,
+  chat,
 }) => {
   const received: string[] = [];
   const receiver = createServer(async (request, response) => {
@@ -15,8 +15,8 @@ test("an admin creates hooks and a bot, and a hook's message is labelled as such
     response.end();
   });
   await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
-  const user = stage.user("plumber");
-  const tab = await stage.signIn(user, await user.group("Builds", []), { admin: true });
+  const user = chat.user("plumber");
+  const tab = await chat.signIn(user, await user.createGroup("Builds", []), { admin: true });
   const create = async (field: string, value: string) => {
     await tab.dialog.getByLabel(field).fill(value);
     await tab.press("Create");
@@ -26,20 +26,20 @@ test("an admin creates hooks and a bot, and a hook's message is labelled as such
 
   await tab.press("Details", "Webhooks");
   const url = await create("Name", "Nightly");
-  await tab.inspectWideAndNarrow("incoming hooks");
+  await tab.checkWideAndNarrow("incoming hooks");
   await tab.press("Outgoing");
   const { port } = receiver.address() as AddressInfo;
   expect(await create("URL", `http://127.0.0.1:${port}/`)).toMatch(/^whsec_/);
   await tab.press("Done", "Test");
   await expect(tab.dialog).toContainText("Delivered (200)");
-  await tab.inspectWideAndNarrow("outgoing hooks");
+  await tab.checkWideAndNarrow("outgoing hooks");
   await tab.press("Close");
 
   const post = async () => (await tab.page.request.post(url, { data: { body: "All green" } })).ok();
   expect(await post()).toBe(true);
   await expect(tab.message("All green").locator(".sender > *")).toHaveText(["Nightly", "Bot"]);
   await expect.poll(() => received.join()).toContain("All green");
-  await tab.inspect("bot mark");
+  await tab.checkView("bot mark");
   await tab.press("Webhooks", "Delete", "Confirm");
   await expect.poll(post).toBe(false);
 

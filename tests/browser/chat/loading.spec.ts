@@ -18,11 +18,11 @@ const SLOW = {
 };
 
 test("the page stays within its size budgets, is installable, and renders from its cache", async ({
-  stage,
+  chat,
 }) => {
-  const user = stage.user("zoe");
-  await user.post(await user.group("Porch", []), "Good morning");
-  const zoe = await stage.device();
+  const user = chat.user("zoe");
+  await user.post(await user.createGroup("Porch", []), "Good morning");
+  const zoe = await chat.newDevice();
   const { page } = zoe;
   const loaded = new Set<string>();
   page.on("request", (request) => loaded.add(basename(request.url())));
@@ -34,7 +34,7 @@ test("the page stays within its size budgets, is installable, and renders from i
   await devtools.detach();
   await zoe.press("Sign in");
   await zoe.inboxRow("Porch").click();
-  await zoe.cached("Good morning");
+  await zoe.waitUntilCached("Good morning");
 
   const files = readdirSync(DIST, { recursive: true, encoding: "utf8" }).filter((name) =>
     name.includes("."),

@@ -2,24 +2,24 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
 test("a report reaches a moderator, who deletes, suspends with a reason, and reinstates", async ({
-  stage,
+  chat,
 }) => {
-  const [user, other] = [stage.user("gentle"), stage.user("troll", "us-east")];
-  const id = await other.group("Bridge", [user]);
+  const [user, other] = [chat.user("gentle"), chat.user("troll", "us-east")];
+  const id = await other.createGroup("Bridge", [user]);
   await user.post(id, "May I cross?");
   await other.post(id, "Nobody wants you here");
-  const [gentle, troll] = [await stage.signIn(user, id), await stage.signIn(other, id)];
-  await gentle.act("Nobody wants", "More", "Report");
+  const [gentle, troll] = [await chat.signIn(user, id), await chat.signIn(other, id)];
+  await gentle.messageAction("Nobody wants", "More", "Report");
   await gentle.dialog.getByLabel("Reason").selectOption("Harassment");
   await gentle.dialog.getByLabel("Note").fill("Every day since Monday");
   await gentle.toggle("Also block", true);
-  await gentle.inspectWideAndNarrow("report");
+  await gentle.checkWideAndNarrow("report");
   await gentle.press("Send report");
   await expect(gentle.dialog).toContainText("Thank you");
   expect((await user.http.get("/v1/blocks")).user_ids).toEqual(["troll"]);
   await gentle.press("Close", "Settings");
 
-  const warden = await stage.signIn(stage.user("warden"), undefined, { admin: true });
+  const warden = await chat.signIn(chat.user("warden"), undefined, { admin: true });
   await warden.press("Settings", "Reports", "Delete message", "Confirm");
   await expect(warden.dialog).toContainText(
     /Harassment.*since Monday.*Nobody wants you here.*Message deleted/,
@@ -28,10 +28,10 @@ test("a report reaches a moderator, who deletes, suspends with a reason, and rei
   await expect(gentle.button("Reports")).toHaveCount(0);
   await warden.press("Suspend sender");
   await warden.dialog.getByLabel("Reason that").fill("Insults");
-  await warden.inspectWideAndNarrow("reports");
+  await warden.checkWideAndNarrow("reports");
   await warden.press("Confirm");
   await expect(troll.connection).toHaveText(/suspended: .Insults/);
-  await troll.inspect("suspended");
+  await troll.checkView("suspended");
   await troll.page.reload();
   await expect(troll.button("Reconnect")).toBeVisible();
   await expect(troll.connection).toHaveText(/suspended: .Insults/);
@@ -39,6 +39,6 @@ test("a report reaches a moderator, who deletes, suspends with a reason, and rei
   await warden.press("Suspended", "Reinstate");
   await expect(() => other.history(id)).toPass();
   await troll.press("Reconnect");
-  await troll.say("Sorry");
+  await troll.sendMessage("Sorry");
   await expect.poll(() => user.history(id)).toContain("Sorry");
 });

@@ -7,11 +7,11 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
 test("push is offered after the first message, notifies once, and stops after sign-out", async ({
-  stage,
+  chat,
 }) => {
-  const [user, other] = [stage.user("sleeper"), stage.user("rooster")];
-  const id = await user.group("Farm", [other]);
-  const tab = await stage.signIn(user, id);
+  const [user, other] = [chat.user("sleeper"), chat.user("rooster")];
+  const id = await user.createGroup("Farm", [other]);
+  const tab = await chat.signIn(user, id);
   const { page } = tab;
   await page.context().grantPermissions(["notifications"]);
   const keys = {
@@ -29,10 +29,10 @@ test("push is offered after the first message, notifies once, and stops after si
   const devices = async () => JSON.stringify(await user.http.get("/v1/devices"));
 
   await expect(tab.button("Notify me")).toHaveCount(0);
-  await tab.say("Wake me at six");
+  await tab.sendMessage("Wake me at six");
   await expect(tab.button("Notify me")).toBeVisible();
   await expect(tab.message("Wake me")).toHaveAttribute("aria-posinset");
-  await tab.inspectWideAndNarrow("notification offer");
+  await tab.checkWideAndNarrow("notification offer");
   await tab.composer.press("Shift+Tab");
   await expect(tab.message("Wake me")).toBeFocused();
   await tab.press("Notify me");
@@ -45,7 +45,7 @@ test("push is offered after the first message, notifies once, and stops after si
   });
   await devtools.send("ServiceWorker.enable");
   await expect.poll(() => registrationId).not.toBe("");
-  const shown = () =>
+  const notifications = () =>
     page.evaluate(async () => {
       const all = await (await navigator.serviceWorker.ready).getNotifications();
       return all.map(({ title, body }) => `${title} | ${body}`);
@@ -69,11 +69,11 @@ test("push is offered after the first message, notifies once, and stops after si
         registrationId,
         data,
       });
-      await expect.poll(shown, { timeout: 2_000 }).toEqual([line]);
+      await expect.poll(notifications, { timeout: 2_000 }).toEqual([line]);
     }).toPass({ timeout: 60_000 });
   }
   await other.post(id, "Six!");
-  await expect.poll(shown).toEqual([]);
+  await expect.poll(notifications).toEqual([]);
 
   await tab.press("Settings", "Sign out", "Sign out");
   await expect(tab.button("Sign in")).toBeVisible();

@@ -2,21 +2,21 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
 test("search highlights the matching words, and opens an old message using only the keyboard", async ({
-  stage,
+  chat,
 }) => {
-  const [user, other] = [stage.user("seeker"), stage.user("sage")];
-  const [log, direct] = [await other.group("Logbook", [user]), await other.direct(user)];
+  const [user, other] = [chat.user("seeker"), chat.user("sage")];
+  const [log, direct] = [await other.createGroup("Logbook", [user]), await other.openDirect(user)];
   await other.post(log, "🔥 The <b> Lantern hangs by the door");
   await Promise.all(
     Array.from({ length: 104 }, (_, n) => (n % 2 ? user : other).post(log, `entry ${n}`)),
   );
-  await other.post(await other.group("Private", []), "My own lantern");
+  await other.post(await other.createGroup("Private", []), "My own lantern");
   await other.post(direct, "Have you seen the lantern?");
   const count = async (q: string) =>
     (await user.http.get("/v1/search", { query: { q, limit: 50 } })).hits.length;
   await expect.poll(async () => [await count("lantern"), await count("entry")]).toEqual([2, 50]);
 
-  const tab = await stage.signIn(user, direct);
+  const tab = await chat.signIn(user, direct);
   const { keyboard } = tab.page;
   const field = tab.dialog.getByRole("searchbox");
   await expect(tab.inboxRow("Logbook")).toBeVisible();
@@ -27,11 +27,11 @@ test("search highlights the matching words, and opens an old message using only 
   await expect(tab.dialog.getByRole("listitem")).toHaveCount(40);
   await field.fill("lantern");
   await expect(tab.dialog.locator("mark")).toHaveText(["lantern", "Lantern"]);
-  await tab.inspectWideAndNarrow("search");
+  await tab.checkWideAndNarrow("search");
   for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await keyboard.press(key);
   await expect(tab.message("by the door")).toBeFocused();
   await expect(tab.message("by the door")).toBeInViewport();
-  await tab.inspect("found message");
+  await tab.checkView("found message");
 
   await keyboard.press("End");
   await expect(tab.message("by the door")).not.toBeInViewport();

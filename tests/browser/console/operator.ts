@@ -4,20 +4,20 @@ import { expect, type Locator, type Page } from "@playwright/test";
 
 export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 
-export async function show(page: Page, view: string): Promise<void> {
+export async function openView(page: Page, view: string): Promise<void> {
   await page.getByRole("link", { name: view, exact: true }).click();
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(view);
 }
 
 /** Clicks the button of an admin command, and returns its dialog. */
-export async function begin(page: Page, order: string): Promise<Locator> {
-  await page.getByRole("button", { name: order, exact: true }).click();
+export async function openCommand(page: Page, command: string): Promise<Locator> {
+  await page.getByRole("button", { name: command, exact: true }).click();
   return page.getByRole("dialog");
 }
 
-export async function unlock(dialog: Locator, secret: string): Promise<void> {
-  await dialog.getByLabel("Secret").fill(secret);
-  await dialog.getByLabel("Secret").press("Enter");
+export async function unlock(dialog: Locator, adminToken: string): Promise<void> {
+  await dialog.getByLabel("Admin token").fill(adminToken);
+  await dialog.getByLabel("Admin token").press("Enter");
 }
 
 export async function fillIn(dialog: Locator, name: string, reason = "game day"): Promise<Locator> {

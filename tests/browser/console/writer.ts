@@ -11,19 +11,19 @@ export class Writer {
     private readonly token: string,
   ) {}
 
-  static async at(mesh: Mesh, region: string, user: string): Promise<Writer> {
+  static async create(mesh: Mesh, region: string, user: string): Promise<Writer> {
     return new Writer(mesh.region(region).edge, await mesh.run("token", "--user", user));
   }
 
   /** Creates a group whose home is this writer's region. */
-  async group(members: string[]): Promise<string> {
-    const answer = await fetch(`${this.edge}/v1/groups`, {
+  async createGroup(members: string[]): Promise<string> {
+    const response = await fetch(`${this.edge}/v1/groups`, {
       method: "POST",
       headers: { authorization: `Bearer ${this.token}`, "content-type": "application/json" },
       body: JSON.stringify({ name: "night shift", members }),
     });
-    if (!answer.ok) throw new Error(await answer.text());
-    return (await answer.json()).conversation_id;
+    if (!response.ok) throw new Error(await response.text());
+    return (await response.json()).conversation_id;
   }
 
   /** Opens a session and keeps sending messages until the edge disconnects. */

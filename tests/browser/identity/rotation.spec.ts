@@ -21,21 +21,21 @@ const edge = () => mesh.regions[0]?.edge;
 const bearer = (token: string) => ({ headers: { authorization: `Bearer ${token}` } });
 
 async function status(token: string): Promise<number> {
-  const answer = await fetch(`${edge()}/v1/limits`, bearer(token));
-  await answer.text();
-  return answer.status;
+  const response = await fetch(`${edge()}/v1/limits`, bearer(token));
+  await response.text();
+  return response.status;
 }
 
 /** Opens a session that records the types of the frames it receives, followed by its close code. */
 async function session(token: string) {
   const socket = new WebSocket(`${edge()}/v1/stream`, "hearth.v1", bearer(token));
-  const heard: unknown[] = [];
-  socket.on("message", (text) => heard.push(JSON.parse(String(text)).type));
-  socket.on("close", (code) => heard.push(code));
-  const hears = (what: unknown) => expect.poll(() => heard).toContain(what);
-  await hears("hello");
-  const say = (type: string, payload = {}) => socket.send(JSON.stringify({ type, payload }));
-  return { say, hears };
+  const received: unknown[] = [];
+  socket.on("message", (text) => received.push(JSON.parse(String(text)).type));
+  socket.on("close", (code) => received.push(code));
+  const waitFor = (expected: unknown) => expect.poll(() => received).toContain(expected);
+  await waitFor("hello");
+  const send = (type: string, payload = {}) => socket.send(JSON.stringify({ type, payload }));
+  return { send, waitFor };
 }
 
 function withUnknownKid(token: string): string {
@@ -52,10 +52,10 @@ test("renewed sessions survive a key rotation, and withdrawing a key closes the 
 
   const [since, fetchesBefore] = [performance.now(), provider.keyFetches];
   provider.rotate({ keep: 1 });
-  renewing.say("token.renew", { token: await provider.token() });
-  await renewing.hears("token.renewed");
-  stale.say("ping");
-  await stale.hears("pong");
+  renewing.send("token.renew", { token: await provider.token() });
+  await renewing.waitFor("token.renewed");
+  stale.send("ping");
+  await stale.waitFor("pong");
 
   provider.rotate({ keep: 1 });
   const flood = async () => {
@@ -63,9 +63,9 @@ test("renewed sessions survive a key rotation, and withdrawing a key closes the 
     return status(first);
   };
   await expect.poll(flood, { timeout: 4 * COOLDOWN_MS }).toBe(401);
-  await stale.hears(4001);
-  renewing.say("ping");
-  await renewing.hears("pong");
+  await stale.waitFor(4001);
+  renewing.send("ping");
+  await renewing.waitFor("pong");
   const allowed = Math.ceil((performance.now() - since) / COOLDOWN_MS);
   expect(provider.keyFetches - fetchesBefore).toBeLessThanOrEqual(allowed);
 });

@@ -21,17 +21,17 @@ export interface Region {
 export class Mesh {
   private constructor(
     private readonly child: ChildProcess,
-    private readonly folder: string,
+    private readonly directory: string,
     readonly regions: Region[],
   ) {}
 
   /** `world` is the content of a world file. By default the mesh has three regions. */
   static async up({ world }: { world?: string } = {}): Promise<Mesh> {
-    const folder = await mkdtemp(join(tmpdir(), "hearth-"));
-    const command = ["up", "--json", "--data", join(folder, "data")];
+    const directory = await mkdtemp(join(tmpdir(), "hearth-"));
+    const command = ["up", "--json", "--data", join(directory, "data")];
     if (world) {
-      await writeFile(join(folder, "world.toml"), world);
-      command.push("--world", join(folder, "world.toml"));
+      await writeFile(join(directory, "world.toml"), world);
+      command.push("--world", join(directory, "world.toml"));
     }
     const child = spawn(HEARTH, command, { stdio: ["ignore", "pipe", "pipe"] });
     process.once("exit", () => child.kill("SIGKILL"));
@@ -40,8 +40,8 @@ export class Mesh {
       log = (log + text).slice(-4_096);
     });
     for await (const line of createInterface(child.stdout)) {
-      const said = JSON.parse(line);
-      if (said.ready) return new Mesh(child, folder, said.regions);
+      const status = JSON.parse(line);
+      if (status.ready) return new Mesh(child, directory, status.regions);
     }
     throw new Error(`hearth up ended before it was ready: ${log}`);
   }
@@ -54,12 +54,12 @@ export class Mesh {
 
   /** Runs a `hearth` command against this mesh, and returns its output. */
   async run(...args: string[]): Promise<string> {
-    const env = { ...process.env, HEARTH_DATA: join(this.folder, "data") };
+    const env = { ...process.env, HEARTH_DATA: join(this.directory, "data") };
     return (await promisify(execFile)(HEARTH, args, { env })).stdout.trim();
   }
 
   async stop(): Promise<void> {
     if (this.child.kill("SIGKILL")) await once(this.child, "exit");
-    await rm(this.folder, { recursive: true });
+    await rm(this.directory, { recursive: true });
   }
 }

@@ -26,7 +26,7 @@ export class Provider {
   isDown = false;
   /** The published keys. The first one signs new tokens. */
   private keys = [newKey()];
-  private pages: string[] = [];
+  private redirectUris: string[] = [];
   private handler?: RequestListener;
   private readonly server = createServer((request, response) => {
     if (this.isDown) return response.writeHead(503).end();
@@ -62,7 +62,7 @@ export class Provider {
 
   /** Registers the chat page of each edge as a redirect URI. */
   register(mesh: Mesh): void {
-    this.pages = mesh.regions.map(({ edge }) => `${edge}/`);
+    this.redirectUris = mesh.regions.map(({ edge }) => `${edge}/`);
     this.handler = undefined;
   }
 
@@ -84,9 +84,9 @@ export class Provider {
   async token(): Promise<string> {
     const grant = { grant_type: "client_credentials", resource: RESOURCE, ...MACHINE };
     const body = new URLSearchParams(grant);
-    const answer = await fetch(`${this.issuer}/token`, { method: "POST", body });
-    if (!answer.ok) throw new Error(await answer.text());
-    return (await answer.json()).access_token;
+    const response = await fetch(`${this.issuer}/token`, { method: "POST", body });
+    if (!response.ok) throw new Error(await response.text());
+    return (await response.json()).access_token;
   }
 
   stop(): void {
@@ -98,7 +98,7 @@ export class Provider {
       client_id: PAGE_CLIENT,
       token_endpoint_auth_method: "none",
       grant_types: ["authorization_code", "refresh_token"],
-      redirect_uris: this.pages,
+      redirect_uris: this.redirectUris,
     };
     const machine: ClientMetadata = {
       ...MACHINE,

@@ -45,7 +45,7 @@ await page.goto(`http://127.0.0.1:${server.address().port}/`);
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   if (command.do === "reload") await page.reload();
-  else await page.evaluate((given) => window.run(given), command);
+  else await page.evaluate((input) => window.run(input), command);
 }
 await browser.close();
 process.exit();

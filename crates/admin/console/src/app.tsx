@@ -1,22 +1,23 @@
 // The layout shared by all views: navigation and the connection status.
 
 import { effect, signal } from "@preact/signals";
-import { clock } from "./format.ts";
+import { formatTime } from "./format.ts";
 import icon from "./icon.svg";
-import { verdict } from "./mesh/health.ts";
+import { healthSummary } from "./mesh/health.ts";
 import { isLive, isPaused, mesh } from "./mesh/live.ts";
-import { OrderDialog } from "./orders/dialog.tsx";
-import { draft, lock, secret } from "./orders/session.ts";
+import { CommandDialog } from "./orders/dialog.tsx";
+import { adminToken, draft, lock } from "./orders/session.ts";
 import { Badge } from "./parts/basics.tsx";
 import { Nodes } from "./views/nodes.tsx";
-import { Orders } from "./views/orders.tsx";
+import { Commands } from "./views/orders.tsx";
 import { Overview } from "./views/overview.tsx";
 import { Shards } from "./views/shards.tsx";
 import { Timeline } from "./views/timeline.tsx";
 import { Traffic } from "./views/traffic.tsx";
 
-const VIEWS = Object.entries({ Overview, Nodes, Shards, Traffic, Timeline, Orders });
-const hashOf = (view: string) => `#/${view.toLowerCase()}`;
+const VIEWS = Object.entries({ Overview, Nodes, Shards, Traffic, Timeline, Commands });
+// The Commands view has the same name in URLs as its API route, `/v1/orders`.
+const hashOf = (view: string) => (view === "Commands" ? "#/orders" : `#/${view.toLowerCase()}`);
 
 const hash = signal(location.hash);
 addEventListener("hashchange", () => {
@@ -24,7 +25,7 @@ addEventListener("hashchange", () => {
 });
 
 effect(() => {
-  const state = mesh.value && isLive.value ? verdict(mesh.value).headline : "Not connected";
+  const state = mesh.value && isLive.value ? healthSummary(mesh.value).headline : "Not connected";
   document.title = `${isPaused.value ? "Paused" : state} · Hearth console`;
 });
 
@@ -33,32 +34,32 @@ export function App() {
     "Overview",
     Overview,
   ];
-  const now = mesh.value;
+  const snapshot = mesh.value;
   return (
     <>
       <Header current={name} />
       <main class={isLive.value ? undefined : "stale"}>
         <h1 class="unseen">{name}</h1>
-        {now && !isLive.value && (
+        {snapshot && !isLive.value && (
           <p class="notice" role="alert">
-            No answer from {now.asked}. This is the mesh as of {clock(now.at_ms)}. The page keeps
-            trying; any other node has a console too.
+            No response from {snapshot.asked}. Showing the mesh as of {formatTime(snapshot.at_ms)}.
+            Reconnecting; you can also open the console of any other node.
           </p>
         )}
-        {now ? <View mesh={now} /> : <p class="empty">Asking the nodes…</p>}
+        {snapshot ? <View mesh={snapshot} /> : <p class="empty">Loading…</p>}
       </main>
-      {draft.value && <OrderDialog draft={draft.value} />}
+      {draft.value && <CommandDialog draft={draft.value} />}
     </>
   );
 }
 
 function Header({ current }: { current: string }) {
-  const now = mesh.value;
+  const snapshot = mesh.value;
   return (
     <header class="top">
       <span class="brand">
         <img src={icon} alt="" width="24" height="24" />
-        Hearth <span class="soft">{now?.world.name}</span>
+        Hearth <span class="soft">{snapshot?.world.name}</span>
       </span>
       <nav aria-label="Views">
         {VIEWS.map(([name]) => (
@@ -68,12 +69,12 @@ function Header({ current }: { current: string }) {
         ))}
       </nav>
       <span class="row">
-        {now && (
+        {snapshot && (
           <span class="soft wide-only">
-            {now.asked} · {clock(now.at_ms)} UTC
+            {snapshot.asked} · {formatTime(snapshot.at_ms)} UTC
           </span>
         )}
-        {secret.value && (
+        {adminToken.value && (
           <button type="button" onClick={lock}>
             Lock
           </button>

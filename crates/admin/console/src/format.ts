@@ -12,7 +12,7 @@ export const sum = (values: Maybe[]) => values.reduce<number>((all, n) => all + 
 /**
  * Formats a timestamp as HH:MM:SS. Tolerates invalid dates, because the value may come from a peer.
  */
-export const clock = (ms: Maybe) => new Date(ms ?? Number.NaN).toJSON()?.slice(11, 19) ?? NONE;
+export const formatTime = (ms: Maybe) => new Date(ms ?? Number.NaN).toJSON()?.slice(11, 19) ?? NONE;
 
 export function duration(ms: Maybe): string {
   if (ms == null) return NONE;

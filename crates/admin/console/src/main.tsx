@@ -3,11 +3,11 @@
 
 import { render } from "preact";
 import { App } from "./app.tsx";
-import { follow } from "./mesh/live.ts";
+import { subscribe } from "./mesh/live.ts";
 import "uplot/dist/uPlot.min.css";
 import "./styles/base.css";
 import "./styles/layout.css";
 import "./styles/parts.css";
 
-follow();
+subscribe();
 render(<App />, document.body);

@@ -141,7 +141,7 @@ impl Console {
             let oldest = records.values().find(|record| !is_running(record))?.id;
             records.remove(&oldest);
         }
-        let step = format!("ordered from {who}: {}", request.reason);
+        let step = format!("requested from {who}: {}", request.reason);
         let (state, steps, result) = (Progress::Running, Vec::new(), Value::Null);
         let mut record = CommandRecord { id, request, who, state, steps, result };
         self.audit(&mut record, step);

@@ -4,12 +4,12 @@
 import { Client, type ClientEvent, type HearthError, type TokenSource } from "@hearth/client";
 import { IndexedDbStore } from "@hearth/client/indexeddb";
 import { edgeUrls } from "../identity/config.ts";
-import { recall, remember } from "../storage/local.ts";
+import { readStored, writeStored } from "../storage/local.ts";
 import type { TabMessage } from "./messages.ts";
 
 export function deviceId(): string {
-  const id = recall<string>("device") ?? `web-${crypto.randomUUID().slice(0, 8)}`;
-  remember("device", id);
+  const id = readStored<string>("device") ?? `web-${crypto.randomUUID().slice(0, 8)}`;
+  writeStored("device", id);
   return id;
 }
 

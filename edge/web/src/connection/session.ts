@@ -3,7 +3,7 @@
 
 import { Http, type State, type TokenSource } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
-import { type Account, erase, freshToken, scopeOf } from "../identity/account.ts";
+import { type Account, eraseAccount, freshToken, scopeOf } from "../identity/account.ts";
 import { edgeUrls } from "../identity/config.ts";
 import { Database } from "../storage/database.ts";
 import { type Listener, Tabs } from "./tabs.ts";
@@ -36,7 +36,7 @@ export function scoped(key: string): string {
 }
 
 export async function signOut(): Promise<void> {
-  await erase(account).finally(() => tabs.post({ kind: "signed-out" }));
+  await eraseAccount(account).finally(() => tabs.post({ kind: "signed-out" }));
 }
 
 /**
@@ -45,13 +45,13 @@ export async function signOut(): Promise<void> {
  */
 function tokenSource(): TokenSource {
   let token: string | undefined;
-  let next: Promise<string> | undefined;
+  let renewal: Promise<string> | undefined;
   return async ({ reason }) => {
     if (token && (reason === "connect" || reason === "request")) return token;
-    next ??= freshToken(account).finally(() => {
-      next = undefined;
+    renewal ??= freshToken(account).finally(() => {
+      renewal = undefined;
     });
-    token = await next;
+    token = await renewal;
     return token;
   };
 }

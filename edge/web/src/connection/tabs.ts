@@ -24,12 +24,12 @@ export interface Listener {
 
 const UNCONFIRMED_MAX = 64;
 /** A leader that does not respond for this long is considered frozen and loses the lock. */
-const ANSWER_TIMEOUT_MS = 10_000;
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 export class Tabs {
   private readonly channel: BroadcastChannel;
   private leader?: Leader;
-  private candidacy?: AbortController;
+  private lockRequest?: AbortController;
   private watchdog?: number;
   /**
    * Operations that no leader has stored yet. They are resent to the next leader with the same id.
@@ -47,8 +47,8 @@ export class Tabs {
     this.channel = new BroadcastChannel(scope);
     this.channel.onmessage = ({ data }) => this.receive(data);
     this.post({ kind: "opened" });
-    this.expectAnswer();
-    this.stand();
+    this.startWatchdog();
+    this.requestLock();
   }
 
   call<M extends Method>(method: M, ...args: Parameters<Client[M]>): void {
@@ -63,7 +63,7 @@ export class Tabs {
     const queued = this.unconfirmed.get(id) ?? Promise.withResolvers<void>();
     this.unconfirmed.set(id, { operation, ...queued });
     this.post({ kind: "enqueue", id, operation });
-    this.expectAnswer();
+    this.startWatchdog();
     return queued.promise;
   }
 
@@ -78,17 +78,17 @@ export class Tabs {
   reconnect(): void {
     this.leader?.resign();
     this.leader = undefined;
-    this.stand({ steal: true });
+    this.requestLock({ steal: true });
   }
 
   /**
    * Requests the lock. Once it is granted, this tab leads until it closes or another tab steals the
    * lock.
    */
-  private stand({ steal = false } = {}): void {
-    this.candidacy?.abort();
-    this.candidacy = new AbortController();
-    const { signal } = this.candidacy;
+  private requestLock({ steal = false } = {}): void {
+    this.lockRequest?.abort();
+    this.lockRequest = new AbortController();
+    const { signal } = this.lockRequest;
     const lead = () => {
       this.leader = new Leader(this.scope, this.token, (message) => this.post(message));
       this.post({ kind: "elected" });
@@ -101,15 +101,15 @@ export class Tabs {
         if (!this.leader) throw error;
         this.leader.resign();
         this.leader = undefined;
-        this.stand();
+        this.requestLock();
       });
   }
 
-  private expectAnswer(): void {
+  private startWatchdog(): void {
     this.watchdog ??= window.setTimeout(() => {
       this.watchdog = undefined;
-      if (!this.leader) this.stand({ steal: true });
-    }, ANSWER_TIMEOUT_MS);
+      if (!this.leader) this.requestLock({ steal: true });
+    }, RESPONSE_TIMEOUT_MS);
   }
 
   private receive(message: TabMessage): void {

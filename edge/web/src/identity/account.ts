@@ -2,7 +2,7 @@
 // memory.
 
 import { signal } from "@preact/signals";
-import { recall, remember } from "../storage/local.ts";
+import { readStored, writeStored } from "../storage/local.ts";
 import { edgeUrls, type Issuer } from "./config.ts";
 
 export interface Account {
@@ -36,21 +36,22 @@ export function scopeOf({ user, issuer }: Account): string {
  * tab uses the most recent account.
  */
 export function lastAccount(): Account | undefined {
-  const account = recall<Account>("account", "sessionStorage") ?? recall<Account>("account");
-  remember("account", account, "sessionStorage");
+  const account =
+    readStored<Account>("account", "sessionStorage") ?? readStored<Account>("account");
+  writeStored("account", account, "sessionStorage");
   return account;
 }
 
-export function signedIn(account: Account, token: string): Account {
+export function saveSignIn(account: Account, token: string): Account {
   firstToken = token;
-  remember("account", account);
-  remember("account", account, "sessionStorage");
+  writeStored("account", account);
+  writeStored("account", account, "sessionStorage");
   return account;
 }
 
 export async function devLogin(user: string, admin: boolean): Promise<Account> {
   const account = { user, roles: admin ? ["tenant_admin"] : undefined };
-  return signedIn(account, await devToken(account));
+  return saveSignIn(account, await devToken(account));
 }
 
 export async function freshToken(account: Account): Promise<string> {
@@ -62,22 +63,23 @@ export async function freshToken(account: Account): Promise<string> {
 }
 
 /** Removes everything that this browser stores for the account. */
-export async function erase(account: Account): Promise<void> {
+export async function eraseAccount(account: Account): Promise<void> {
   const scope = scopeOf(account);
-  remember("account", undefined);
-  remember("account", undefined, "sessionStorage");
-  await wipe(scope);
+  writeStored("account", undefined);
+  writeStored("account", undefined, "sessionStorage");
+  await clearStorage(scope);
   if (!account.issuer) return;
   await (await import("./oidc.ts")).revoke(account.issuer, scope);
   // Open tabs may have written more data during the revocation request.
-  await wipe(scope);
+  await clearStorage(scope);
 }
 
-async function wipe(scope: string): Promise<void> {
+async function clearStorage(scope: string): Promise<void> {
   for (const { name } of await indexedDB.databases()) {
     if (name?.includes(scope)) indexedDB.deleteDatabase(name);
   }
-  for (const key of Object.keys(localStorage)) if (key.startsWith(scope)) remember(key, undefined);
+  for (const key of Object.keys(localStorage))
+    if (key.startsWith(scope)) writeStored(key, undefined);
 }
 
 /**
@@ -86,12 +88,12 @@ async function wipe(scope: string): Promise<void> {
 async function devToken({ user, roles }: Account): Promise<string> {
   const headers = { "Content-Type": "application/json" };
   const request = { method: "POST", headers, body: JSON.stringify({ user, roles }) };
-  const ask = ([edge, ...others]: string[]): Promise<Response> =>
+  const tryEdges = ([edge, ...others]: string[]): Promise<Response> =>
     fetch(`${edge}/v1/dev/token`, request).catch((error) =>
-      others.length > 0 ? ask(others) : Promise.reject(error),
+      others.length > 0 ? tryEdges(others) : Promise.reject(error),
     );
-  const response = await ask(edgeUrls());
-  const answer = await response.json();
-  if (!response.ok) throw new Error(answer.detail);
-  return answer.token;
+  const response = await tryEdges(edgeUrls());
+  const body = await response.json();
+  if (!response.ok) throw new Error(body.detail);
+  return body.token;
 }

@@ -2,11 +2,11 @@
 // its own is down.
 
 import type { ConfigResponse, IssuerEntry } from "@hearth/client";
-import { stored } from "../storage/local.ts";
+import { storedSignal } from "../storage/local.ts";
 
 export type Issuer = IssuerEntry;
 
-export const config = stored<ConfigResponse | undefined>("config", undefined);
+export const config = storedSignal<ConfigResponse | undefined>("config", undefined);
 
 export async function refreshConfig(): Promise<void> {
   try {
@@ -18,7 +18,7 @@ export async function refreshConfig(): Promise<void> {
 }
 
 /** Returns whether the edge offers a feature. The page hides features that are not offered. */
-export function offers(feature: string): boolean {
+export function hasFeature(feature: string): boolean {
   return config.value?.features.includes(feature) ?? false;
 }
 

@@ -2,9 +2,9 @@
 // Loaded only if an account has a provider.
 
 import * as oauth from "oauth4webapi";
-import { go, paths } from "../route.ts";
-import { recall, remember } from "../storage/local.ts";
-import { type Account, scopeOf, signedIn, signInExpired } from "./account.ts";
+import { navigate, paths } from "../route.ts";
+import { readStored, writeStored } from "../storage/local.ts";
+import { type Account, saveSignIn, scopeOf, signInExpired } from "./account.ts";
 import type { Issuer } from "./config.ts";
 import { deleteSecret, readSecret, saveSecret } from "./vault.ts";
 
@@ -29,7 +29,7 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
   // The nonce also identifies the token as an ID token, so that no edge accepts it.
   const nonce = issuer.scopes.includes("openid") ? oauth.generateRandomNonce() : undefined;
   const attempt: Attempt = { issuer, verifier, state, nonce, path: location.hash || paths.home };
-  remember("attempt", attempt, "sessionStorage");
+  writeStored("attempt", attempt, "sessionStorage");
   const url = new URL(server.authorization_endpoint ?? "");
   if (!["https:", new URL(issuer.issuer).protocol].includes(url.protocol))
     throw new Error("the provider's sign-in page does not use https");
@@ -44,7 +44,7 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
     nonce,
     // After a sign-out, force a login. The provider's own session would otherwise sign the next
     // person in as the previous user.
-    prompt: recall("signed-out") ? "login" : undefined,
+    prompt: readStored("signed-out") ? "login" : undefined,
     ...options.additionalParameters,
   };
   for (const [name, value] of Object.entries(query)) if (value) url.searchParams.set(name, value);
@@ -55,14 +55,14 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
  * Completes a sign-in from the provider's response. A response that this tab did not request is
  * ignored.
  */
-export async function complete(answer: URLSearchParams): Promise<Account | undefined> {
-  const attempt = recall<Attempt>("attempt", "sessionStorage");
-  remember("attempt", undefined, "sessionStorage");
+export async function complete(params: URLSearchParams): Promise<Account | undefined> {
+  const attempt = readStored<Attempt>("attempt", "sessionStorage");
+  writeStored("attempt", undefined, "sessionStorage");
   if (!attempt) return undefined;
   const { issuer, verifier, state, nonce, path } = attempt;
-  go(path, { replace: true });
+  navigate(path, { replace: true });
   const { server, client, options } = await discover(issuer);
-  const code = oauth.validateAuthResponse(server, client, answer, state);
+  const code = oauth.validateAuthResponse(server, client, params, state);
   const response = await oauth.authorizationCodeGrantRequest(
     server,
     client,
@@ -75,12 +75,12 @@ export async function complete(answer: URLSearchParams): Promise<Account | undef
   const tokens = await oauth.processAuthorizationCodeResponse(server, client, response, {
     expectedNonce: nonce,
   });
-  remember("signed-out", undefined);
+  writeStored("signed-out", undefined);
   const claims = oauth.getValidatedIdTokenClaims(tokens);
   const name = (claims?.name ?? claims?.preferred_username)?.toString();
-  const account = { user: await userOf(tokens.access_token), name, issuer };
+  const account = { user: await fetchUserId(tokens.access_token), name, issuer };
   if (tokens.refresh_token) await saveSecret(scopeOf(account), tokens.refresh_token);
-  return signedIn(account, tokens.access_token);
+  return saveSignIn(account, tokens.access_token);
 }
 
 /**
@@ -115,7 +115,7 @@ export async function refresh(issuer: Issuer, scope: string): Promise<string> {
 }
 
 export async function revoke(issuer: Issuer, scope: string): Promise<void> {
-  remember("signed-out", true);
+  writeStored("signed-out", true);
   // Take the lock, so that a concurrent refresh cannot save a new token afterwards.
   const secret = await navigator.locks.request(`${scope}refresh`, () =>
     readSecret(scope).finally(() => deleteSecret(scope)),
@@ -144,9 +144,9 @@ async function discover({ issuer, client_id, resource }: Issuer, timeoutMs = 15_
 }
 
 /** Requests the user id from the edge, since only the edge knows which claim contains it. */
-async function userOf(token: string): Promise<string> {
+async function fetchUserId(token: string): Promise<string> {
   const response = await fetch("/v1/users/me", { headers: { Authorization: `Bearer ${token}` } });
-  const answer = await response.json();
-  if (!response.ok) throw new Error(answer.detail);
-  return answer.user_id;
+  const body = await response.json();
+  if (!response.ok) throw new Error(body.detail);
+  return body.user_id;
 }

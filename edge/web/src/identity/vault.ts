@@ -2,7 +2,7 @@
 
 import { Database } from "../storage/database.ts";
 
-interface Sealed {
+interface EncryptedSecret {
   key: CryptoKey;
   iv: Uint8Array<ArrayBuffer>;
   data: ArrayBuffer;
@@ -15,13 +15,13 @@ export async function saveSecret(scope: string, secret: string): Promise<void> {
   const key = await crypto.subtle.generateKey({ name, length: 256 }, false, ["encrypt", "decrypt"]);
   const iv = crypto.getRandomValues(new Uint8Array(12));
   const data = await crypto.subtle.encrypt({ name, iv }, key, new TextEncoder().encode(secret));
-  await vault.write(scope, { key, iv, data } satisfies Sealed);
+  await vault.write(scope, { key, iv, data } satisfies EncryptedSecret);
 }
 
 export async function readSecret(scope: string): Promise<string | undefined> {
-  const sealed = await vault.read<Sealed>(scope);
-  if (!sealed) return undefined;
-  const { key, iv, data } = sealed;
+  const encrypted = await vault.read<EncryptedSecret>(scope);
+  if (!encrypted) return undefined;
+  const { key, iv, data } = encrypted;
   return new TextDecoder().decode(await crypto.subtle.decrypt({ name, iv }, key, data));
 }
 

@@ -6,7 +6,7 @@ import type { EventOf, MessagePayload as Message, Operation, ReactionEntry } fro
 export type Change = EventOf<"message" | "edited" | "deleted" | "reaction" | "updated">;
 
 /** Applies a change. Returns the same object if the change concerns another message. */
-export function amend(message: Message, { type, payload }: Change, me: string): Message {
+export function applyChange(message: Message, { type, payload }: Change, me: string): Message {
   if (type === "updated") return message;
   if (type === "message") return countReply(message, payload);
   if (payload.seq !== message.seq || message.deleted) return message;
@@ -28,7 +28,7 @@ export function amend(message: Message, { type, payload }: Change, me: string): 
 }
 
 /** Returns the message as it will be once an outbox operation is acknowledged. */
-export function anticipate(message: Message, { type, payload }: Operation): Message {
+export function applyPending(message: Message, { type, payload }: Operation): Message {
   if (type === "message.send" || payload.seq !== message.seq || message.deleted) return message;
   switch (type) {
     case "message.edit":

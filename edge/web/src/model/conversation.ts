@@ -11,8 +11,8 @@ import {
 } from "@hearth/client";
 import { batch, computed, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
-import { go, openId, paths } from "../route.ts";
-import { amend, type Change } from "./changes.ts";
+import { navigate, openId, paths } from "../route.ts";
+import { applyChange, type Change } from "./changes.ts";
 import * as inbox from "./inbox.ts";
 import { Receipts } from "./receipts.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -29,7 +29,7 @@ export class Conversation {
   readonly timeline: Timeline;
   readonly receipts: Receipts;
   /** True if the user is not a member or the conversation does not exist. */
-  readonly gone = signal(false);
+  readonly unavailable = signal(false);
   /**
    * The first message that was unread when the user opened the conversation or returned to the tab.
    */
@@ -37,11 +37,11 @@ export class Conversation {
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
   );
-  readonly moderates = computed(
+  readonly canModerate = computed(
     () => this.role.value !== "member" && this.group.value?.kind !== "direct",
   );
   readonly mayPost = computed(
-    () => this.group.value?.post_policy !== "admins" || this.moderates.value,
+    () => this.group.value?.post_policy !== "admins" || this.canModerate.value,
   );
 
   private openThread?: Timeline;
@@ -49,9 +49,9 @@ export class Conversation {
   private cursor?: Cursor;
   /** Quoted and pinned messages from outside the window. */
   private readonly quoted = signal<Message[]>([]);
-  private readonly asked = new Set<number>();
-  private groupReads = 0;
-  private wanted?: Target;
+  private readonly requestedSeqs = new Set<number>();
+  private groupRequestId = 0;
+  private pendingTarget?: Target;
   private readonly saveSoon = coalesce(300, () => this.save());
   private readonly readGroupSoon = coalesce(150, () => inBackground(this.readGroup()));
 
@@ -72,16 +72,16 @@ export class Conversation {
     if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
     const row = inbox.row(this.id);
     this.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
-    const target = this.wanted ?? { seq: this.timeline.position ?? this.firstUnread.value };
+    const target = this.pendingTarget ?? { seq: this.timeline.position ?? this.firstUnread.value };
     await (this.cursor ? this.timeline.jump(target) : this.reload(target));
-    this.wanted = undefined;
+    this.pendingTarget = undefined;
   }
 
   /** Navigates to a message from any view. */
   async reveal(seq: number): Promise<void> {
     const isOpen = openId() === this.id;
-    this.wanted = { seq, focus: true, found: true };
-    go(paths.conversation(this.id));
+    this.pendingTarget = { seq, focus: true, highlight: true };
+    navigate(paths.conversation(this.id));
     // Otherwise, the newly mounted view calls `enter`.
     if (isOpen) await this.enter();
   }
@@ -91,7 +91,7 @@ export class Conversation {
    */
   refresh(): void {
     this.readGroupSoon();
-    this.asked.clear();
+    this.requestedSeqs.clear();
     inBackground(this.receipts.refresh());
     if (!this.cursor) inBackground(this.enter());
     if (this.openThread && !this.openThread.window.value) inBackground(this.openThread.load());
@@ -119,7 +119,7 @@ export class Conversation {
   message(seq: number): Message | undefined {
     const found =
       this.timeline.find(seq) ?? this.quoted.value.find((message) => message.seq === seq);
-    if (!found && !this.asked.has(seq)) inBackground(this.readQuoted(seq));
+    if (!found && !this.requestedSeqs.has(seq)) inBackground(this.readQuoted(seq));
     return found;
   }
 
@@ -130,29 +130,29 @@ export class Conversation {
       case "deleted":
       case "reaction":
       case "updated":
-        this.change(event);
+        this.handleChange(event);
         break;
       case "receipt":
         this.receipts.apply(event.payload);
         break;
       case "outdated":
-        this.startOver({ seq: this.timeline.position });
+        this.reset({ seq: this.timeline.position });
         break;
       case "rewound":
         this.receipts.rewind(event.seq);
-        this.startOver();
+        this.reset();
         break;
       case "joined":
-        if (this.gone.value) this.startOver();
+        if (this.unavailable.value) this.reset();
         break;
       case "left":
         // Invalidate any response in flight, so that it cannot restore the conversation.
-        this.groupReads++;
-        this.gone.value = true;
+        this.groupRequestId++;
+        this.unavailable.value = true;
     }
   }
 
-  private change(change: Change): void {
+  private handleChange(change: Change): void {
     const { type, payload } = change;
     if (type === "updated" || (type === "deleted" && payload.pins)) this.readGroupSoon();
     this.openThread?.apply(change);
@@ -160,22 +160,22 @@ export class Conversation {
     if (payload.ver <= ver) return;
     // The cursor never skips a gap: a live change may arrive before those that `follow` requested.
     if (this.cursor && payload.ver === ver + 1) {
-      const place = type === "message" ? payload : this.cursor;
-      this.cursor = { seq: place.seq, epoch: payload.epoch, ver: payload.ver };
+      const position = type === "message" ? payload : this.cursor;
+      this.cursor = { seq: position.seq, epoch: payload.epoch, ver: payload.ver };
     }
     if (type === "message" && document.hidden && inbox.row(this.id)?.read_seq === payload.seq - 1) {
       this.firstUnread.value = payload.seq;
     }
     this.timeline.apply(change);
-    this.quoted.value = this.quoted.value.map((message) => amend(message, change, me));
+    this.quoted.value = this.quoted.value.map((message) => applyChange(message, change, me));
   }
 
-  private startOver(target: Target = {}): void {
+  private reset(target: Target = {}): void {
     this.cursor = undefined;
-    this.gone.value = false;
+    this.unavailable.value = false;
     this.quoted.value = [];
-    this.timeline.forgetChanges();
-    this.openThread?.forgetChanges();
+    this.timeline.clearChanges();
+    this.openThread?.clearChanges();
     this.readGroupSoon();
     inBackground(
       Promise.all([cache.delete(this.id), this.reload(target), this.openThread?.load()]),
@@ -203,7 +203,7 @@ export class Conversation {
 
   private save(): void {
     const window = this.timeline.window.value;
-    if (!window || window.hasNewer || !this.cursor || this.gone.value) return;
+    if (!window || window.hasNewer || !this.cursor || this.unavailable.value) return;
     cache.write(this.id, { window, cursor: this.cursor, group: this.group.value } satisfies Cached);
   }
 
@@ -212,35 +212,36 @@ export class Conversation {
   }
 
   private async readQuoted(seq: number): Promise<void> {
-    this.asked.add(seq);
+    this.requestedSeqs.add(seq);
     const [message] = (await this.history({ after: seq - 1, limit: 1 })).messages;
     if (message?.seq !== seq) return;
-    this.asked.delete(seq);
+    this.requestedSeqs.delete(seq);
     this.quoted.value = [...this.quoted.value, message].slice(-2 * PAGE);
   }
 
   private async readGroup(): Promise<void> {
-    const read = ++this.groupReads;
-    const seen = this.cursor?.seq ?? 0;
+    const requestId = ++this.groupRequestId;
+    const knownSeq = this.cursor?.seq ?? 0;
     try {
-      const group = await wholeGroup(this.id);
-      if (read !== this.groupReads) return;
+      const group = await fetchFullGroup(this.id);
+      if (requestId !== this.groupRequestId) return;
       this.group.value = group;
-      inbox.adopt(group);
+      inbox.addGroup(group);
       this.saveSoon();
       // Start over if the user has rejoined, or if the server has fewer messages than the cache.
-      if (this.gone.value || group.head_seq < seen) this.startOver();
+      if (this.unavailable.value || group.head_seq < knownSeq) this.reset();
     } catch (error) {
       if (!(error instanceof HearthError && ["not_a_member", "not_found"].includes(error.code)))
         throw error;
-      if (read === this.groupReads) this.gone.value = true;
+      if (requestId === this.groupRequestId) this.unavailable.value = true;
     }
   }
 }
 
-async function wholeGroup(id: string, members_after?: string): Promise<GroupPayload> {
+async function fetchFullGroup(id: string, members_after?: string): Promise<GroupPayload> {
   const group = await http.get("/v1/groups/{id}", { path: { id }, query: { members_after } });
-  if (group.members_next) group.members.push(...(await wholeGroup(id, group.members_next)).members);
+  if (group.members_next)
+    group.members.push(...(await fetchFullGroup(id, group.members_next)).members);
   return group;
 }
 

@@ -8,10 +8,10 @@ import {
 } from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
 import { scoped, tabs } from "../connection/session.ts";
-import { recall, remember } from "../storage/local.ts";
+import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { mentionsIn } from "../text/mentions.ts";
-import { attempt } from "./notices.ts";
+import { toastOnError } from "./notices.ts";
 import { enqueue } from "./outbox.ts";
 import { coalesce } from "./schedule.ts";
 import { Upload } from "./upload.ts";
@@ -31,7 +31,7 @@ interface Content {
 /**
  * A submitted message that is waiting for its uploads. The input field is free for the next one.
  */
-interface Held {
+interface PendingMessage {
   payload: MessageContent;
   uploads: Upload[];
 }
@@ -42,23 +42,23 @@ const FILES_MAX = 10;
 /**
  * Drafts with files outlive their view, so that uploads continue. A reload would lose the files.
  */
-const withFiles = new Map<string, Draft>();
-addEventListener("beforeunload", (event) => withFiles.size > 0 && event.preventDefault());
+const draftsWithFiles = new Map<string, Draft>();
+addEventListener("beforeunload", (event) => draftsWithFiles.size > 0 && event.preventDefault());
 
 const keyOf = (conversation: string, thread = 0) => scoped(`draft/${conversation}/${thread}`);
 
 export function savedText(conversation: string): string | undefined {
-  return recall<Content>(keyOf(conversation))?.text;
+  return readStored<Content>(keyOf(conversation))?.text;
 }
 
 export function draftOf(conversation: string, thread?: number): Draft {
-  return withFiles.get(keyOf(conversation, thread)) ?? new Draft(conversation, thread);
+  return draftsWithFiles.get(keyOf(conversation, thread)) ?? new Draft(conversation, thread);
 }
 
 export class Draft {
   readonly content: Signal<Content>;
   readonly uploads = signal<Upload[]>([]);
-  readonly held = signal<Held[]>([]);
+  readonly pending = signal<PendingMessage[]>([]);
   /**
    * The prefix of the text that is being stored in the outbox. The user may keep typing after it.
    */
@@ -70,7 +70,7 @@ export class Draft {
     private readonly conversation: string,
     private readonly thread?: number,
   ) {
-    this.content = signal(recall<Content>(keyOf(conversation, thread)) ?? { text: "" });
+    this.content = signal(readStored<Content>(keyOf(conversation, thread)) ?? { text: "" });
   }
 
   get isEmpty(): boolean {
@@ -84,11 +84,11 @@ export class Draft {
   }
 
   reply(replyTo: number | undefined): void {
-    this.set({ ...this.behindEdit(), replyTo, sentAs: undefined });
+    this.set({ ...this.contentBeforeEdit(), replyTo, sentAs: undefined });
   }
 
   edit({ seq, body, meta }: Pick<Message, "seq" | "body" | "meta">): void {
-    this.set({ text: body, editing: { seq, meta, before: this.behindEdit() } });
+    this.set({ text: body, editing: { seq, meta, before: this.contentBeforeEdit() } });
   }
 
   /** Cancels the edit or the reply. */
@@ -101,19 +101,19 @@ export class Draft {
     if (this.uploads.value.length + files.length > FILES_MAX) throw new Error(t.tooManyFiles);
     const uploads = files.map((file) => {
       const upload: Upload = new Upload(file, () =>
-        attempt(this.sendIfReady(this.holderOf(upload))),
+        toastOnError(this.sendIfReady(this.pendingWith(upload))),
       );
       return upload;
     });
-    this.setFiles([...this.uploads.value, ...uploads], this.held.value);
+    this.setFiles([...this.uploads.value, ...uploads], this.pending.value);
   }
 
   /** Removes a file. A message that was waiting for it returns to the input field. */
   detach(upload: Upload): void {
-    const held = this.holderOf(upload);
-    if (held) this.takeBack(held);
+    const pending = this.pendingWith(upload);
+    if (pending) this.restorePending(pending);
     upload.cancel();
-    this.setFiles(except(upload, this.uploads.value), this.held.value);
+    this.setFiles(except(upload, this.uploads.value), this.pending.value);
   }
 
   /** Submits the draft. `users` are the users that the text may mention. */
@@ -122,18 +122,19 @@ export class Draft {
     // An edit replaces the whole message, so it cannot be sent in parts. The new text stays in the
     // field.
     if (sent.editing && this.submitted) return;
-    if (!sent.editing && !this.submitted && this.uploads.value.length > 0) return this.hold(users);
-    const taken = without(this.submitted, sent.text);
-    if (!taken.trim()) return;
+    if (!sent.editing && !this.submitted && this.uploads.value.length > 0)
+      return this.sendAfterUploads(users);
+    const sentText = stripPrefix(this.submitted, sent.text);
+    if (!sentText.trim()) return;
     const id = sent.sentAs ?? newMessageId();
     if (!this.submitted) this.set({ ...sent, sentAs: id });
     this.submitted = sent.text;
     try {
-      await enqueue(this.operation(taken.trimEnd(), users), id);
-      this.set(remainder(this.content.value, sent, taken));
+      await enqueue(this.operation(sentText.trimEnd(), users), id);
+      this.set(remainder(this.content.value, sent, sentText));
       this.save();
     } finally {
-      this.submitted = without(taken, this.submitted);
+      this.submitted = stripPrefix(sentText, this.submitted);
     }
   }
 
@@ -142,10 +143,10 @@ export class Draft {
    * overwrite another tab's.
    */
   save(): void {
-    // After a reload, the text of held messages becomes a draft again.
-    const content = this.held.peek().reduceRight(withWordsOf, this.content.peek());
+    // After a reload, the text of pending messages becomes a draft again.
+    const content = this.pending.peek().reduceRight(prependPending, this.content.peek());
     if (this.unsaved)
-      remember(
+      writeStored(
         keyOf(this.conversation, this.thread),
         content.text || content.editing ? content : undefined,
       );
@@ -153,50 +154,50 @@ export class Draft {
   }
 
   /** Adopts another tab's draft, unless the user is writing in this tab. */
-  adopt({ key }: StorageEvent): void {
-    if (this.held.value.length > 0) return;
+  onStorage({ key }: StorageEvent): void {
+    if (this.pending.value.length > 0) return;
     if (key === keyOf(this.conversation, this.thread) && !this.unsaved && !this.submitted)
-      this.content.value = recall<Content>(key) ?? { text: "" };
+      this.content.value = readStored<Content>(key) ?? { text: "" };
   }
 
-  private async hold(users: string[]): Promise<void> {
+  private async sendAfterUploads(users: string[]): Promise<void> {
     const { payload } = this.operation(this.content.value.text.trimEnd(), users);
-    const held = { payload, uploads: this.uploads.value };
-    this.setFiles([], [...this.held.value, held]);
+    const pending = { payload, uploads: this.uploads.value };
+    this.setFiles([], [...this.pending.value, pending]);
     this.set({ text: "" });
-    await this.sendIfReady(held);
+    await this.sendIfReady(pending);
   }
 
-  private async sendIfReady(held: Held | undefined): Promise<void> {
-    const attachments = held?.uploads.flatMap(({ attachment }) => attachment.value ?? []);
-    if (!held || attachments?.length !== held.uploads.length) return;
-    const payload = { ...held.payload, attachments };
+  private async sendIfReady(pending: PendingMessage | undefined): Promise<void> {
+    const attachments = pending?.uploads.flatMap(({ attachment }) => attachment.value ?? []);
+    if (!pending || attachments?.length !== pending.uploads.length) return;
+    const payload = { ...pending.payload, attachments };
     try {
       await enqueue({ conversation: this.conversation, type: "message.send", payload });
     } catch (error) {
-      this.takeBack(held);
+      this.restorePending(pending);
       throw error;
     }
-    this.setFiles(this.uploads.value, except(held, this.held.value));
+    this.setFiles(this.uploads.value, except(pending, this.pending.value));
     this.set(this.content.value);
     this.save();
   }
 
-  private takeBack(held: Held): void {
-    this.setFiles([...held.uploads, ...this.uploads.value], except(held, this.held.value));
-    this.set(withWordsOf(this.content.value, held));
+  private restorePending(pending: PendingMessage): void {
+    this.setFiles([...pending.uploads, ...this.uploads.value], except(pending, this.pending.value));
+    this.set(prependPending(this.content.value, pending));
   }
 
-  private holderOf(upload: Upload): Held | undefined {
-    return this.held.value.find(({ uploads }) => uploads.includes(upload));
+  private pendingWith(upload: Upload): PendingMessage | undefined {
+    return this.pending.value.find(({ uploads }) => uploads.includes(upload));
   }
 
-  private setFiles(uploads: Upload[], held: Held[]): void {
+  private setFiles(uploads: Upload[], pending: PendingMessage[]): void {
     this.uploads.value = uploads;
-    this.held.value = held;
+    this.pending.value = pending;
     const key = keyOf(this.conversation, this.thread);
-    if (uploads.length + held.length > 0) withFiles.set(key, this);
-    else withFiles.delete(key);
+    if (uploads.length + pending.length > 0) draftsWithFiles.set(key, this);
+    else draftsWithFiles.delete(key);
   }
 
   private operation(
@@ -205,17 +206,17 @@ export class Draft {
   ): Extract<Operation, { payload: MessageContent }> {
     const { conversation, thread } = this;
     const { editing, replyTo } = this.content.value;
-    const said = { body, mentions: mentionsIn(body, users) };
+    const content = { body, mentions: mentionsIn(body, users) };
     return editing
       ? {
           conversation,
           type: "message.edit",
-          payload: { ...said, seq: editing.seq, meta: editing.meta },
+          payload: { ...content, seq: editing.seq, meta: editing.meta },
         }
-      : { conversation, type: "message.send", payload: { ...said, thread, reply_to: replyTo } };
+      : { conversation, type: "message.send", payload: { ...content, thread, reply_to: replyTo } };
   }
 
-  private behindEdit(): Content {
+  private contentBeforeEdit(): Content {
     return this.content.value.editing?.before ?? this.content.value;
   }
 
@@ -230,31 +231,31 @@ export class Draft {
  * Returns the draft that remains after a submit, during which the user may have kept typing or
  * started a reply or an edit.
  */
-function remainder(now: Content, sent: Content, taken: string): Content {
-  const text = without(taken, now.text);
+function remainder(current: Content, sent: Content, sentText: string): Content {
+  const text = stripPrefix(sentText, current.text);
   if (sent.editing) {
     const { before } = sent.editing;
-    return now.editing === sent.editing ? { ...before, text: before.text + text } : now;
+    return current.editing === sent.editing ? { ...before, text: before.text + text } : current;
   }
-  if (now.editing)
+  if (current.editing)
     return {
-      ...now,
-      editing: { ...now.editing, before: remainder(now.editing.before, sent, taken) },
+      ...current,
+      editing: { ...current.editing, before: remainder(current.editing.before, sent, sentText) },
     };
-  return { text, replyTo: now.replyTo === sent.replyTo ? undefined : now.replyTo };
+  return { text, replyTo: current.replyTo === sent.replyTo ? undefined : current.replyTo };
 }
 
-function withWordsOf(content: Content, held: Held): Content {
-  const { editing, text, replyTo = held.payload.reply_to } = content;
+function prependPending(content: Content, pending: PendingMessage): Content {
+  const { editing, text, replyTo = pending.payload.reply_to } = content;
   if (editing)
-    return { ...content, editing: { ...editing, before: withWordsOf(editing.before, held) } };
-  return { text: [held.payload.body, text].filter(Boolean).join("\n"), replyTo };
+    return { ...content, editing: { ...editing, before: prependPending(editing.before, pending) } };
+  return { text: [pending.payload.body, text].filter(Boolean).join("\n"), replyTo };
 }
 
-function except<T>(one: T, all: T[]): T[] {
-  return all.filter((other) => other !== one);
+function except<T>(item: T, all: T[]): T[] {
+  return all.filter((other) => other !== item);
 }
 
-function without(prefix: string, text: string): string {
+function stripPrefix(prefix: string, text: string): string {
   return text.startsWith(prefix) ? text.slice(prefix.length) : text;
 }

@@ -10,7 +10,7 @@ import type {
 } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
-import { wordsOf } from "../text/files.ts";
+import { summaryOf } from "../text/files.ts";
 import { nameOf } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
@@ -27,23 +27,23 @@ const MUTE_CHECK_MS = 60_000;
 const rows = signal(new Map<string, Row>());
 const changedAt = new Map<string, number>();
 const configuredAt = new Map<string, number>();
-const first = Promise.withResolvers<void>();
+const firstPageLoaded = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
 const refreshSoon = coalesce(500, () => inBackground(refresh()));
 
 /** Updated whenever a mute may have expired, so that the badge and the rows are recomputed. */
 const mutesCheckedAt = signal(0);
 effect(() => {
-  const ends = [...rows.value.values()].map(muteLeftMs).filter((ms) => ms > 0);
-  if (ends.length === 0) return;
+  const remainingMs = [...rows.value.values()].map(muteLeftMs).filter((ms) => ms > 0);
+  if (remainingMs.length === 0) return;
   const check = () => {
     mutesCheckedAt.value = Date.now();
   };
-  const timer = setTimeout(check, Math.min(MUTE_CHECK_MS, ...ends));
+  const timer = setTimeout(check, Math.min(MUTE_CHECK_MS, ...remainingMs));
   return () => clearTimeout(timer);
 });
 
-export const firstPage = first.promise;
+export const firstPage = firstPageLoaded.promise;
 
 export const sorted = computed(() =>
   [...rows.value.values()].sort(
@@ -102,17 +102,17 @@ export async function refresh(): Promise<void> {
       if (!justLeft) next.set(id, { ...merge(entry, old, isFresh(id)), settings });
     }
     rows.value = next;
-    first.resolve();
+    firstPageLoaded.resolve();
     cursor = page.next ?? undefined;
   } while (cursor);
   for (const id of missing) if (!isFresh(id)) remove(id);
 }
 
 /** Adds a row for a conversation before the edge's inbox lists it. */
-export function adopt(group: GroupPayload | JoinedPayload): void {
+export function addGroup(group: GroupPayload | JoinedPayload): void {
   const { conversation_id, kind, name, head_seq } = group;
   const members = "members" in group ? group.members : [];
-  const own = "joined_seq" in group ? group : members.find(({ user_id }) => user_id === me);
+  const membership = "joined_seq" in group ? group : members.find(({ user_id }) => user_id === me);
   const other = kind === "direct" ? members.find(({ user_id }) => user_id !== me) : undefined;
   const old = row(conversation_id);
   if (!old) refreshSoon();
@@ -120,7 +120,7 @@ export function adopt(group: GroupPayload | JoinedPayload): void {
     conversation_id,
     kind,
     head_seq,
-    read_seq: own ? own.joined_seq - 1 : head_seq,
+    read_seq: membership ? membership.joined_seq - 1 : head_seq,
     mentions: 0,
     last_ts_ms: Date.now(),
     settings: { muted_until_ms: null, notify: "all", archived: false, pinned: false },
@@ -151,9 +151,9 @@ export function apply(event: ClientEvent): void {
   const id = event.conversation;
   const old = row(id);
   if (event.type === "joined") {
-    adopt(event.payload);
+    addGroup(event.payload);
     if (event.payload.kind === "direct")
-      inBackground(http.get("/v1/groups/{id}", { path: { id } }).then(adopt));
+      inBackground(http.get("/v1/groups/{id}", { path: { id } }).then(addGroup));
   } else if (event.type === "left") {
     changedAt.set(id, Date.now());
     remove(id);
@@ -191,7 +191,7 @@ function withMessage(row: Row, message: MessagePayload): Row {
     ...row,
     head_seq: Math.max(row.head_seq, seq),
     last_ts_ms: ts_ms,
-    last: { seq, sender, ts_ms, preview: wordsOf(message).slice(0, PREVIEW_CHARS) },
+    last: { seq, sender, ts_ms, preview: summaryOf(message).slice(0, PREVIEW_CHARS) },
     mentions: row.mentions + (mentions?.includes(me) ? 1 : 0),
   };
   return readUpTo(next, sender === me ? seq : 0);
@@ -205,10 +205,10 @@ function readUpTo(row: Row, seq: number): Row {
 function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {
   const row = old && oldIsFresh && old.head_seq > entry.head_seq ? old : entry;
   // `unread` excludes messages written before the user joined.
-  const readThere = entry.head_seq - entry.unread;
-  const readHere = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
-  if (readHere > readThere) tabs.call("read", row.conversation_id, readHere);
-  return readUpTo(row, Math.max(readThere, readHere));
+  const serverReadSeq = entry.head_seq - entry.unread;
+  const localReadSeq = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
+  if (localReadSeq > serverReadSeq) tabs.call("read", row.conversation_id, localReadSeq);
+  return readUpTo(row, Math.max(serverReadSeq, localReadSeq));
 }
 
 function put(row: Row): void {

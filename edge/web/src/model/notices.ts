@@ -4,7 +4,7 @@ import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
 import { openId, paths } from "../route.ts";
-import { wordsOf } from "../text/files.ts";
+import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { excerpt } from "../text/markdown.tsx";
 import * as inbox from "./inbox.ts";
@@ -38,26 +38,26 @@ const announceSoon = coalesce(1_000, () => {
 });
 
 /** The last notified seq of each conversation. Another tab's `follow` can repeat messages. */
-const told = new Map<string, number>();
+const lastNotifiedSeq = new Map<string, number>();
 
 export function apply(event: ClientEvent): void {
   if (event.type === "message") notify(event);
-  if (event.type === "rewound") told.set(event.conversation, event.seq);
+  if (event.type === "rewound") lastNotifiedSeq.set(event.conversation, event.seq);
 }
 
 function notify({ conversation, payload }: EventOf<"message">): void {
   const row = inbox.row(conversation);
   if (!row || payload.sender === me) return;
-  if (payload.seq <= Math.max(row.read_seq, told.get(conversation) ?? 0)) return;
-  told.set(conversation, payload.seq);
-  const wanted = row.settings.notify === "all" || payload.mentions?.includes(me);
+  if (payload.seq <= Math.max(row.read_seq, lastNotifiedSeq.get(conversation) ?? 0)) return;
+  lastNotifiedSeq.set(conversation, payload.seq);
+  const subscribed = row.settings.notify === "all" || payload.mentions?.includes(me);
   const quiet =
-    !wanted || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";
+    !subscribed || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";
   const inView = visible.value && openId() === conversation;
   if (quiet && !inView) return;
   const sender = nameOf(payload.sender);
-  const words = excerpt(wordsOf(payload));
-  const line = `${isolate(sender)}: ${words}`;
+  const preview = excerpt(summaryOf(payload));
+  const line = `${isolate(sender)}: ${preview}`;
   unannounced = { count: unannounced.count + 1, last: line };
   announceSoon();
   if (inView) return;
@@ -65,26 +65,26 @@ function notify({ conversation, payload }: EventOf<"message">): void {
     ? paths.thread(conversation, payload.thread)
     : paths.conversation(conversation);
   const notice = {
-    text: row.name ? line : words,
+    text: row.name ? line : preview,
     from: { conversation, path, title: row.name ?? sender },
   };
   if (visible.value) toast(notice);
   else notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
 }
 
-export function dismiss(gone: Toast): void {
-  toasts.value = toasts.value.filter((toast) => toast !== gone);
+export function dismiss(dismissed: Toast): void {
+  toasts.value = toasts.value.filter((toast) => toast !== dismissed);
 }
 
 /** Returns a user-facing text for an error. `texts` take precedence over the general ones. */
-export function explain(error: unknown, texts: Record<string, string> = {}): string {
+export function errorText(error: unknown, texts: Record<string, string> = {}): string {
   const { code, message } = error as Failure;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }
 
 /** Shows a toast if an action that the user requested fails. */
-export function attempt(work: Promise<unknown>): void {
-  work.catch((error) => toast({ text: explain(error) }));
+export function toastOnError(work: Promise<unknown>): void {
+  work.catch((error) => toast({ text: errorText(error) }));
 }
 
 function toast(next: Toast): void {

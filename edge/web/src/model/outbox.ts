@@ -10,16 +10,16 @@ import { tabs } from "../connection/session.ts";
 const ACKED_MAX = 32;
 
 export const entries = signal<OutboxEntry[]>([]);
-export const waiting = computed(
+export const pendingCount = computed(
   () => entries.value.filter(({ status }) => status === "queued" || status === "sending").length,
 );
 
-let askedToPersist = false;
+let persistRequested = false;
 
 export async function enqueue(operation: Operation, id?: string): Promise<void> {
   await tabs.enqueue(operation, id);
-  if (!askedToPersist) navigator.storage?.persist();
-  askedToPersist = true;
+  if (!persistRequested) navigator.storage?.persist();
+  persistRequested = true;
 }
 
 export function failures(id: string): OutboxEntry[] {

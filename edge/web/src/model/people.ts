@@ -11,7 +11,7 @@ import type {
 } from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, scoped, tabs } from "../connection/session.ts";
-import { recall, remember, stored } from "../storage/local.ts";
+import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
@@ -21,26 +21,26 @@ const PROFILE_TTL_MS = 60_000;
 const BATCH = 50;
 const WATCHED_MAX = 200;
 
-export const own = signal<MePayload | undefined>(undefined);
+export const ownProfile = signal<MePayload | undefined>(undefined);
 export const blocked = signal<string[]>([]);
 export const presence = signal(new Map<string, PresencePayload>());
 export let availability: Signal<PresenceChoice>;
 
 const profiles = signal(new Map<string, UserPayload>());
-const asked = new Set<string>();
-const wanted: string[] = [];
-const readSoon = coalesce(50, () => inBackground(readWanted()));
-const expireSoon = coalesce(PROFILE_TTL_MS, () => asked.clear());
+const requested = new Set<string>();
+const fetchQueue: string[] = [];
+const fetchSoon = coalesce(50, () => inBackground(fetchQueued()));
+const expireSoon = coalesce(PROFILE_TTL_MS, () => requested.clear());
 let watched: string[] = [];
 
 export function profile(user: string): UserPayload | undefined {
-  if (!asked.has(user) && wanted.length < PROFILES_MAX) {
-    asked.add(user);
-    wanted.push(user);
-    readSoon();
+  if (!requested.has(user) && fetchQueue.length < PROFILES_MAX) {
+    requested.add(user);
+    fetchQueue.push(user);
+    fetchSoon();
     expireSoon();
   }
-  return (user === me && own.value) || profiles.value.get(user);
+  return (user === me && ownProfile.value) || profiles.value.get(user);
 }
 
 export function nameOf(user: string): string {
@@ -59,28 +59,28 @@ export function matches(user: string, query: string): boolean {
 }
 
 export async function restore(): Promise<void> {
-  availability = stored<PresenceChoice>(scoped("availability"), "online");
+  availability = storedSignal<PresenceChoice>(scoped("availability"), "online");
   availability.subscribe((choice) => tabs.call("setPresence", choice));
   profiles.value = (await cache.read("profiles")) ?? profiles.value;
 }
 
 export async function refresh(): Promise<void> {
-  asked.clear();
-  own.value = await http.get("/v1/users/me");
+  requested.clear();
+  ownProfile.value = await http.get("/v1/users/me");
   blocked.value = (await http.get("/v1/blocks")).user_ids;
-  if (recall(scoped("listed"))) return;
+  if (readStored(scoped("listed"))) return;
   // The directory lists a user only after their first profile change, even an empty one.
-  await update(own.value.display_name ? {} : { display_name: account.name });
-  remember(scoped("listed"), true);
+  await update(ownProfile.value.display_name ? {} : { display_name: account.name });
+  writeStored(scoped("listed"), true);
 }
 
 export async function update(body: PatchMe): Promise<void> {
-  own.value = await http.patch("/v1/users/me", { body });
+  ownProfile.value = await http.patch("/v1/users/me", { body });
 }
 
 export async function search(query: string): Promise<string[]> {
   const { users } = await http.get("/v1/users", { query: { query } });
-  keep(users);
+  cacheProfiles(users);
   return users.map(({ user_id }) => user_id);
 }
 
@@ -96,7 +96,7 @@ export async function setBlocked(user: string, blocked: boolean): Promise<void> 
  * Watches these users, plus as many earlier ones as the limit allows. Their profiles are refetched.
  */
 export function watch(users: string[]): void {
-  for (const user of users) asked.delete(user);
+  for (const user of users) requested.delete(user);
   const all = [...new Set([...users, ...watched])];
   watched = all.slice(0, WATCHED_MAX);
   if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));
@@ -104,7 +104,7 @@ export function watch(users: string[]): void {
 }
 
 export function apply(event: ClientEvent): void {
-  if (event.type === "me") own.value = event.payload;
+  if (event.type === "me") ownProfile.value = event.payload;
   // A new session resends all presence.
   if (event.type === "connected") presence.value = new Map();
   if (event.type === "presence")
@@ -115,19 +115,19 @@ export function apply(event: ClientEvent): void {
   }
 }
 
-async function readWanted(): Promise<void> {
-  while (wanted.length > 0) {
-    const users = wanted.splice(0, BATCH);
+async function fetchQueued(): Promise<void> {
+  while (fetchQueue.length > 0) {
+    const users = fetchQueue.splice(0, BATCH);
     // The comma-separated list cannot contain an id with a comma.
     const ids = users.filter((user) => !user.includes(",")).join();
-    if (ids) keep((await http.get("/v1/users", { query: { ids } })).users);
+    if (ids) cacheProfiles((await http.get("/v1/users", { query: { ids } })).users);
     for (const user of users.filter((user) => user.includes(","))) {
-      keep([await http.get("/v1/users/{user}", { path: { user } })]);
+      cacheProfiles([await http.get("/v1/users/{user}", { path: { user } })]);
     }
   }
 }
 
-function keep(users: UserPayload[]): void {
+function cacheProfiles(users: UserPayload[]): void {
   const all = [...profiles.value.values(), ...users].slice(-PROFILES_MAX);
   profiles.value = new Map(all.map((user) => [user.user_id, user]));
   cache.write("profiles", profiles.value);

@@ -4,15 +4,15 @@ import type { ClientEvent } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
 import { deviceId } from "../connection/leader.ts";
 import { cache, http, online } from "../connection/session.ts";
-import { offers } from "../identity/config.ts";
-import { go } from "../route.ts";
-import { stored } from "../storage/local.ts";
+import { hasFeature } from "../identity/config.ts";
+import { navigate } from "../route.ts";
+import { storedSignal } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import * as inbox from "./inbox.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 /** The data attached to a notification. The service worker uses the same format. */
-interface Subject {
+interface NotificationData {
   conversation: string;
   seq: number;
   path: string;
@@ -24,8 +24,8 @@ const UNREGISTER_MS = 10_000;
 
 export const canNotify = "Notification" in window && "serviceWorker" in navigator;
 /** Undefined until the user has made a choice. */
-export const systemNotifications = stored<boolean | undefined>("notifications", undefined);
-const hasWritten = signal(false);
+export const systemNotifications = storedSignal<boolean | undefined>("notifications", undefined);
+const hasSentMessage = signal(false);
 let isRegistered = false;
 
 /**
@@ -33,7 +33,7 @@ let isRegistered = false;
  */
 export const shouldOffer = computed(
   () =>
-    hasWritten.value &&
+    hasSentMessage.value &&
     systemNotifications.value === undefined &&
     canNotify &&
     Notification.permission !== "denied",
@@ -42,41 +42,41 @@ export const shouldOffer = computed(
 export function start(): void {
   if (!canNotify) return;
   if (Notification.permission !== "granted") systemNotifications.value &&= undefined;
-  navigator.serviceWorker.onmessage = ({ data }) => go(data.path);
+  navigator.serviceWorker.onmessage = ({ data }) => navigate(data.path);
   effect(() => void cache.write("words", { message: t.newMessage, summary: t.unreadMessages }));
-  inbox.sorted.subscribe(coalesce(500, () => inBackground(closeRead())));
+  inbox.sorted.subscribe(coalesce(500, () => inBackground(closeReadNotifications())));
   // Register on every page load, because browsers replace subscriptions.
   effect(() => {
     if (!systemNotifications.value) isRegistered = false;
-    else if (online.value && offers("push") && !isRegistered) inBackground(inTurn(register));
+    else if (online.value && hasFeature("push") && !isRegistered) inBackground(withLock(register));
   });
 }
 
 export function apply(event: ClientEvent): void {
   if (event.type === "outbox" && event.entry.type === "message.send" && event.entry.ack)
-    hasWritten.value = true;
+    hasSentMessage.value = true;
   // A removed device has lost its registration.
   if (event.type === "state" && event.state.phase === "closed") isRegistered = false;
 }
 
 export async function allowNotifications(on: boolean): Promise<void> {
-  const was = systemNotifications.value;
+  const wasEnabled = systemNotifications.value;
   systemNotifications.value = on && (await Notification.requestPermission()) === "granted";
   if (on && !systemNotifications.value) throw new Error(t.notificationsDenied);
-  if (was && !on) await inTurn(unregister);
+  if (wasEnabled && !on) await withLock(unregister);
 }
 
 /**
  * Ends pushes on sign-out. Unregistering at either the edge or the browser is enough, so failures
  * are ignored.
  */
-export async function forgetDevice(): Promise<void> {
+export async function disablePush(): Promise<void> {
   if (!systemNotifications.value) return;
   systemNotifications.value = undefined;
   await Promise.allSettled([unregister(), navigator.clearAppBadge?.()]);
 }
 
-export function notifySystem(title: string, body: string, data: Subject): void {
+export function notifySystem(title: string, body: string, data: NotificationData): void {
   if (!systemNotifications.value) return;
   // The tag merges the notifications shown by several tabs and by a push into one.
   const options = { body, data, tag: data.conversation };
@@ -86,7 +86,7 @@ export function notifySystem(title: string, body: string, data: Subject): void {
 }
 
 /** Runs `work` under a lock, because all tabs share one subscription. */
-function inTurn(work: () => Promise<void>): Promise<unknown> {
+function withLock(work: () => Promise<void>): Promise<unknown> {
   return navigator.locks.request("hearth/push", work);
 }
 
@@ -94,14 +94,14 @@ async function register(): Promise<void> {
   const { pushManager } = await navigator.serviceWorker.ready;
   const { public_key } = await http.get("/v1/push/vapid");
   const options = { userVisibleOnly: true, applicationServerKey: public_key };
-  const subscribed = await pushManager.subscribe(options).catch(async (error) => {
+  const subscription = await pushManager.subscribe(options).catch(async (error) => {
     // The old subscription is bound to another key.
     if (error.name !== "InvalidStateError") throw error;
     await (await pushManager.getSubscription())?.unsubscribe();
     return pushManager.subscribe(options);
   });
   if (!systemNotifications.value) return;
-  const { endpoint = "", keys: { p256dh = "", auth = "" } = {} } = subscribed.toJSON();
+  const { endpoint = "", keys: { p256dh = "", auth = "" } = {} } = subscription.toJSON();
   await http.put(ROUTE, {
     path: { device_id: deviceId() },
     body: { provider: "webpush", subscription: { endpoint, keys: { p256dh, auth } } },
@@ -113,20 +113,20 @@ async function unregister(): Promise<void> {
   const worker = await navigator.serviceWorker.getRegistration();
   const signal = AbortSignal.timeout(UNREGISTER_MS);
   await Promise.allSettled([
-    offers("push") && http.delete(ROUTE, { path: { device_id: deviceId() }, signal }),
+    hasFeature("push") && http.delete(ROUTE, { path: { device_id: deviceId() }, signal }),
     worker?.pushManager?.getSubscription().then((old) => old?.unsubscribe()),
   ]);
-  for (const shown of (await worker?.getNotifications()) ?? []) shown.close();
+  for (const notification of (await worker?.getNotifications()) ?? []) notification.close();
 }
 
 /** Closes the notifications for messages that have been read on any device. */
-async function closeRead(): Promise<void> {
+async function closeReadNotifications(): Promise<void> {
   if (!systemNotifications.value) return;
-  for (const shown of await (await navigator.serviceWorker.ready).getNotifications()) {
-    const { conversation, seq = 0 }: Partial<Subject> = shown.data;
+  for (const notification of await (await navigator.serviceWorker.ready).getNotifications()) {
+    const { conversation, seq = 0 }: Partial<NotificationData> = notification.data;
     const isRead = conversation
       ? (inbox.row(conversation)?.read_seq ?? -1) >= seq
       : inbox.badge.value === 0;
-    if (isRead) shown.close();
+    if (isRead) notification.close();
   }
 }

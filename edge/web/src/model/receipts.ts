@@ -15,7 +15,9 @@ export class Receipts {
 
   /** Returns the members who have read, or received, the message. */
   reached(kind: ReceiptKind, seq: number): string[] {
-    return [...this.cursors[kind].value].filter(([, at]) => at >= seq).map(([user]) => user);
+    return [...this.cursors[kind].value]
+      .filter(([, cursor]) => cursor >= seq)
+      .map(([user]) => user);
   }
 
   apply({ user_id, kind, seq }: ReceiptPayload): void {
@@ -30,7 +32,9 @@ export class Receipts {
    */
   rewind(seq: number): void {
     for (const cursors of Object.values(this.cursors))
-      cursors.value = new Map([...cursors.value].map(([user, at]) => [user, Math.min(at, seq)]));
+      cursors.value = new Map(
+        [...cursors.value].map(([user, cursor]) => [user, Math.min(cursor, seq)]),
+      );
   }
 
   async refresh(): Promise<void> {

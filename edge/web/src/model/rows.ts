@@ -2,7 +2,7 @@
 // no side effects.
 
 import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
-import { anticipate } from "./changes.ts";
+import { applyPending } from "./changes.ts";
 import type { Timeline } from "./timeline.ts";
 
 export interface Row {
@@ -17,15 +17,17 @@ export interface Row {
 /** Returns the rows of a timeline. `outbox` contains the entries of this conversation. */
 export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): Row[] {
   const { messages = [], hasOlder, hasNewer } = timeline.window.value ?? {};
-  const open = outbox.filter(
+  const pending = outbox.filter(
     ({ status, ack }) => status !== "failed" && (!ack || (ack.ver ?? 0) > timeline.ver),
   );
   const rows: Row[] = messages.map((message) => ({
     key: message.message_id,
-    message: open.reduce(anticipate, message),
-    entry: open.find(({ type, payload }) => type === "message.edit" && payload.seq === message.seq),
+    message: pending.reduce(applyPending, message),
+    entry: pending.find(
+      ({ type, payload }) => type === "message.edit" && payload.seq === message.seq,
+    ),
   }));
-  for (const entry of hasNewer ? [] : open) {
+  for (const entry of hasNewer ? [] : pending) {
     if (
       entry.type !== "message.send" ||
       (timeline.thread && entry.payload.thread !== timeline.thread)
@@ -33,11 +35,11 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
       continue;
     if (messages.some(({ sender, client_msg_id }) => sender === me && client_msg_id === entry.id))
       continue;
-    const unordered = { message_id: "", device_id: "", seq: 0, ver: 0, epoch: 0 };
+    const unsequenced = { message_id: "", device_id: "", seq: 0, ver: 0, epoch: 0 };
     rows.push({
       key: entry.id,
       entry,
-      message: { ...unordered, ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
+      message: { ...unsequenced, ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
     });
   }
   // A row's height depends on the preceding message, so the first row is hidden until that is

@@ -4,7 +4,7 @@ import type { ClientEvent } from "@hearth/client";
 import { batch } from "@preact/signals";
 import { http, openSession, state, tabs } from "../connection/session.ts";
 import type { Account } from "../identity/account.ts";
-import { remember } from "../storage/local.ts";
+import { writeStored } from "../storage/local.ts";
 import { opened } from "./conversation.ts";
 import * as inbox from "./inbox.ts";
 import * as notices from "./notices.ts";
@@ -47,6 +47,6 @@ function elected(): void {
 }
 
 function signedOut(): void {
-  remember("account", undefined, "sessionStorage");
+  writeStored("account", undefined, "sessionStorage");
   location.replace("/");
 }

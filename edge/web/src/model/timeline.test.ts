@@ -12,11 +12,11 @@ function message(seq: number, thread?: number): MessagePayload {
   return { ...origin, seq, ver: seq, thread, message_id: `m${seq}`, device_id: "d", body: "old" };
 }
 
-function arrival(seq: number, thread?: number): Change {
+function messageEvent(seq: number, thread?: number): Change {
   return { type: "message", conversation: "c", payload: message(seq, thread) };
 }
 
-async function atEnd(): Promise<Timeline> {
+async function timelineAtEnd(): Promise<Timeline> {
   const read = async ({ before = HEAD + 1, limit = 0 }: Page) => {
     const messages = Array.from({ length: limit }, (_, index) => message(before - limit + index));
     return { messages, head_seq: HEAD, ver: HEAD, has_more: true };
@@ -27,7 +27,7 @@ async function atEnd(): Promise<Timeline> {
 }
 
 test("an edit that overtakes its page is not lost", async () => {
-  const timeline = await atEnd();
+  const timeline = await timelineAtEnd();
   const page = timeline.extend("older");
   timeline.apply({
     type: "edited",
@@ -39,9 +39,9 @@ test("an edit that overtakes its page is not lost", async () => {
 });
 
 test("a repeated reply is shown and counted once", async () => {
-  const timeline = await atEnd();
-  timeline.apply(arrival(HEAD + 1, HEAD));
-  timeline.apply(arrival(HEAD + 1, HEAD));
+  const timeline = await timelineAtEnd();
+  timeline.apply(messageEvent(HEAD + 1, HEAD));
+  timeline.apply(messageEvent(HEAD + 1, HEAD));
   expect(timeline.window.value?.messages.slice(-2)).toMatchObject([
     { seq: HEAD, thread_replies: 1 },
     { seq: HEAD + 1 },
@@ -49,8 +49,8 @@ test("a repeated reply is shown and counted once", async () => {
 });
 
 test("a message after a gap waits for a page", async () => {
-  const timeline = await atEnd();
-  timeline.apply(arrival(HEAD + 2));
+  const timeline = await timelineAtEnd();
+  timeline.apply(messageEvent(HEAD + 2));
   expect(timeline.find(HEAD + 2)).toBeUndefined();
   expect(timeline.window.value?.hasNewer).toBe(true);
 });
@@ -58,9 +58,9 @@ test("a message after a gap waits for a page", async () => {
 test.each([950, 1_400, undefined])(
   "a flood leaves a bounded window around the reader at %s",
   async (position) => {
-    const timeline = await atEnd();
+    const timeline = await timelineAtEnd();
     timeline.position = position;
-    for (let seq = HEAD + 1; seq <= 2 * HEAD; seq++) timeline.apply(arrival(seq));
+    for (let seq = HEAD + 1; seq <= 2 * HEAD; seq++) timeline.apply(messageEvent(seq));
     vi.runAllTimers();
     expect(timeline.window.value?.messages).toHaveLength(MESSAGES_MAX);
     expect(timeline.find(position ?? 2 * HEAD)).toBeDefined();

@@ -3,7 +3,7 @@
 
 import type { HistoryResponse, MessagePayload as Message, Page } from "@hearth/client";
 import { batch, signal } from "@preact/signals";
-import { amend, type Change } from "./changes.ts";
+import { applyChange, type Change } from "./changes.ts";
 import { coalesce } from "./schedule.ts";
 
 export const PAGE = 100;
@@ -21,7 +21,7 @@ export interface Target {
   seq?: number;
   focus?: boolean;
   /** Whether the message is a search result and should be highlighted. */
-  found?: boolean;
+  highlight?: boolean;
 }
 
 export class Timeline {
@@ -40,7 +40,7 @@ export class Timeline {
   activity?: () => "measuring" | "scrolling" | "idle";
   /** Recent changes, which are applied to a page that was still in flight when they arrived. */
   private recent: Change[] = [];
-  private jumps = 0;
+  private jumpId = 0;
   private readonly trimSoon = coalesce(250, () => this.trim());
 
   constructor(
@@ -58,7 +58,7 @@ export class Timeline {
     this.recent.push(change);
     if (this.recent.length > RECENT_MAX) this.recent.shift();
     this.ver = Math.max(this.ver, change.payload.ver);
-    if (this.window.value) this.window.value = this.changed(this.window.value, change);
+    if (this.window.value) this.window.value = this.withChange(this.window.value, change);
     this.trimSoon();
   }
 
@@ -66,37 +66,37 @@ export class Timeline {
   async jump(target: Target = {}): Promise<void> {
     const window = this.window.value;
     const first = window?.hasOlder ? window.messages[0]?.seq : undefined;
-    const here = target.seq
+    const isLoaded = target.seq
       ? target.seq !== first && this.find(target.seq)
       : window?.hasNewer === false;
-    if (here) this.aim(target);
+    if (isLoaded) this.setTarget(target);
     else await this.load(target);
   }
 
   /** Replaces the window with the page around the target. */
   async load(target: Target = {}): Promise<HistoryResponse> {
-    const jump = ++this.jumps;
+    const jump = ++this.jumpId;
     const after = target.seq && Math.max(0, target.seq - PAGE / 2);
     const page = await this.read({ after, limit: PAGE });
-    if (jump !== this.jumps) return page;
+    if (jump !== this.jumpId) return page;
     const hasOlder = after === undefined ? page.has_more : after >= (this.thread ?? 1);
     batch(() => {
       this.show(
         { messages: page.messages, hasOlder, hasNewer: after !== undefined && page.has_more },
         page.ver,
       );
-      this.aim(target);
+      this.setTarget(target);
     });
     return page;
   }
 
   async extend(end: "older" | "newer"): Promise<void> {
     const older = end === "older";
-    const bound = () => this.window.value?.messages.at(older ? 0 : -1)?.seq;
+    const boundarySeq = () => this.window.value?.messages.at(older ? 0 : -1)?.seq;
     if (this.loading.value || !this.window.value?.[older ? "hasOlder" : "hasNewer"]) return;
     this.loading.value = true;
     try {
-      const seq = bound();
+      const seq = boundarySeq();
       const { messages, has_more, ver } = await this.read({
         [older ? "before" : "after"]: seq,
         limit: PAGE,
@@ -104,7 +104,7 @@ export class Timeline {
       while (older && this.activity?.() === "measuring")
         await new Promise((retry) => setTimeout(retry, 10));
       const old = this.window.value;
-      if (seq !== bound()) return;
+      if (seq !== boundarySeq()) return;
       if (older)
         this.show({ ...old, messages: [...messages, ...old.messages], hasOlder: has_more }, ver);
       else this.show({ ...old, messages: [...old.messages, ...messages], hasNewer: has_more }, ver);
@@ -118,7 +118,7 @@ export class Timeline {
     this.ver = Math.max(this.ver, ver);
     this.window.value = this.recent
       .filter(({ payload }) => payload.ver > ver)
-      .reduce((window, change) => this.changed(window, change), window);
+      .reduce((window, change) => this.withChange(window, change), window);
     this.trimSoon();
   }
 
@@ -126,18 +126,18 @@ export class Timeline {
    * Discards the recent changes. After the loss of a region, the same `ver` may refer to a
    * different change.
    */
-  forgetChanges(): void {
+  clearChanges(): void {
     this.recent = [];
     this.ver = 0;
   }
 
-  private aim(target: Target): void {
+  private setTarget(target: Target): void {
     this.position = target.seq;
-    this.target.value = { ...target, key: ++this.jumps };
+    this.target.value = { ...target, key: ++this.jumpId };
   }
 
-  private changed(window: Window, change: Change): Window {
-    const messages = window.messages.map((message) => amend(message, change, this.me));
+  private withChange(window: Window, change: Change): Window {
+    const messages = window.messages.map((message) => applyChange(message, change, this.me));
     if (change.type === "message" && !window.hasNewer) {
       const { seq, thread } = change.payload;
       const last = messages.at(-1)?.seq ?? 0;
@@ -155,13 +155,13 @@ export class Timeline {
     const { messages } = window;
     this.trimSoon();
     if (this.activity && this.activity() !== "idle" && messages.length < 2 * MESSAGES_MAX) return;
-    const reader = messages.findLastIndex(({ seq }) => seq <= (this.position ?? Infinity));
-    if (reader < messages.length / 2) {
-      const kept = messages.slice(0, Math.max(MESSAGES_MAX, reader + PAGE));
-      this.window.value = { ...window, messages: kept, hasNewer: true };
+    const readerIndex = messages.findLastIndex(({ seq }) => seq <= (this.position ?? Infinity));
+    if (readerIndex < messages.length / 2) {
+      const retained = messages.slice(0, Math.max(MESSAGES_MAX, readerIndex + PAGE));
+      this.window.value = { ...window, messages: retained, hasNewer: true };
     } else {
-      const kept = messages.slice(Math.min(messages.length - MESSAGES_MAX, reader - PAGE));
-      this.window.value = { ...window, messages: kept, hasOlder: true };
+      const retained = messages.slice(Math.min(messages.length - MESSAGES_MAX, readerIndex - PAGE));
+      this.window.value = { ...window, messages: retained, hasOlder: true };
     }
   }
 }

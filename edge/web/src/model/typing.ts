@@ -6,7 +6,7 @@ import { me } from "../connection/session.ts";
 
 const entries = signal<{ conversation: string; user: string }[]>([]);
 
-export function typists(id: string): string[] {
+export function typingUsers(id: string): string[] {
   return entries.value
     .filter(({ conversation }) => conversation === id)
     .map(({ user }) => user)

@@ -10,7 +10,7 @@ export class Upload {
   /** Set once the server has accepted the file. */
   readonly attachment = signal<AttachmentPayload | undefined>(undefined);
   private readonly transfer: FileUpload;
-  private readonly stop = new AbortController();
+  private readonly controller = new AbortController();
 
   constructor(
     readonly file: File,
@@ -26,7 +26,7 @@ export class Upload {
       this.sentBytes.value = bytes;
     };
     try {
-      const media = await this.transfer.run({ onProgress, signal: this.stop.signal });
+      const media = await this.transfer.run({ onProgress, signal: this.controller.signal });
       // The server reads only the id. The other fields render the message while it is in the
       // outbox.
       const { media_id, name, content_type, bytes, width, height } = media;
@@ -38,6 +38,6 @@ export class Upload {
   }
 
   cancel(): void {
-    this.stop.abort();
+    this.controller.abort();
   }
 }

@@ -32,10 +32,13 @@ export class Database {
     return this.run("readwrite", (store) => store.delete(key));
   }
 
-  private async run<T>(mode: IDBTransactionMode, ask: (store: IDBObjectStore) => IDBRequest<T>) {
+  private async run<T>(
+    mode: IDBTransactionMode,
+    makeRequest: (store: IDBObjectStore) => IDBRequest<T>,
+  ) {
     try {
       const transaction = (await this.opened).transaction(STORE, mode);
-      const request = ask(transaction.objectStore(STORE));
+      const request = makeRequest(transaction.objectStore(STORE));
       // Commit explicitly. If this tab froze before the automatic commit, it would block all other
       // tabs.
       transaction.commit();

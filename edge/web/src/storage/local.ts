@@ -8,7 +8,7 @@ type Area = "localStorage" | "sessionStorage";
 /** True once the browser has rejected a write. The page continues in memory and shows a warning. */
 export const storageFailed = signal(false);
 
-export function recall<T>(key: string, area: Area = "localStorage"): T | undefined {
+export function readStored<T>(key: string, area: Area = "localStorage"): T | undefined {
   try {
     return JSON.parse(window[area].getItem(key) ?? "null") ?? undefined;
   } catch {
@@ -17,7 +17,7 @@ export function recall<T>(key: string, area: Area = "localStorage"): T | undefin
 }
 
 /** Stores a value. `undefined` removes the key. */
-export function remember(key: string, value: unknown, area: Area = "localStorage"): void {
+export function writeStored(key: string, value: unknown, area: Area = "localStorage"): void {
   try {
     if (value === undefined) window[area].removeItem(key);
     else window[area].setItem(key, JSON.stringify(value));
@@ -27,11 +27,11 @@ export function remember(key: string, value: unknown, area: Area = "localStorage
 }
 
 /** Returns a signal that survives reloads and is shared by all tabs. */
-export function stored<T>(key: string, initial: T): Signal<T> {
-  const value = signal(recall<T>(key) ?? initial);
-  value.subscribe((next) => remember(key, next === initial ? undefined : next));
+export function storedSignal<T>(key: string, initial: T): Signal<T> {
+  const value = signal(readStored<T>(key) ?? initial);
+  value.subscribe((next) => writeStored(key, next === initial ? undefined : next));
   addEventListener("storage", (event) => {
-    if (event.key === key) value.value = recall<T>(key) ?? initial;
+    if (event.key === key) value.value = readStored<T>(key) ?? initial;
   });
   return value;
 }

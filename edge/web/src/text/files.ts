@@ -10,6 +10,6 @@ export function fileSize(bytes: number): string {
 }
 
 /** Returns a message's text, or its file names if it has only attachments. */
-export function wordsOf({ body, attachments = [] }: MessageContent): string {
+export function summaryOf({ body, attachments = [] }: MessageContent): string {
   return body || attachments.map(({ name }) => name).join(", ");
 }

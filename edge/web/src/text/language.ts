@@ -1,7 +1,7 @@
 // The language of the page. English is bundled with the first load, and the others load on demand.
 
 import { signal } from "@preact/signals";
-import { stored } from "../storage/local.ts";
+import { storedSignal } from "../storage/local.ts";
 import { type Catalog, en } from "./en.ts";
 
 export const LANGUAGES = { en: "English", de: "Deutsch", ar: "العربية" };
@@ -17,19 +17,19 @@ const preferred = navigator.languages
   .map((tag) => tag.slice(0, 2))
   .find((tag): tag is Language => tag in LANGUAGES);
 
-export const language = stored<Language>("language", preferred ?? "en");
+export const language = storedSignal<Language>("language", preferred ?? "en");
 const catalog = signal(en);
 
 /** The current catalogue. A view that reads it renders again when the language changes. */
 export const t = new Proxy(en, { get: (_, key: keyof Catalog) => catalog.value[key] });
 
 export async function loadLanguage(): Promise<void> {
-  const wanted = language.value;
-  const loaded = await LOADERS[wanted]();
-  if (wanted !== language.value) return;
+  const requested = language.value;
+  const loaded = await LOADERS[requested]();
+  if (requested !== language.value) return;
   catalog.value = loaded;
-  document.documentElement.lang = wanted;
-  document.documentElement.dir = wanted === "ar" ? "rtl" : "ltr";
+  document.documentElement.lang = requested;
+  document.documentElement.dir = requested === "ar" ? "rtl" : "ltr";
 }
 
 /** Wraps a name in Unicode bidi isolates, like `<bdi>`, for use inside a sentence. */

@@ -39,8 +39,11 @@ test("a mention matches a whole id, and the longest match wins", () => {
 });
 
 test("bodies that are too expensive to parse stay plain text", () => {
-  const falling = Array.from({ length: 16 }, (_, line) => `${">".repeat(16 - line)} a`).join("\n");
+  const decreasingQuotes = Array.from(
+    { length: 16 },
+    (_, line) => `${">".repeat(16 - line)} a`,
+  ).join("\n");
   const table = `${"a|".repeat(299)}\n${"-|".repeat(299)}\n${"a\n".repeat(400)}`;
-  for (const body of [falling, table, `- a\r${"a\r".repeat(8_000)}`])
+  for (const body of [decreasingQuotes, table, `- a\r${"a\r".repeat(8_000)}`])
     expect(elements(markdown(body)).map(({ type }) => type)).toEqual(["p"]);
 }, 120_000);

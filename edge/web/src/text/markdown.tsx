@@ -5,7 +5,7 @@ import { Lexer, type MarkedToken, type Token, type Tokens } from "marked";
 import type { ComponentChildren } from "preact";
 
 /** Renders a run of text outside of code. */
-type Prose = (text: string) => ComponentChildren;
+type TextRenderer = (text: string) => ComponentChildren;
 
 /** The lexer recurses once for each quote or list marker. */
 const TOO_DEEP = /^(?:[ \t]*(?:>|[-+*][ \t]|\d{1,9}[.)][ \t])){17}/m;
@@ -44,11 +44,11 @@ class BoundedLexer extends Lexer {
 }
 
 /** Renders Markdown. Text that is too expensive to parse is shown as it was typed. */
-export function markdown(body: string, prose: Prose = String): ComponentChildren {
+export function markdown(body: string, renderText: TextRenderer = String): ComponentChildren {
   const plain = <p dir="auto">{body}</p>;
   if (isCostly(body)) return plain;
   try {
-    return elements(new BoundedLexer({ gfm: true, breaks: true }).lex(body), prose);
+    return elements(new BoundedLexer({ gfm: true, breaks: true }).lex(body), renderText);
   } catch {
     return plain;
   }
@@ -73,12 +73,12 @@ function isCostly(body: string): boolean {
   );
 }
 
-function elements(tokens: Token[], prose: Prose): ComponentChildren {
-  return tokens.map((token) => element(token as MarkedToken, prose));
+function elements(tokens: Token[], renderText: TextRenderer): ComponentChildren {
+  return tokens.map((token) => element(token as MarkedToken, renderText));
 }
 
-function element(token: MarkedToken, prose: Prose): ComponentChildren {
-  const inner = "tokens" in token && token.tokens ? elements(token.tokens, prose) : undefined;
+function element(token: MarkedToken, renderText: TextRenderer): ComponentChildren {
+  const inner = "tokens" in token && token.tokens ? elements(token.tokens, renderText) : undefined;
   switch (token.type) {
     case "space":
       return null;
@@ -96,13 +96,13 @@ function element(token: MarkedToken, prose: Prose): ComponentChildren {
     case "code":
       return <pre dir="ltr">{token.text}</pre>;
     case "list":
-      return list(token, prose);
+      return list(token, renderText);
     case "list_item":
       return <li>{inner}</li>;
     case "checkbox":
       return token.checked ? "☑ " : "☐ ";
     case "table":
-      return table(token, prose);
+      return table(token, renderText);
     case "hr":
       return <hr />;
     case "br":
@@ -122,7 +122,7 @@ function element(token: MarkedToken, prose: Prose): ComponentChildren {
     case "escape":
       return token.text;
     case "text":
-      return inner ?? prose(token.text);
+      return inner ?? renderText(token.text);
     case "def":
     case "html":
       return token.raw;
@@ -138,8 +138,8 @@ function link({ href, raw, text }: Tokens.Link | Tokens.Image, label: ComponentC
   );
 }
 
-function list({ ordered, start, items }: Tokens.List, prose: Prose) {
-  const inner = elements(items, prose);
+function list({ ordered, start, items }: Tokens.List, renderText: TextRenderer) {
+  const inner = elements(items, renderText);
   return ordered ? (
     <ol dir="auto" start={Number(start)}>
       {inner}
@@ -149,13 +149,13 @@ function list({ ordered, start, items }: Tokens.List, prose: Prose) {
   );
 }
 
-function table({ header, rows, raw }: Tokens.Table, prose: Prose) {
+function table({ header, rows, raw }: Tokens.Table, renderText: TextRenderer) {
   // Short rows are padded, so a small text can produce a huge table.
   if (header.length * rows.length > CELLS_MAX) return raw;
   const row = (cells: Tokens.TableCell[], Cell: "th" | "td") => (
     <tr>
       {cells.map((cell) => (
-        <Cell>{elements(cell.tokens, prose)}</Cell>
+        <Cell>{elements(cell.tokens, renderText)}</Cell>
       ))}
     </tr>
   );

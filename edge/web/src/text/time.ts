@@ -22,17 +22,17 @@ export function daysBetween(fromMs: number, toMs: number): number {
   return Math.round((midnight(toMs) - midnight(fromMs)) / DAY_MS);
 }
 
-export function clock(ms: number): string {
+export function formatTime(ms: number): string {
   return formats.value.clock.format(ms);
 }
 
-export function day(ms: number): string {
+export function formatDay(ms: number): string {
   const days = daysBetween(Date.now(), ms);
   return days >= -1 ? formats.value.relative.format(days, "day") : formats.value.day.format(ms);
 }
 
 /** Returns the time for today and the date otherwise, with the year if it could be ambiguous. */
-export function brief(ms: number): string {
+export function formatShort(ms: number): string {
   const days = daysBetween(ms, Date.now());
-  return days === 0 ? clock(ms) : formats.value[days > 300 ? "year" : "date"].format(ms);
+  return days === 0 ? formatTime(ms) : formats.value[days > 300 ? "year" : "date"].format(ms);
 }

@@ -23,14 +23,14 @@ export function App() {
     document.title = `${badge.value ? `(${badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
     if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));
   });
-  const now = route.value;
+  const current = route.value;
   return (
-    <div class="app" data-view={now.view}>
+    <div class="app" data-view={current.view}>
       <Sidebar />
       <main>
-        {now.view === "home" && <Welcome />}
-        {now.view === "invite" && <Invitation key={now.code} code={now.code} />}
-        {now.view === "conversation" && <ConversationView key={now.id} {...now} />}
+        {current.view === "home" && <Welcome />}
+        {current.view === "invite" && <Invitation key={current.code} code={current.code} />}
+        {current.view === "conversation" && <ConversationView key={current.id} {...current} />}
       </main>
       <ConnectionLine />
       {/* A modal covers the page, so it shows the toasts itself. */}

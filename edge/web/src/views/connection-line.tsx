@@ -4,8 +4,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { account, online, state, suspension, tabs } from "../connection/session.ts";
 import { signInExpired } from "../identity/account.ts";
-import { attempt } from "../model/notices.ts";
-import { waiting } from "../model/outbox.ts";
+import { toastOnError } from "../model/notices.ts";
+import { pendingCount } from "../model/outbox.ts";
 import { storageFailed } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
 import { signInAt } from "./sign-in.tsx";
@@ -14,21 +14,21 @@ const GRACE_MS = 2_000;
 
 export function ConnectionLine() {
   const { phase, region, edge, behind, moving, storeFailed } = state.value;
-  const troubled = useLasting(!online.value || behind || Boolean(moving));
-  const delayed = useLasting(waiting.value > 0);
-  const calm = region && !troubled;
+  const degraded = useSustained(!online.value || behind || Boolean(moving));
+  const delayed = useSustained(pendingCount.value > 0);
+  const healthy = region && !degraded;
   const { issuer } = account;
   return (
     <footer class="connection">
-      <span class={`dot ${calm ? "online" : "away"}`} />
+      <span class={`dot ${healthy ? "online" : "away"}`} />
       <span role="status">
-        {calm ? t.connectedTo(isolate(region)) : trouble()}
-        {delayed && ` · ${t.waiting(waiting.value)}`}
+        {healthy ? t.connectedTo(isolate(region)) : problemText()}
+        {delayed && ` · ${t.waiting(pendingCount.value)}`}
         {(storeFailed || storageFailed.value) && ` · ${t.storageFailed}`}
       </span>
-      {calm && edge && <bdi>{new URL(edge).host}</bdi>}
+      {healthy && edge && <bdi>{new URL(edge).host}</bdi>}
       {signInExpired.value && issuer && (
-        <button type="button" class="chip" onClick={() => attempt(signInAt(issuer))}>
+        <button type="button" class="chip" onClick={() => toastOnError(signInAt(issuer))}>
           {t.signInAgain}
         </button>
       )}
@@ -41,7 +41,7 @@ export function ConnectionLine() {
   );
 }
 
-function trouble(): string {
+function problemText(): string {
   const { phase, moving } = state.value;
   if (suspension.value) return t.suspended(isolate(suspension.value));
   if (moving && phase !== "offline")
@@ -54,11 +54,11 @@ function trouble(): string {
   }[phase];
 }
 
-function useLasting(condition: boolean): boolean {
-  const [lasted, setLasted] = useState(false);
+function useSustained(condition: boolean): boolean {
+  const [sustained, setSustained] = useState(false);
   useEffect(() => {
-    const timer = setTimeout(() => setLasted(condition), condition ? GRACE_MS : 0);
+    const timer = setTimeout(() => setSustained(condition), condition ? GRACE_MS : 0);
     return () => clearTimeout(timer);
   }, [condition]);
-  return condition && lasted;
+  return condition && sustained;
 }

@@ -1,8 +1,8 @@
 // The global keyboard shortcuts, and the dialog that lists all shortcuts.
 
-import { offers } from "../identity/config.ts";
+import { hasFeature } from "../identity/config.ts";
 import * as inbox from "../model/inbox.ts";
-import { go, openId, paths } from "../route.ts";
+import { navigate, openId, paths } from "../route.ts";
 import { t } from "../text/language.ts";
 import { Dialog, modal, show } from "./controls/dialog.tsx";
 import { showSearch } from "./dialogs/lazy.tsx";
@@ -12,13 +12,14 @@ import { Settings } from "./dialogs/settings.tsx";
 const COMMAND = /Mac|iP/.test(navigator.platform) ? "⌘" : "Ctrl";
 
 const WITH_COMMAND: Record<string, () => void> = {
-  k: find,
+  k: focusFilter,
   j: () => show(<NewConversation />),
   ",": () => show(<Settings />),
   "/": () => show(<Shortcuts />),
   ".": () => {
     const id = openId();
-    if (id) go(location.hash === paths.details(id) ? paths.conversation(id) : paths.details(id));
+    if (id)
+      navigate(location.hash === paths.details(id) ? paths.conversation(id) : paths.details(id));
   },
 };
 
@@ -26,41 +27,42 @@ export function onShortcut(event: KeyboardEvent): void {
   if (modal.value || event.defaultPrevented || event.isComposing) return;
   const { key, altKey, shiftKey } = event;
   // If search is not offered, leave the key to the browser.
-  const bound = key === "f" && offers("search") ? showSearch : WITH_COMMAND[key];
-  const command = (event.ctrlKey || event.metaKey) && !altKey && bound;
+  const handler = key === "f" && hasFeature("search") ? showSearch : WITH_COMMAND[key];
+  const command = (event.ctrlKey || event.metaKey) && !altKey && handler;
   const id = openId();
   if (command) command();
-  else if (altKey && (key === "ArrowDown" || key === "ArrowUp")) step(key === "ArrowUp", shiftKey);
+  else if (altKey && (key === "ArrowDown" || key === "ArrowUp"))
+    switchConversation(key === "ArrowUp", shiftKey);
   else if (key === "Escape" && id) {
-    go(paths.conversation(id), { replace: true });
+    navigate(paths.conversation(id), { replace: true });
     requestAnimationFrame(() => document.querySelector("textarea")?.focus());
   } else return;
   event.preventDefault();
 }
 
-function find(): void {
+function focusFilter(): void {
   const field = document.getElementById("find");
   if (field?.checkVisibility()) field.focus();
   else {
-    go(paths.home);
+    navigate(paths.home);
     requestAnimationFrame(() => field?.focus());
   }
 }
 
-function step(up: boolean, unreadOnly: boolean): void {
+function switchConversation(up: boolean, unreadOnly: boolean): void {
   const rows = up ? inbox.sorted.value.toReversed() : inbox.sorted.value;
   const after = rows.findIndex((row) => row.conversation_id === openId()) + 1;
   const next = [...rows.slice(after), ...rows].find(
     (row) => !row.settings.archived && (!unreadOnly || inbox.unread(row) > 0),
   );
-  if (next) go(paths.conversation(next.conversation_id));
+  if (next) navigate(paths.conversation(next.conversation_id));
 }
 
 export function Shortcuts() {
   const sections = {
     [t.keys.everywhere]: {
       [`${COMMAND} K`]: t.findConversation,
-      ...(offers("search") && { [`${COMMAND} F`]: t.searchMessages }),
+      ...(hasFeature("search") && { [`${COMMAND} F`]: t.searchMessages }),
       [`${COMMAND} J`]: t.newConversation,
       "Alt ↑ ↓": t.keys.next,
       "Alt Shift ↑ ↓": t.keys.nextUnread,
@@ -84,7 +86,7 @@ export function Shortcuts() {
       P: t.pin,
       C: t.copy,
       D: t.delete,
-      ...(offers("moderation") && { F: t.report }),
+      ...(hasFeature("moderation") && { F: t.report }),
     },
   };
   return (

@@ -3,14 +3,14 @@
 
 import { account, http, me } from "../connection/session.ts";
 import { config } from "../identity/config.ts";
-import { attempt } from "../model/notices.ts";
+import { toastOnError } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
 import { paths } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
 import { show } from "./controls/dialog.tsx";
 import { Form } from "./controls/form.tsx";
 import { Icon } from "./controls/icon.tsx";
-import { enter, NewConversation, openDirect } from "./dialogs/new-conversation.tsx";
+import { NewConversation, openDirect, openGroup } from "./dialogs/new-conversation.tsx";
 import { Fireplace } from "./fireplace.tsx";
 
 export function Welcome() {
@@ -31,7 +31,11 @@ export function FirstSteps() {
     <div class="first-steps">
       <div class="chips">
         {!account.issuer && (
-          <button type="button" class="button primary" onClick={() => attempt(openDirect(partner))}>
+          <button
+            type="button"
+            class="button primary"
+            onClick={() => toastOnError(openDirect(partner))}
+          >
             {t.sayHelloTo(partner)}
           </button>
         )}
@@ -75,7 +79,7 @@ export function OtherRegions({ user }: { user: string }) {
  */
 export function Invitation({ code }: { code: string }) {
   const join = async () =>
-    enter(await http.post("/v1/invites/{code}", { path: { code } }), { replace: true });
+    openGroup(await http.post("/v1/invites/{code}", { path: { code } }), { replace: true });
   return (
     <div class="empty">
       <Fireplace />

@@ -5,13 +5,13 @@
 
 import type { Change } from "../events.ts";
 
-export const HELD_MAX = 2_048;
+export const BUFFERED_MAX = 2_048;
 
 /**
  * When the buffer is full, the newest change and all later ones are dropped, so that no new gap
  * opens.
  */
-export class HeldChanges {
+export class ChangeBuffer {
   #changes: Change[] = [];
   #droppedFromVer = Infinity;
 
@@ -26,10 +26,10 @@ export class HeldChanges {
   add(change: Change): void {
     const { ver } = change.payload;
     if (ver >= this.#droppedFromVer) return;
-    const before = this.#changes.findLastIndex((held) => held.payload.ver <= ver);
+    const before = this.#changes.findLastIndex((buffered) => buffered.payload.ver <= ver);
     if (this.#changes[before]?.payload.ver === ver) return;
     this.#changes.splice(before + 1, 0, change);
-    const [dropped] = this.#changes.splice(HELD_MAX);
+    const [dropped] = this.#changes.splice(BUFFERED_MAX);
     if (dropped) this.#droppedFromVer = dropped.payload.ver;
   }
 

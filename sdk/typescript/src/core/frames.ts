@@ -41,7 +41,10 @@ export function frameOf(id: string, { conversation, type, payload }: Operation):
  * Returns a copy of the operation as plain JSON. Throws for an operation that the edge would reject
  * without being able to identify the frame, because such an entry would be resent forever.
  */
-export function checked(id: string, { conversation, type, payload }: Operation): Operation {
+export function validateOperation(
+  id: string,
+  { conversation, type, payload }: Operation,
+): Operation {
   const text = wellFormed(JSON.stringify({ conversation, type, payload }));
   const operation: Operation = JSON.parse(text);
   if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
@@ -49,7 +52,7 @@ export function checked(id: string, { conversation, type, payload }: Operation):
     throw new HearthError({ code: "bad_request", message });
   }
   const bytes = new TextEncoder().encode(JSON.stringify(frameOf(id, operation))).length;
-  if (bytes > FRAME_BYTES_MAX || isDeeper(operation, FRAME_DEPTH_MAX)) {
+  if (bytes > FRAME_BYTES_MAX || exceedsDepth(operation, FRAME_DEPTH_MAX)) {
     throw new HearthError({ code: "too_large", message: "the frame is too long or too deep" });
   }
   return operation;
@@ -64,7 +67,7 @@ function wellFormed(json: string): string {
   return json.replace(/(\\\\)|\\ud[89a-f]../g, (_, backslash) => backslash ?? "\uFFFD");
 }
 
-function isDeeper(value: unknown, levels: number): boolean {
+function exceedsDepth(value: unknown, levels: number): boolean {
   if (typeof value !== "object" || value === null) return false;
-  return levels === 0 || Object.values(value).some((inner) => isDeeper(inner, levels - 1));
+  return levels === 0 || Object.values(value).some((inner) => exceedsDepth(inner, levels - 1));
 }

@@ -19,25 +19,26 @@ export class Liveness {
   #lostAt = Infinity;
   #stalledAt = Infinity;
   /** The time at which to ping an edge that has been silent while a response is outstanding. */
-  #doubtAt = Infinity;
+  #earlyPingAt = Infinity;
 
   constructor(timing: Timing, now: number) {
     this.#timing = timing;
     this.#pingAt = now + timing.heartbeatMs;
   }
 
-  heard(): void {
-    this.#lostAt = this.#doubtAt = Infinity;
+  onFrame(): void {
+    this.#lostAt = this.#earlyPingAt = Infinity;
   }
 
-  acknowledged(): void {
+  onAck(): void {
     this.#stalledAt = Infinity;
   }
 
   /** Records which responses the client is currently waiting for. */
-  waits({ ack, sync }: { ack: boolean; sync: boolean }, now: number): void {
+  setAwaiting({ ack, sync }: { ack: boolean; sync: boolean }, now: number): void {
     const { silenceMaxMs, stallMaxMs } = this.#timing;
-    this.#doubtAt = ack || sync ? Math.min(this.#doubtAt, now + silenceMaxMs / 2) : Infinity;
+    this.#earlyPingAt =
+      ack || sync ? Math.min(this.#earlyPingAt, now + silenceMaxMs / 2) : Infinity;
     this.#stalledAt = ack ? Math.min(this.#stalledAt, now + stallMaxMs) : Infinity;
   }
 
@@ -51,16 +52,16 @@ export class Liveness {
   due(now: number): "lost" | "stalled" | "ping" | undefined {
     if (now >= this.#lostAt) return "lost";
     if (now >= this.#stalledAt) return "stalled";
-    if (now < Math.min(this.#pingAt, this.#doubtAt)) return undefined;
+    if (now < Math.min(this.#pingAt, this.#earlyPingAt)) return undefined;
     const { heartbeatMs, silenceMaxMs } = this.#timing;
-    const timeoutMs = now >= this.#doubtAt ? silenceMaxMs / 2 : heartbeatMs;
+    const timeoutMs = now >= this.#earlyPingAt ? silenceMaxMs / 2 : heartbeatMs;
     this.#lostAt = Math.min(this.#lostAt, now + timeoutMs);
     this.#pingAt = now + heartbeatMs;
-    this.#doubtAt = Infinity;
+    this.#earlyPingAt = Infinity;
     return "ping";
   }
 
-  wakesAt(): number {
-    return Math.min(this.#pingAt, this.#doubtAt, this.#lostAt, this.#stalledAt);
+  nextDeadline(): number {
+    return Math.min(this.#pingAt, this.#earlyPingAt, this.#lostAt, this.#stalledAt);
   }
 }

@@ -11,7 +11,7 @@
  */
 
 import type { Change, ClientEvent } from "../events.ts";
-import { HeldChanges } from "./changes.ts";
+import { ChangeBuffer } from "./changes.ts";
 import { type Traits, traitsOf } from "./traits.ts";
 
 /** The position up to which the application has received a conversation. */
@@ -28,7 +28,7 @@ export interface Cursor {
 }
 
 /** One conversation's part of a `sync` frame. */
-export interface Question {
+export interface SyncRequest {
   by: "seq" | "ver";
   after: number;
 }
@@ -50,13 +50,13 @@ interface Probe {
 }
 
 /** The generators advance the cursor with each event that the caller consumes. */
-export class Order {
+export class ChangeOrder {
   readonly #conversation: string;
   readonly #traits: Traits;
-  readonly #held = new HeldChanges();
-  #at: Partial<Cursor>;
+  readonly #buffer = new ChangeBuffer();
+  #position: Partial<Cursor>;
   /** `stale` means that a request is in flight but its response will be ignored. */
-  #repair: "whole" | "wanted" | "asked" | "stale" = "whole";
+  #repair: "none" | "needed" | "requested" | "stale" = "none";
   #bySeq: boolean;
   #probe: Probe | undefined;
   /**
@@ -69,37 +69,39 @@ export class Order {
   constructor(conversation: string, cursor?: Cursor) {
     this.#conversation = conversation;
     this.#traits = traitsOf(conversation);
-    this.#at = { ...cursor };
+    this.#position = { ...cursor };
     this.#bySeq = cursor !== undefined && cursor.ver === undefined;
   }
 
   get cursor(): Cursor | undefined {
-    const { seq } = this.#at;
-    return seq === undefined ? undefined : { ...this.#at, seq };
+    const { seq } = this.#position;
+    return seq === undefined ? undefined : { ...this.#position, seq };
   }
 
-  get isWhole(): boolean {
-    return this.#repair === "whole";
+  get isCaughtUp(): boolean {
+    return this.#repair === "none";
   }
 
   get wantsSync(): boolean {
-    return this.#repair === "wanted";
+    return this.#repair === "needed";
   }
 
   /** Accepts a change in arrival order, and yields the changes that can now be delivered. */
-  *take(change: Change): Generator<ClientEvent> {
+  *accept(change: Change): Generator<ClientEvent> {
     const { ver, epoch } = change.payload;
     if (this.#provesFork(change)) {
       if (!this.#probe?.forked) this.interrupt(true);
     } else if (!this.#isDelivered(change)) {
-      this.#held.add(change);
+      this.#buffer.add(change);
     } else if (this.#probe && change.type === "message") {
       const { seq } = change.payload;
       if (seq > (this.#probe.shared?.seq ?? 0)) this.#probe.shared = { seq, ver, epoch };
     }
     if (this.#probe) return;
-    yield* this.#release(this.isWhole && (this.#traits.maySkip || this.#at.ver === undefined));
-    if (this.#held.first && this.isWhole) this.#repair = "wanted";
+    yield* this.#release(
+      this.isCaughtUp && (this.#traits.maySkip || this.#position.ver === undefined),
+    );
+    if (this.#buffer.first && this.isCaughtUp) this.#repair = "needed";
   }
 
   /**
@@ -107,25 +109,25 @@ export class Order {
    * will be ignored.
    */
   interrupt(forked: boolean = this.#probe?.forked ?? false): void {
-    const { seq = 0, epoch } = this.#at;
+    const { seq = 0, epoch } = this.#position;
     if (forked || (this.#traits.mayFork && seq > 0 && epoch !== undefined)) {
       this.#probe = { afterSeq: Math.max(seq - 1, 0), forked };
     }
-    this.#held.clear();
-    this.#repair = this.isWhole || this.wantsSync ? "wanted" : "stale";
+    this.#buffer.clear();
+    this.#repair = this.isCaughtUp || this.wantsSync ? "needed" : "stale";
   }
 
   /** Records that the session or its `sync` failed, so no response will arrive. */
-  unanswered(): void {
+  onSyncFailed(): void {
     this.interrupt();
-    this.#repair = "wanted";
+    this.#repair = "needed";
   }
 
   /** Returns the request to send to the edge, and marks it as sent. */
-  ask(): Question {
-    const { seq = 0, ver = 0 } = this.#at;
-    this.#repair = "asked";
-    if (this.#held.overflowed) this.#held.clear();
+  nextRequest(): SyncRequest {
+    const { seq = 0, ver = 0 } = this.#position;
+    this.#repair = "requested";
+    if (this.#buffer.overflowed) this.#buffer.clear();
     if (this.#probe) return { by: "seq", after: this.#probe.afterSeq };
     return this.#bySeq ? { by: "seq", after: seq } : { by: "ver", after: ver };
   }
@@ -135,32 +137,33 @@ export class Order {
    * by `seq`.
    */
   *reset(head: Head): Generator<ClientEvent> {
-    this.#at.seq ??= head.seq;
+    this.#position.seq ??= head.seq;
     this.#bySeq = true;
-    if (this.#repair === "asked") this.#repair = "stale";
+    if (this.#repair === "requested") this.#repair = "stale";
     yield { type: "outdated", conversation: this.#conversation };
   }
 
   /** Handles `sync.done`: the edge has sent the requested changes up to `head`. */
-  *answered(head: Head): Generator<ClientEvent> {
-    const counts = this.#repair === "asked";
-    this.#repair = "wanted";
-    if (counts) yield* this.#probe ? this.#probed(this.#probe, head) : this.#repaired(head);
+  *onSyncDone(head: Head): Generator<ClientEvent> {
+    const isCurrent = this.#repair === "requested";
+    this.#repair = "needed";
+    if (isCurrent)
+      yield* this.#probe ? this.#finishProbe(this.#probe, head) : this.#finishRepair(head);
   }
 
-  *#repaired(head: Head): Generator<ClientEvent> {
+  *#finishRepair(head: Head): Generator<ClientEvent> {
     yield* this.#release(true);
-    if (this.#held.overflowed) return;
-    this.#at.seq ??= head.seq;
+    if (this.#buffer.overflowed) return;
+    this.#position.seq ??= head.seq;
     // A message that is still missing may precede the cursor's `ver`.
-    this.#bySeq = this.#at.seq < head.seq || this.#held.first !== undefined;
+    this.#bySeq = this.#position.seq < head.seq || this.#buffer.first !== undefined;
     if (this.#bySeq) return;
-    this.#at.ver = Math.max(this.#at.ver ?? 0, head.ver);
-    this.#repair = "whole";
+    this.#position.ver = Math.max(this.#position.ver ?? 0, head.ver);
+    this.#repair = "none";
   }
 
-  *#probed(probe: Probe, head: Head): Generator<ClientEvent> {
-    const { seq = 0 } = this.#at;
+  *#finishProbe(probe: Probe, head: Head): Generator<ClientEvent> {
+    const { seq = 0 } = this.#position;
     if (!probe.shared && probe.afterSeq > 0) {
       const twiceAsFar = seq - 2 * (seq - probe.afterSeq);
       probe.afterSeq = Math.max(Math.min(twiceAsFar, head.seq - 1), 0);
@@ -171,18 +174,18 @@ export class Order {
     this.#isUnconfirmed = !probe.forked && shared.seq < seq;
     if (probe.forked) return yield* this.#rewind(shared);
     // Drop the buffered changes. They are sent again and evaluated then.
-    if (this.#isUnconfirmed) this.#held.clear();
+    if (this.#isUnconfirmed) this.#buffer.clear();
     yield* this.#release(false);
     // The probe has already fetched the missed messages, and often nothing else has changed.
-    if ((this.#at.ver ?? 0) >= head.ver) yield* this.#repaired(head);
+    if ((this.#position.ver ?? 0) >= head.ver) yield* this.#finishRepair(head);
   }
 
   *#rewind(shared: Cursor): Generator<ClientEvent> {
     const conversation = this.#conversation;
-    const lostMessages = shared.seq < (this.#at.seq ?? 0);
-    this.#at = shared;
+    const lostMessages = shared.seq < (this.#position.seq ?? 0);
+    this.#position = shared;
     this.#bySeq = shared.ver === undefined;
-    this.#held.clear();
+    this.#buffer.clear();
     if (lostMessages) yield { type: "rewound", conversation, seq: shared.seq };
     // Edits of the shared messages may have been lost too.
     yield { type: "outdated", conversation };
@@ -194,21 +197,21 @@ export class Order {
    */
   *#release(maySkip: boolean): Generator<Change> {
     for (
-      let next = this.#held.first;
+      let next = this.#buffer.first;
       next && this.#isNext(next, maySkip);
-      next = this.#held.first
+      next = this.#buffer.first
     ) {
-      this.#held.shift();
+      this.#buffer.shift();
       this.#isUnconfirmed = false;
-      if (next.type === "message") this.#at.seq = next.payload.seq;
-      this.#at.ver = Math.max(this.#at.ver ?? 0, next.payload.ver);
-      this.#at.epoch = Math.max(this.#at.epoch ?? 0, next.payload.epoch);
+      if (next.type === "message") this.#position.seq = next.payload.seq;
+      this.#position.ver = Math.max(this.#position.ver ?? 0, next.payload.ver);
+      this.#position.epoch = Math.max(this.#position.epoch ?? 0, next.payload.epoch);
       yield next;
     }
   }
 
   #isNext(change: Change, maySkip: boolean): boolean {
-    const { seq, ver = 0 } = this.#at;
+    const { seq, ver = 0 } = this.#position;
     const followsByVer = maySkip || change.payload.ver <= ver + 1;
     if (change.type !== "message") return followsByVer;
     const followsBySeq = seq === undefined || change.payload.seq <= seq + 1;
@@ -216,7 +219,7 @@ export class Order {
   }
 
   #isDelivered({ type, payload }: Change): boolean {
-    const { seq = 0, ver = 0 } = this.#at;
+    const { seq = 0, ver = 0 } = this.#position;
     return type === "message" ? payload.seq <= seq : payload.ver <= ver;
   }
 
@@ -224,7 +227,7 @@ export class Order {
    * Returns whether the change takes the position of one that was delivered under a lower epoch.
    */
   #provesFork(change: Change): boolean {
-    const { ver = 0, epoch = Infinity } = this.#at;
+    const { ver = 0, epoch = Infinity } = this.#position;
     const isTaken = this.#isUnconfirmed || this.#isDelivered(change) || change.payload.ver <= ver;
     return this.#traits.mayFork && change.payload.epoch > epoch && isTaken;
   }

@@ -5,7 +5,7 @@
  * entry is always sent with the same id, so the server appends it only once.
  */
 
-import { type Failure, isDoubtful, isRetryable } from "../error.ts";
+import { type Failure, isRetryable, mayBeTransient } from "../error.ts";
 import type { AckPayload, ClientPayloads } from "../types.gen.ts";
 
 type Acknowledged = "message.send" | "message.edit" | "message.delete" | "reaction.set";
@@ -31,7 +31,7 @@ export type OutboxEntry = Operation & {
 };
 
 /** Maximum number of retries after an error that may or may not be temporary. */
-const DOUBTS_MAX = 8;
+const UNCERTAIN_RETRIES_MAX = 8;
 /** The initial retry delay if the edge specifies none. It doubles with each retry. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 2_000;
@@ -39,7 +39,7 @@ const RETRY_MAX_MS = 2_000;
 /** Each method returns the entries that it changed. */
 export class Outbox {
   readonly #entries = new Map<string, OutboxEntry>();
-  readonly #retries = new Map<string, { refusals: number; notBefore: number }>();
+  readonly #retries = new Map<string, { rejections: number; notBefore: number }>();
 
   get entries(): OutboxEntry[] {
     return [...this.#entries.values()];
@@ -63,7 +63,7 @@ export class Outbox {
   }
 
   /** Returns the time at which `due` will next return an entry, unless something else changes. */
-  wakesAt(): number {
+  nextDeadline(): number {
     return Math.min(...this.#sendable().map((entry) => this.#notBefore(entry)));
   }
 
@@ -72,14 +72,15 @@ export class Outbox {
     return entry && this.#remove({ ...entry, status: "acked", ack, error: undefined });
   }
 
-  refused(id: string, error: Failure, now: number): OutboxEntry | undefined {
+  onRejected(id: string, error: Failure, now: number): OutboxEntry | undefined {
     const entry = this.find(id);
     if (entry?.status !== "sending") return undefined;
-    const refusals = this.#retries.get(id)?.refusals ?? 0;
-    const mayPass = isRetryable(error) || (isDoubtful(error) && refusals < DOUBTS_MAX);
-    const pauseMs = error.retryAfterMs ?? Math.min(RETRY_MIN_MS * 2 ** refusals, RETRY_MAX_MS);
-    this.#retries.set(id, { refusals: refusals + 1, notBefore: now + pauseMs });
-    return this.#update({ ...entry, status: mayPass ? "queued" : "failed", error });
+    const rejections = this.#retries.get(id)?.rejections ?? 0;
+    const canRetry =
+      isRetryable(error) || (mayBeTransient(error) && rejections < UNCERTAIN_RETRIES_MAX);
+    const delayMs = error.retryAfterMs ?? Math.min(RETRY_MIN_MS * 2 ** rejections, RETRY_MAX_MS);
+    this.#retries.set(id, { rejections: rejections + 1, notBefore: now + delayMs });
+    return this.#update({ ...entry, status: canRetry ? "queued" : "failed", error });
   }
 
   /** Removes an entry. An entry that is in flight cannot be discarded. */
@@ -90,10 +91,10 @@ export class Outbox {
   }
 
   /** Handles a lost connection. The next connection resends all entries immediately. */
-  disconnected(): OutboxEntry[] {
+  onDisconnect(): OutboxEntry[] {
     this.#retries.clear();
-    const unanswered = this.entries.filter((entry) => entry.status === "sending");
-    return unanswered.map((entry) => this.#update({ ...entry, status: "queued" }));
+    const inFlight = this.entries.filter((entry) => entry.status === "sending");
+    return inFlight.map((entry) => this.#update({ ...entry, status: "queued" }));
   }
 
   /** Returns the first entry of each conversation, unless it is in flight. */

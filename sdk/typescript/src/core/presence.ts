@@ -30,7 +30,7 @@ export class Presence {
     for (const user of users) if (this.#watched.delete(user)) this.#unsent.add(user);
   }
 
-  disconnected(): void {
+  onDisconnect(): void {
     this.#sentChoice = undefined;
     this.watch(this.#watched);
   }

@@ -14,7 +14,7 @@ const BATCH_MAX = 25;
 /**
  * A receipt is assumed to be durable if its session still received data this long after sending it.
  */
-const KEPT_MS = 30_000;
+const DURABLE_AFTER_MS = 30_000;
 
 interface Receipt {
   conversation: string;
@@ -48,14 +48,15 @@ export class Receipts {
     }
   }
 
-  disconnected(lastHeardAt: number): void {
+  onDisconnect(lastReceivedAt: number): void {
     for (const receipt of this.#receipts.values()) {
-      if ((receipt.sentAt ?? Infinity) + KEPT_MS > lastHeardAt) this.#unsent.add(receipt);
+      if ((receipt.sentAt ?? Infinity) + DURABLE_AFTER_MS > lastReceivedAt)
+        this.#unsent.add(receipt);
     }
   }
 
   due(now: number): ClientFrame[] {
-    if (now < this.wakesAt()) return [];
+    if (now < this.nextDeadline()) return [];
     this.#notBefore = now + INTERVAL_MS;
     return [...this.#unsent].slice(0, BATCH_MAX).map((receipt) => {
       const { conversation, kind, seq } = receipt;
@@ -65,7 +66,7 @@ export class Receipts {
     });
   }
 
-  wakesAt(): number {
+  nextDeadline(): number {
     return this.#unsent.size > 0 ? this.#notBefore : Infinity;
   }
 }

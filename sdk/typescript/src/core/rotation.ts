@@ -10,11 +10,11 @@ type Backoff = Pick<Bounds, "backoffMinMs" | "backoffMaxMs">;
  * Returns whether `edge` may refer the client to `other`. An edge with TLS may refer only to edges
  * with TLS, so that the token is never sent in plain text.
  */
-export function mayName(edge: string, other: string): boolean {
+export function mayReferTo(edge: string, other: string): boolean {
   return !edge.startsWith("https:") || other.startsWith("https:");
 }
 
-/** Tries suggested edges first, then the application's own, and recently left edges last. */
+/** Tries suggested edges first, then the application's own, and recently avoided edges last. */
 export class Rotation {
   readonly #backoff: Backoff;
   readonly #avoided = new Set<string>();
@@ -30,19 +30,19 @@ export class Rotation {
    */
   avoid(edge: string, alternatives: string[] = []): void {
     this.#avoided.add(edge);
-    const named = alternatives.filter((url) => mayName(edge, url));
-    const others = [...this.#suggested, ...named].filter((url) => url !== edge);
+    const allowed = alternatives.filter((url) => mayReferTo(edge, url));
+    const others = [...this.#suggested, ...allowed].filter((url) => url !== edge);
     this.#suggested = [...new Set(others)].slice(0, SUGGESTED_MAX);
   }
 
   /** Yields each edge once, so two edges that suggest each other cause no busy loop. */
   *round(edges: string[]): Generator<string> {
     const rank = (edge: string) => Number(this.#avoided.has(edge));
-    const own = [...edges].sort((a, b) => rank(a) - rank(b));
+    const configured = [...edges].sort((a, b) => rank(a) - rank(b));
     const tried = new Set<string>();
     this.#avoided.clear();
     for (;;) {
-      const edge = this.#suggested.shift() ?? own.shift();
+      const edge = this.#suggested.shift() ?? configured.shift();
       if (edge === undefined) return;
       if (!tried.has(edge)) yield edge;
       tried.add(edge);
@@ -53,13 +53,13 @@ export class Rotation {
    * Returns the delay after a failed round. Full jitter spreads out the clients that lost the same
    * edge.
    */
-  failed(random: number): number {
+  nextBackoff(random: number): number {
     const { backoffMinMs, backoffMaxMs } = this.#backoff;
     return random * Math.min(backoffMinMs * 2 ** this.#failedRounds++, backoffMaxMs);
   }
 
   /** Resets the backoff after a session has lasted long enough to count as a success. */
-  settled(): void {
+  resetBackoff(): void {
     this.#failedRounds = 0;
   }
 }

@@ -3,11 +3,11 @@
  * No I/O.
  */
 
-import { type Failure, isDoubtful, isRetryable } from "../error.ts";
+import { type Failure, isRetryable, mayBeTransient } from "../error.ts";
 import type { Change, ClientEvent } from "../events.ts";
 import type { JoinedPayload, LeftPayload, SyncDonePayload } from "../types.gen.ts";
 import type { ClientFrame } from "./frames.ts";
-import { type Cursor, type Head, Order } from "./order.ts";
+import { ChangeOrder, type Cursor, type Head } from "./order.ts";
 
 /**
  * Maximum number of conversations per frame. Kept small, so that a rejected frame is cheap to
@@ -15,7 +15,7 @@ import { type Cursor, type Head, Order } from "./order.ts";
  */
 const BATCH_MAX = 64;
 /** Maximum number of unanswered frames. The edge stops reading from a session that has too many. */
-const OPEN_MAX = 16;
+const IN_FLIGHT_MAX = 16;
 const RETRY_MS = 200;
 /** Prefix of `sync` frame ids. No `client_msg_id` can start with it. */
 const ID_PREFIX = "#";
@@ -23,16 +23,16 @@ const ID_PREFIX = "#";
 /** The destination of events. */
 export interface Sink {
   emit(event: ClientEvent): void;
-  readonly hasRoom: boolean;
+  readonly hasCapacity: boolean;
 }
 
 export class Syncs {
   readonly #sink: Sink;
-  readonly #orders = new Map<string, Order>();
+  readonly #orders = new Map<string, ChangeOrder>();
   /** The conversations that have a gap to repair. */
-  readonly #repairing = new Map<string, Order>();
+  readonly #repairing = new Map<string, ChangeOrder>();
   /** The conversations requested by each unanswered frame. */
-  readonly #open = new Map<string, Map<string, Order>>();
+  readonly #inFlight = new Map<string, Map<string, ChangeOrder>>();
   /** The `ver` at which the user last joined or left. */
   readonly #memberships = new Map<string, number>();
   /** The last `seq` that a `behind` frame has announced. */
@@ -50,8 +50,8 @@ export class Syncs {
     return this.#repairing.size + this.#announced.size > 0;
   }
 
-  get isOwed(): boolean {
-    return this.#open.size > 0;
+  get isAwaitingResponse(): boolean {
+    return this.#inFlight.size > 0;
   }
 
   cursor(conversation: string): Cursor | undefined {
@@ -59,42 +59,43 @@ export class Syncs {
   }
 
   follow(conversation: string, cursor: Cursor): void {
-    const at = this.cursor(conversation);
-    const agrees = (key: keyof Cursor) => cursor[key] === undefined || cursor[key] === at?.[key];
-    if (agrees("seq") && agrees("ver") && agrees("epoch")) return;
-    this.#orders.set(conversation, new Order(conversation, cursor));
-    this.#askAgain(conversation);
+    const current = this.cursor(conversation);
+    const matches = (key: keyof Cursor) =>
+      cursor[key] === undefined || cursor[key] === current?.[key];
+    if (matches("seq") && matches("ver") && matches("epoch")) return;
+    this.#orders.set(conversation, new ChangeOrder(conversation, cursor));
+    this.#resync(conversation);
   }
 
   unfollow(conversation: string): void {
     for (const map of [this.#orders, this.#repairing, this.#announced]) map.delete(conversation);
   }
 
-  take(change: Change): void {
+  accept(change: Change): void {
     const { conversation } = change;
     const known = this.#orders.get(conversation);
-    const order = known ?? new Order(conversation);
+    const order = known ?? new ChangeOrder(conversation);
     this.#orders.set(conversation, order);
     // The first change is always delivered, because without it there is no cursor to resume from.
-    const staysAtEdge = known && !this.#sink.hasRoom;
-    if (staysAtEdge) order.interrupt();
-    this.#deliver(conversation, staysAtEdge ? [] : order.take(change));
+    const isDropped = known && !this.#sink.hasCapacity;
+    if (isDropped) order.interrupt();
+    this.#deliver(conversation, isDropped ? [] : order.accept(change));
   }
 
   /** Handles a join. Delivery of a new conversation starts at the point where the user joined. */
   joined(payload: JoinedPayload): void {
     const { conversation_id: conversation, ver, epoch } = payload;
-    if (!this.#noteMembership(conversation, ver)) return;
+    if (!this.#recordMembership(conversation, ver)) return;
     const seq = Math.max(payload.joined_seq - 1, 0);
     if (!this.#orders.has(conversation)) {
       if (seq < payload.head_seq) this.follow(conversation, { seq });
-      else this.#orders.set(conversation, new Order(conversation, { seq, ver, epoch }));
+      else this.#orders.set(conversation, new ChangeOrder(conversation, { seq, ver, epoch }));
     }
     this.#sink.emit({ type: "joined", conversation, payload });
   }
 
   left(conversation: string, payload: LeftPayload): void {
-    if (!this.#noteMembership(conversation, payload.ver)) return;
+    if (!this.#recordMembership(conversation, payload.ver)) return;
     this.unfollow(conversation);
     this.#sink.emit({ type: "left", conversation, payload });
   }
@@ -110,17 +111,19 @@ export class Syncs {
 
   /** Returns the first frame of a session that replaces another. */
   resume(ticket: string): ClientFrame {
-    const { id, payload } = this.#ask();
+    const { id, payload } = this.#buildRequest();
     this.#resumeId = id;
     return { id, type: "resume", payload: { ticket, ...payload } };
   }
 
   *due(now: number): Generator<ClientFrame> {
-    while (this.wakesAt() <= now) yield { type: "sync", ...this.#ask() };
+    while (this.nextDeadline() <= now) yield { type: "sync", ...this.#buildRequest() };
   }
 
-  wakesAt(): number {
-    return this.#open.size < OPEN_MAX && this.#wanted().length > 0 ? this.#notBefore : Infinity;
+  nextDeadline(): number {
+    return this.#inFlight.size < IN_FLIGHT_MAX && this.#needingSync().length > 0
+      ? this.#notBefore
+      : Infinity;
   }
 
   /** Returns whether `re` refers to one of these frames. */
@@ -131,8 +134,8 @@ export class Syncs {
   done(re: string, { heads, vers }: SyncDonePayload, now: number): void {
     for (const [conversation, order] of this.#close(re)) {
       const [seq, ver] = [heads[conversation], vers[conversation]];
-      if (seq === undefined || ver === undefined) order.unanswered();
-      else this.#deliver(conversation, order.answered({ seq, ver }));
+      if (seq === undefined || ver === undefined) order.onSyncFailed();
+      else this.#deliver(conversation, order.onSyncDone({ seq, ver }));
       if (order.wantsSync) this.#notBefore = Math.max(this.#notBefore, now + RETRY_MS);
     }
   }
@@ -140,58 +143,60 @@ export class Syncs {
   /**
    * Handles an error response. A permanent error affects only the conversation that it concerns.
    */
-  refused(re: string, about: string | undefined, error: Failure, now: number): void {
-    const asked = this.#close(re, about);
-    const isTicket = re === this.#resumeId && about === undefined;
-    const mayPass = isRetryable(error) || isDoubtful(error);
-    const isFinal = !mayPass && !isTicket;
-    if (mayPass) this.#notBefore = now + (error.retryAfterMs ?? RETRY_MS);
+  onRejected(re: string, subject: string | undefined, error: Failure, now: number): void {
+    const requested = this.#close(re, subject);
+    const isTicketError = re === this.#resumeId && subject === undefined;
+    const canRetry = isRetryable(error) || mayBeTransient(error);
+    const isFinal = !canRetry && !isTicketError;
+    if (canRetry) this.#notBefore = now + (error.retryAfterMs ?? RETRY_MS);
     // Request conversations one at a time, to find the one that caused the frame to be rejected.
-    if (isFinal && asked.length > 1) this.#batch = 1;
-    for (const [conversation, order] of asked) {
-      if (isFinal && asked.length === 1) this.#giveUp(conversation, error);
-      else order.unanswered();
+    if (isFinal && requested.length > 1) this.#batch = 1;
+    for (const [conversation, order] of requested) {
+      if (isFinal && requested.length === 1) this.#giveUp(conversation, error);
+      else order.onSyncFailed();
     }
   }
 
   /** Handles a lost connection. The next session requests everything that may have been missed. */
-  disconnected(): void {
-    this.#open.clear();
+  onDisconnect(): void {
+    this.#inFlight.clear();
     this.#announced.clear();
     this.#batch = BATCH_MAX;
     this.#notBefore = 0;
-    for (const conversation of this.#orders.keys()) this.#askAgain(conversation);
+    for (const conversation of this.#orders.keys()) this.#resync(conversation);
   }
 
-  #wanted(): [string, Order][] {
-    return this.#sink.hasRoom ? [...this.#repairing].filter(([, order]) => order.wantsSync) : [];
+  #needingSync(): [string, ChangeOrder][] {
+    return this.#sink.hasCapacity
+      ? [...this.#repairing].filter(([, order]) => order.wantsSync)
+      : [];
   }
 
-  #ask() {
+  #buildRequest() {
     const id = ID_PREFIX + ++this.#frames;
-    const asked = new Map(this.#wanted().slice(0, this.#batch));
+    const requested = new Map(this.#needingSync().slice(0, this.#batch));
     const maps: Record<"seq" | "ver", Record<string, number>> = { seq: {}, ver: {} };
-    for (const [conversation, order] of asked) {
-      const { by, after } = order.ask();
+    for (const [conversation, order] of requested) {
+      const { by, after } = order.nextRequest();
       maps[by][conversation] = after;
     }
-    this.#open.set(id, asked);
+    this.#inFlight.set(id, requested);
     return { id, payload: { after: maps.seq, after_ver: maps.ver } };
   }
 
   /**
    * Closes all requests of a frame, or one of them. Returns those whose conversation is still
-   * followed with the same `Order`.
+   * followed with the same `ChangeOrder`.
    */
-  #close(re: string, only?: string): [string, Order][] {
-    const asked = [...(this.#open.get(re) ?? [])];
-    if (only === undefined) this.#open.delete(re);
-    else this.#open.get(re)?.delete(only);
-    return asked.filter(([id, order]) => id === (only ?? id) && this.#orders.get(id) === order);
+  #close(re: string, only?: string): [string, ChangeOrder][] {
+    const requested = [...(this.#inFlight.get(re) ?? [])];
+    if (only === undefined) this.#inFlight.delete(re);
+    else this.#inFlight.get(re)?.delete(only);
+    return requested.filter(([id, order]) => id === (only ?? id) && this.#orders.get(id) === order);
   }
 
-  #askAgain(conversation: string): void {
-    this.#orders.get(conversation)?.unanswered();
+  #resync(conversation: string): void {
+    this.#orders.get(conversation)?.onSyncFailed();
     this.#deliver(conversation);
   }
 
@@ -210,14 +215,14 @@ export class Syncs {
       // A listener may have called `follow` or `unfollow`.
       if (this.#orders.get(conversation) !== order) return;
     }
-    if (order.isWhole) this.#repairing.delete(conversation);
+    if (order.isCaughtUp) this.#repairing.delete(conversation);
     else this.#repairing.set(conversation, order);
     const toSeq = this.#announced.get(conversation);
     if (toSeq && toSeq <= (order.cursor?.seq ?? 0)) this.#announced.delete(conversation);
   }
 
   /** Records a join or a leave. Returns false if it was already delivered. */
-  #noteMembership(conversation: string, ver: number): boolean {
+  #recordMembership(conversation: string, ver: number): boolean {
     if (ver <= (this.#memberships.get(conversation) ?? 0)) return false;
     this.#memberships.set(conversation, ver);
     return true;

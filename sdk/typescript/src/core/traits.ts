@@ -22,7 +22,7 @@ const KIND_CHANNEL = 4;
  * `sync` frames.
  */
 export function traitsOf(conversation: string): Traits {
-  const digit = (at: number) => BASE32.indexOf(conversation.charAt("cnv_".length + at));
+  const digit = (index: number) => BASE32.indexOf(conversation.charAt("cnv_".length + index));
   const byte = (digit(0) << 3) | (digit(1) >> 2);
   if (byte >> 4 !== VERSION) return { mayFork: true, maySkip: false };
   return { mayFork: (byte & 1) === 0, maySkip: ((byte >> 1) & 7) === KIND_CHANNEL };

@@ -8,7 +8,7 @@ export class Typing {
   readonly #startedAt = new Map<string, number>();
 
   /** Returns whether the signal should be sent, and if so marks it as sent. */
-  isNews(conversation: string, active: boolean, now: number): boolean {
+  shouldSend(conversation: string, active: boolean, now: number): boolean {
     if (!active) return this.#startedAt.delete(conversation);
     if (now < (this.#startedAt.get(conversation) ?? -Infinity) + INTERVAL_MS) return false;
     this.#startedAt.set(conversation, now);

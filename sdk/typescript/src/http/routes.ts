@@ -24,10 +24,10 @@ type Input<Op> = Op extends { parameters: infer Parameters }
 /** The input is optional if all its fields are. */
 type Arguments<Op> = object extends Input<Op> ? [input?: Input<Op>] : [input: Input<Op>];
 
-type Answer<Op> = Op extends { responses: infer All } ? Json<All[keyof All]> : never;
+type ResponseBody<Op> = Op extends { responses: infer All } ? Json<All[keyof All]> : never;
 
 /** A function that sends a request with this method to any route that supports it. */
 export type Call<M extends Method> = <Route extends RoutesOf<M>>(
   route: Route,
   ...input: Arguments<paths[Route][M]>
-) => Promise<Answer<paths[Route][M]>>;
+) => Promise<ResponseBody<paths[Route][M]>>;

@@ -12,13 +12,16 @@ export interface Attempt {
 }
 
 /** Returns the JSON body of the response. Throws a `HearthError` for an error response. */
-export async function request<Answer>(send: typeof fetch, attempt: Attempt): Promise<Answer> {
+export async function request<ResponseBody>(
+  send: typeof fetch,
+  attempt: Attempt,
+): Promise<ResponseBody> {
   const { url, method = "GET", token, body, signal } = attempt;
   const headers: Record<string, string> = {};
   if (token) headers.authorization = `Bearer ${token}`;
   if (body) headers["content-type"] = "application/json";
   const response = await send(url, { method, headers, body: JSON.stringify(body), signal });
-  if (response.status === 204) return undefined as Answer;
+  if (response.status === 204) return undefined as ResponseBody;
   if (response.ok) return response.json();
   // An intermediate proxy may respond without a problem document.
   const problem: Problem | undefined = await response.json().catch(() => undefined);

@@ -35,7 +35,7 @@ export async function dial<Session>(
   const url = `${edge.replace(/^http/, "ws")}/v1/stream`;
   const socket = new Socket(url, ["hearth.v1", `hearth.token.${stream.token}`]) as WebSocket;
   return new Promise((resolve, reject) => {
-    signal.addEventListener("abort", () => hangUp(socket));
+    signal.addEventListener("abort", () => closeSocket(socket));
     socket.onerror = socket.onclose = () => reject(new Error("the upgrade failed"));
     socket.onmessage = ({ data }) => {
       const frame = parse(data);
@@ -48,7 +48,7 @@ export async function dial<Session>(
  * Closes the socket without waiting for the closing handshake, which never completes on a half-open
  * connection.
  */
-export function hangUp(socket: WebSocket): void {
+export function closeSocket(socket: WebSocket): void {
   socket.onmessage = socket.onclose = null;
   socket.close(1000);
 }

@@ -9,7 +9,7 @@ import type { Settings } from "../options.ts";
 import type { Sends } from "../sends.ts";
 
 /** The client state that outlives a session. */
-export interface Parts {
+export interface ClientParts {
   settings: Settings;
   emitter: Emitter;
   sends: Sends;
@@ -18,7 +18,7 @@ export interface Parts {
   presence: Presence;
 }
 
-export function receive(parts: Parts, frame: ServerFrame, now: number): unknown {
+export function receive(parts: ClientParts, frame: ServerFrame, now: number): unknown {
   const { emitter, sends, syncs } = parts;
   const { type, payload } = frame;
   const { re = "", conversation_id: conversation = "" } = frame;
@@ -26,15 +26,15 @@ export function receive(parts: Parts, frame: ServerFrame, now: number): unknown 
     case "message.ack":
       return sends.changed(sends.outbox.acked(re, payload));
     case "message.new":
-      return syncs.take({ type: "message", conversation, payload });
+      return syncs.accept({ type: "message", conversation, payload });
     case "message.edited":
-      return syncs.take({ type: "edited", conversation, payload });
+      return syncs.accept({ type: "edited", conversation, payload });
     case "message.deleted":
-      return syncs.take({ type: "deleted", conversation, payload });
+      return syncs.accept({ type: "deleted", conversation, payload });
     case "reaction":
-      return syncs.take({ type, conversation, payload });
+      return syncs.accept({ type, conversation, payload });
     case "conversation.updated":
-      return syncs.take({ type: "updated", conversation, payload });
+      return syncs.accept({ type: "updated", conversation, payload });
     case "conversation.joined":
       return syncs.joined(payload);
     case "conversation.left":
@@ -46,7 +46,7 @@ export function receive(parts: Parts, frame: ServerFrame, now: number): unknown 
     case "sync.done":
       return syncs.done(re, payload, now);
     case "typing":
-      return emitter.hasRoom && emitter.emit({ type, conversation, payload });
+      return emitter.hasCapacity && emitter.emit({ type, conversation, payload });
     case "receipt":
       return emitter.emit({ type, conversation, payload });
     case "presence":
@@ -58,20 +58,20 @@ export function receive(parts: Parts, frame: ServerFrame, now: number): unknown 
     case "user.blocked":
       return emitter.emit({ type: "blocked", payload });
     case "error":
-      return refused(parts, frame as Refusal, now);
+      return onError(parts, frame as ErrorFrame, now);
     default:
       // These frames concern only the session. Frames from a later protocol version are ignored.
       return type satisfies "hello" | "goaway" | "pong" | "token.renewed";
   }
 }
 
-type Refusal = Extract<ServerFrame, { type: "error" }>;
+type ErrorFrame = Extract<ServerFrame, { type: "error" }>;
 
-function refused({ emitter, sends, syncs }: Parts, frame: Refusal, now: number): void {
+function onError({ emitter, sends, syncs }: ClientParts, frame: ErrorFrame, now: number): void {
   const { re, conversation_id: conversation } = frame;
   const { code, message, retry_after_ms } = frame.payload;
   const error = { code, message, retryAfterMs: retry_after_ms ?? undefined };
   if (!re) emitter.emit({ type: "error", conversation, error });
-  else if (syncs.owns(re)) syncs.refused(re, conversation, error, now);
-  else void sends.changed(sends.outbox.refused(re, error, now));
+  else if (syncs.owns(re)) syncs.onRejected(re, conversation, error, now);
+  else void sends.changed(sends.outbox.onRejected(re, error, now));
 }

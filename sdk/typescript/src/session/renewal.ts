@@ -4,9 +4,9 @@ import type { Settings } from "../options.ts";
 import { sleep } from "../waiting.ts";
 import type { Connection } from "./dial.ts";
 
-const PAUSE_MIN_MS = 1_000;
+const DELAY_MIN_MS = 1_000;
 /** An edge ends a session after a day, regardless of its token's expiry. */
-const PAUSE_MAX_MS = 12 * 60 * 60 * 1_000;
+const DELAY_MAX_MS = 12 * 60 * 60 * 1_000;
 
 /**
  * Yields tokens with later expiry times. Each is requested when half of the remaining lifetime has
@@ -21,9 +21,9 @@ export async function* renewals(
   const offsetMs = hello.server_time_ms - settings.now();
   let expiresAtMs = expiryOf(token);
   for (;;) {
-    const leftMs = expiresAtMs - (settings.now() + offsetMs);
-    if (leftMs <= 0) return;
-    await sleep(Math.min(Math.max(leftMs / 2, PAUSE_MIN_MS), PAUSE_MAX_MS), signal);
+    const remainingMs = expiresAtMs - (settings.now() + offsetMs);
+    if (remainingMs <= 0) return;
+    await sleep(Math.min(Math.max(remainingMs / 2, DELAY_MIN_MS), DELAY_MAX_MS), signal);
     if (signal.aborted) return;
     try {
       const fresh = await settings.token({ reason: "renew" });

@@ -37,11 +37,11 @@ export class IndexedDbStore implements Store {
 
   async #transact<Value>(
     mode: IDBTransactionMode,
-    ask: (table: IDBObjectStore) => IDBRequest<Value>,
+    makeRequest: (table: IDBObjectStore) => IDBRequest<Value>,
   ): Promise<Value> {
     this.#database ??= this.#open();
     const transaction = (await this.#database).transaction(TABLE, mode, { durability: "strict" });
-    const request = ask(transaction.objectStore(TABLE));
+    const request = makeRequest(transaction.objectStore(TABLE));
     // Commit explicitly. If this tab froze before the automatic commit, it would block all other
     // tabs.
     transaction.commit();

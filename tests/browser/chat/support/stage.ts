@@ -6,8 +6,8 @@ import { Mesh } from "../../support/mesh.ts";
 import { Tab, WIDE } from "./tab.ts";
 import { User } from "./user.ts";
 
-class Stage {
-  readonly faults: string[] = [];
+class ChatFixture {
+  readonly pageErrors: string[] = [];
   readonly devices: BrowserContext[] = [];
 
   constructor(
@@ -20,7 +20,7 @@ class Stage {
   }
 
   /** Opens a blank tab in a new browser context with its own storage. */
-  async device(): Promise<Tab> {
+  async newDevice(): Promise<Tab> {
     const context = await this.browser.newContext({
       viewport: WIDE,
       locale: "en-GB",
@@ -28,7 +28,7 @@ class Stage {
     });
     this.devices.push(context);
     context.setDefaultTimeout(30_000);
-    context.on("weberror", (fault) => this.faults.push(String(fault.error().stack)));
+    context.on("weberror", (webError) => this.pageErrors.push(String(webError.error().stack)));
     await context.addInitScript(() =>
       addEventListener("securitypolicyviolation", ({ violatedDirective, blockedURI }) => {
         if (location.pathname === "/")
@@ -44,7 +44,7 @@ class Stage {
 
   /** Signs the user in on a new device, and opens the conversation if one is given. */
   async signIn(user: User, conversation?: string, { admin = false } = {}): Promise<Tab> {
-    const tab = await this.device();
+    const tab = await this.newDevice();
     await tab.page.goto(`${user.edge}/${conversation ? `#/c/${conversation}` : ""}`);
     if (admin) await tab.toggle("As an administrator", true);
     await tab.page.getByLabel("Your name").fill(user.id);
@@ -54,7 +54,7 @@ class Stage {
   }
 }
 
-export const test = base.extend<{ stage: Stage }, { mesh: Mesh }>({
+export const test = base.extend<{ chat: ChatFixture }, { mesh: Mesh }>({
   mesh: [
     // biome-ignore lint/correctness/noEmptyPattern: Playwright reads a fixture's needs from it.
     async ({}, use) => {
@@ -64,10 +64,10 @@ export const test = base.extend<{ stage: Stage }, { mesh: Mesh }>({
     },
     { scope: "worker" },
   ],
-  stage: async ({ browser, mesh }, use) => {
-    const stage = new Stage(browser, mesh);
-    await use(stage);
-    for (const device of stage.devices) await device.close();
-    expect(stage.faults).toEqual([]);
+  chat: async ({ browser, mesh }, use) => {
+    const chat = new ChatFixture(browser, mesh);
+    await use(chat);
+    for (const device of chat.devices) await device.close();
+    expect(chat.pageErrors).toEqual([]);
   },
 });

@@ -63,14 +63,14 @@ export class Tab {
     await expect(this.page.getByRole("switch", { name, checked })).toBeVisible();
   }
 
-  async say(text: string): Promise<void> {
+  async sendMessage(text: string): Promise<void> {
     await this.composer.fill(text);
     await this.composer.press("Enter");
     await expect(this.composer).toHaveValue("");
   }
 
   /** Clicks a button in a message's toolbar, and then optionally a menu item. */
-  async act(text: string, button: string, item?: string): Promise<void> {
+  async messageAction(text: string, button: string, item?: string): Promise<void> {
     await expect(this.message(text)).toHaveAttribute("aria-posinset");
     await this.message(text).click({ position: { x: 2, y: 2 } });
     await this.message(text).getByRole("button", { name: button, exact: true }).click();
@@ -78,18 +78,18 @@ export class Tab {
   }
 
   /** Waits until the page could load offline and still show this text. */
-  async cached(text: string): Promise<void> {
+  async waitUntilCached(text: string): Promise<void> {
     await expect
       .poll(() => this.page.evaluate(() => Boolean(navigator.serviceWorker.controller)))
       .toBe(true);
     await expect.poll(() => this.page.evaluate(cachedWindows)).toContain(text);
   }
 
-  /** Like `inspect`, but for a narrow window. Also asserts that nothing scrolls horizontally. */
-  async fits(view: string): Promise<void> {
+  /** Like `checkView`, but for a narrow window. Also asserts that nothing scrolls horizontally. */
+  async checkNarrowView(view: string): Promise<void> {
     // A phone has no pointer that hovers over a message.
     await this.page.mouse.move(0, 0);
-    await this.inspect(`narrow ${view}`);
+    await this.checkView(`narrow ${view}`);
     const overflowing = await this.page
       .locator("html, nav, main, dialog, .feed, .details, .attachments")
       .evaluateAll((all) =>
@@ -104,10 +104,10 @@ export class Tab {
    * Checks the view in a narrow window, which is the stricter test. The wide window is only used
    * for screenshots.
    */
-  async inspectWideAndNarrow(view: string): Promise<void> {
-    if (process.env.HEARTH_SCREENSHOTS) await this.inspect(view);
+  async checkWideAndNarrow(view: string): Promise<void> {
+    if (process.env.HEARTH_SCREENSHOTS) await this.checkView(view);
     await this.page.setViewportSize(NARROW);
-    await this.fits(view);
+    await this.checkNarrowView(view);
     await this.page.setViewportSize(WIDE);
   }
 
@@ -115,22 +115,22 @@ export class Tab {
    * Runs axe in dark and light mode. If HEARTH_SCREENSHOTS is set, also saves screenshots to that
    * directory.
    */
-  async inspect(view: string): Promise<void> {
+  async checkView(view: string): Promise<void> {
     await expectAccessible(this.page, view);
-    const folder = process.env.HEARTH_SCREENSHOTS;
-    for (const colorScheme of folder ? (["dark", "light"] as const) : []) {
+    const directory = process.env.HEARTH_SCREENSHOTS;
+    for (const colorScheme of directory ? (["dark", "light"] as const) : []) {
       await this.page.emulateMedia({ colorScheme });
-      await this.page.screenshot({ path: `${folder}/${view}, ${colorScheme}.png` });
+      await this.page.screenshot({ path: `${directory}/${view}, ${colorScheme}.png` });
     }
   }
 }
 
 async function cachedWindows(): Promise<string> {
-  const answer = <T>(request: IDBRequest<T>) =>
+  const resultOf = <T>(request: IDBRequest<T>) =>
     new Promise<T>((resolve) => request.addEventListener("success", () => resolve(request.result)));
   const cache = (await indexedDB.databases()).find(({ name }) => name?.endsWith("/cache"));
-  const database = await answer(indexedDB.open(cache?.name ?? ""));
-  const values = await answer(database.transaction("values").objectStore("values").getAll());
+  const database = await resultOf(indexedDB.open(cache?.name ?? ""));
+  const values = await resultOf(database.transaction("values").objectStore("values").getAll());
   database.close();
   return JSON.stringify(values.map((value) => value.window));
 }

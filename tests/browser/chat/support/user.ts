@@ -19,12 +19,16 @@ export class User {
     this.http = new Http({ edges, token, httpTimeoutMs: 120_000 });
   }
 
-  async group(name: string, others: User[], more: Partial<CreateGroup> = {}): Promise<string> {
-    const body = { name, members: others.map(({ id }) => id), ...more };
+  async createGroup(
+    name: string,
+    others: User[],
+    overrides: Partial<CreateGroup> = {},
+  ): Promise<string> {
+    const body = { name, members: others.map(({ id }) => id), ...overrides };
     return (await this.http.post("/v1/groups", { body })).conversation_id;
   }
 
-  async direct(other: User): Promise<string> {
+  async openDirect(other: User): Promise<string> {
     const body = { kind: "direct", user_id: other.id } as const;
     return (await this.http.post("/v1/conversations", { body })).conversation_id;
   }
@@ -32,9 +36,9 @@ export class User {
   async post(
     conversation_id: string,
     text: string,
-    more: Partial<MessageContent> = {},
+    overrides: Partial<MessageContent> = {},
   ): Promise<number> {
-    const body = { conversation_id, client_msg_id: randomUUID(), body: text, ...more };
+    const body = { conversation_id, client_msg_id: randomUUID(), body: text, ...overrides };
     return (await this.http.post("/v1/messages", { body })).seq;
   }
 

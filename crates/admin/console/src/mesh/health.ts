@@ -17,7 +17,8 @@ export function toneOf(state: string): Tone {
 }
 
 export const isServed = ({ stage }: Shard) => stage === "serving" || stage === "handing-over";
-export const isAway = ({ owner, home }: Shard) => owner !== null && !owner.startsWith(`${home}/`);
+export const isAwayFromHome = ({ owner, home }: Shard) =>
+  owner !== null && !owner.startsWith(`${home}/`);
 export const nodeState = (it: Node) =>
   it.state === "serving" && !it.ready ? "not ready" : it.state;
 
@@ -28,13 +29,13 @@ export function linkState(link: Link): string {
 }
 
 /** Returns one link for each pair of regions that have nodes: the worse of the two directions. */
-export function pairs({ links, regions }: Mesh): Link[] {
+export function linkPairs({ links, regions }: Mesh): Link[] {
   const stateOf = (name: string) => regions.find((it) => it.name === name)?.state ?? "empty";
   return links.flatMap((link) => {
     const ends = [link.from, link.to].map(stateOf);
     if (link.from > link.to || ends.includes("empty")) return [];
-    const back = links.find(({ from, to }) => from === link.to && to === link.from);
-    const worse = link.up && back && !back.up ? back : link;
+    const reverse = links.find(({ from, to }) => from === link.to && to === link.from);
+    const worse = link.up && reverse && !reverse.up ? reverse : link;
     const relayed_via = ends.some((end) => toneOf(end) === "bad") ? null : worse.relayed_via;
     return [{ ...worse, from: link.from, to: link.to, relayed_via }];
   });
@@ -54,29 +55,31 @@ function shardFindings({ shards, regions }: Mesh): string[] {
       "every multi-region shard is served",
     ];
   const drained = regions.filter(({ state }) => state === "drained");
-  const held = shards.filter(({ owner }) =>
+  const onDrained = shards.filter(({ owner }) =>
     drained.some(({ name }) => owner?.startsWith(`${name}/`)),
   );
-  return held.length > 0 ? [`${plural(held.length, "shard")} still served there`] : [];
+  return onDrained.length > 0 ? [`${plural(onDrained.length, "shard")} still served there`] : [];
 }
 
 /** Summarizes the health of the mesh. The most severe finding becomes the headline. */
-export function verdict(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
-  const unwell = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
-  const gone = unwell.filter(({ state }) => toneOf(state) === "bad");
+export function healthSummary(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
+  const unhealthy = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
+  const failed = unhealthy.filter(({ state }) => toneOf(state) === "bad");
   const unserved = mesh.shards.filter((shard) => !isServed(shard)).length;
   const forked = mesh.shards.filter(({ forks }) => forks > 0).length;
-  const broken = pairs(mesh).filter(
-    (it) => linkState(it) !== "up" && !gone.some(({ name }) => [it.from, it.to].includes(name)),
+  const broken = linkPairs(mesh).filter(
+    (it) => linkState(it) !== "up" && !failed.some(({ name }) => [it.from, it.to].includes(name)),
   );
   const [headline, ...rest] = [
-    ...[...new Set([...gone, ...unwell])].map(({ name, state }) => `${name} is ${state}`),
+    ...[...new Set([...failed, ...unhealthy])].map(({ name, state }) => `${name} is ${state}`),
     ...shardFindings(mesh),
     ...mesh.regions.filter((it) => it.failed_over).map(({ name }) => `${name} is failed over`),
     ...(forked ? [`${plural(forked, "shard")} to salvage`] : []),
     ...broken.map((link) => `${link.from} to ${link.to} is ${linkState(link)}`),
   ];
-  const detail = rest.join(" · ") || (unserved ? "Their messages wait" : "Every shard is served");
+  const detail =
+    rest.join(" · ") ||
+    (unserved ? "Messages to unserved shards are queued" : "Every shard is served");
   if (!headline) return { tone: "good", headline: "All regions are up", detail };
-  return { tone: gone.length || unserved ? "bad" : "warn", headline, detail };
+  return { tone: failed.length || unserved ? "bad" : "warn", headline, detail };
 }

@@ -2,27 +2,27 @@
 // hidden tab sends no requests, so it puts no load on the mesh.
 
 import { signal } from "@preact/signals";
-import type { Latency, Mesh, MeshEvent, Order, Second } from "./types.ts";
+import type { Command, Latency, Mesh, MeshEvent, Sample } from "./types.ts";
 
 /** A relative URL, so that a proxy can serve the admin listener under a path prefix. */
 export const API = "../v1";
 const EVENTS_MAX = 4_096;
-const ORDERS_MAX = 128;
+const COMMANDS_MAX = 128;
 const POLL_MS = 2_000;
 const RETRY_MS = 2_000;
 /**
  * Idle timeout of the stream. A patch arrives every second, so a silent stream is dead even if its
  * socket is open.
  */
-const SILENCE_MS = 8_000;
+const IDLE_TIMEOUT_MS = 8_000;
 
 export const mesh = signal<Mesh | undefined>(undefined);
 export const isLive = signal(false);
 /** True from when the tab is hidden until the next response or failure. */
 export const isPaused = signal(false);
 export const events = signal<MeshEvent[]>([]);
-export const orders = signal<Order[]>([]);
-export const history = signal<Second[]>([]);
+export const commands = signal<Command[]>([]);
+export const history = signal<Sample[]>([]);
 export const latency = signal<Latency[]>([]);
 export const windowS = signal(300);
 
@@ -32,7 +32,7 @@ type Patch = { at_ms: number } & { [L in List]?: Record<string, Mesh[L][number] 
 let source: EventSource | undefined;
 let watchdog: number | undefined;
 
-export function follow(): void {
+export function subscribe(): void {
   document.addEventListener("visibilitychange", connect);
   connect();
   void poll();
@@ -45,23 +45,23 @@ function connect(): void {
   if (document.hidden) return;
   source = new EventSource(`${API}/mesh/stream`);
   source.onerror = retry;
-  watchdog = window.setTimeout(retry, SILENCE_MS);
+  watchdog = window.setTimeout(retry, IDLE_TIMEOUT_MS);
   on<Mesh>("snapshot", (snapshot) => {
     // After a snapshot, the server resends all events and admin commands.
     events.value = [];
-    orders.value = [];
-    show(snapshot);
+    commands.value = [];
+    publish(snapshot);
   });
-  on<Patch>("patch", (patch) => mesh.value && show(patched(mesh.value, patch)));
-  on<MeshEvent>("event", gather);
-  on<Order>("order", (order) => {
-    const all = [order, ...orders.value.filter(({ id }) => id !== order.id)];
-    orders.value = all.sort((a, b) => b.id - a.id).slice(0, ORDERS_MAX);
+  on<Patch>("patch", (patch) => mesh.value && publish(patched(mesh.value, patch)));
+  on<MeshEvent>("event", queueEvent);
+  on<Command>("order", (command) => {
+    const all = [command, ...commands.value.filter(({ id }) => id !== command.id)];
+    commands.value = all.sort((a, b) => b.id - a.id).slice(0, COMMANDS_MAX);
   });
 }
 
-function on<T>(name: string, take: (data: T) => void): void {
-  source?.addEventListener(name, ({ data }) => take(JSON.parse(data)));
+function on<T>(name: string, handler: (data: T) => void): void {
+  source?.addEventListener(name, ({ data }) => handler(JSON.parse(data)));
 }
 
 function retry(): void {
@@ -72,21 +72,21 @@ function retry(): void {
   watchdog = window.setTimeout(connect, RETRY_MS);
 }
 
-function show(now: Mesh): void {
-  mesh.value = now;
+function publish(snapshot: Mesh): void {
+  mesh.value = snapshot;
   isLive.value = true;
   isPaused.value = false;
   clearTimeout(watchdog);
-  watchdog = window.setTimeout(retry, SILENCE_MS);
+  watchdog = window.setTimeout(retry, IDLE_TIMEOUT_MS);
 }
 
-const arrived: MeshEvent[] = [];
+const pendingEvents: MeshEvent[] = [];
 
 /** Batches events for rendering, because hundreds can arrive at once. */
-function gather(event: MeshEvent): void {
-  if (arrived.push(event) > 1) return;
+function queueEvent(event: MeshEvent): void {
+  if (pendingEvents.push(event) > 1) return;
   setTimeout(() => {
-    const all = [...events.value, ...arrived.splice(0)];
+    const all = [...events.value, ...pendingEvents.splice(0)];
     events.value = trimmed(all).sort((a, b) => a.at_ms - b.at_ms || a.id - b.id);
   }, 50);
 }
@@ -136,16 +136,16 @@ async function poll(): Promise<void> {
 }
 
 export async function loadTraffic(): Promise<void> {
-  history.value = await read(`history?window_s=${windowS.value}`, history.value);
-  latency.value = await read("latency", latency.value);
+  history.value = await fetchJson(`history?window_s=${windowS.value}`, history.value);
+  latency.value = await fetchJson("latency", latency.value);
 }
 
 /**
  * Fetches JSON, and returns `last` on failure. The stream's status already shows that the node is
  * unreachable.
  */
-function read<T>(path: string, last: T): Promise<T> {
-  return fetch(`${API}/mesh/${path}`, { signal: AbortSignal.timeout(SILENCE_MS) })
-    .then((answer) => (answer.ok ? answer.json() : last))
+function fetchJson<T>(path: string, last: T): Promise<T> {
+  return fetch(`${API}/mesh/${path}`, { signal: AbortSignal.timeout(IDLE_TIMEOUT_MS) })
+    .then((response) => (response.ok ? response.json() : last))
     .catch(() => last);
 }

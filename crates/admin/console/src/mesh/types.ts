@@ -3,8 +3,8 @@
 export interface Mesh {
   at_ms: number;
   asked: string;
-  can: OrderKind[];
-  world: { name: string; regions: Place[]; zones: Zone[]; tenants: Tenant[] };
+  can: CommandKind[];
+  world: { name: string; regions: RegionLocation[]; zones: Zone[]; tenants: Tenant[] };
   regions: Region[];
   nodes: Node[];
   links: Link[];
@@ -12,7 +12,7 @@ export interface Mesh {
   followers: Follower[];
 }
 
-export interface Place {
+export interface RegionLocation {
   name: string;
   lat: number;
   lon: number;
@@ -98,7 +98,7 @@ export interface Quantiles {
   p99: number;
 }
 
-export interface Second {
+export interface Sample {
   at_ms: number;
   sessions: number;
   commits: number;
@@ -118,7 +118,7 @@ export interface Latency {
   deliver_ms: Quantiles | null;
 }
 
-export type OrderKind =
+export type CommandKind =
   | "drain"
   | "undrain"
   | "failover"
@@ -131,14 +131,14 @@ export type OrderKind =
 
 /** An admin command that has no reason yet and has not been submitted. */
 export interface Draft {
-  kind: OrderKind;
+  kind: CommandKind;
   region?: string;
   node?: string;
   conversation?: string;
   to?: string;
 }
 
-export interface Order extends Draft {
+export interface Command extends Draft {
   id: number;
   reason: string;
   accept_loss: boolean;

@@ -1,33 +1,33 @@
-// The dialog for an admin command. Its steps are: enter the secret, review a dry run, confirm with
-// the target's name and a reason, and view the outcome.
+// The dialog for an admin command. Its steps are: enter the admin token, review a dry run, confirm
+// with the target's name and a reason, and view the outcome.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { orders } from "../mesh/live.ts";
-import type { Draft, Order, Plan } from "../mesh/types.ts";
+import { commands } from "../mesh/live.ts";
+import type { Command, Draft, Plan } from "../mesh/types.ts";
 import { Badge } from "../parts/basics.tsx";
 import { KINDS, title } from "./kinds.ts";
 import { DryRun } from "./plan.tsx";
-import { dryRun, fields, give, propose, secret, unlock } from "./session.ts";
+import { adminToken, dryRun, formValues, setDraft, submitCommand, unlock } from "./session.ts";
 
 const focus = (element: HTMLElement | null) => queueMicrotask(() => element?.focus());
 
-export function OrderDialog({ draft }: { draft: Draft }) {
+export function CommandDialog({ draft }: { draft: Draft }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const { plan, order, error, confirm } = useOrder(draft);
+  const { plan, command, error, confirm } = useCommand(draft);
   useEffect(() => dialog.current?.showModal(), []);
   useEffect(() => {
-    if (order?.state === "done") dialog.current?.close();
-  }, [order?.state]);
+    if (command?.state === "done") dialog.current?.close();
+  }, [command?.state]);
 
   function step() {
-    if (order) return <Outcome order={order} />;
-    if (!secret.value) return <Unlock />;
+    if (command) return <Outcome command={command} />;
+    if (!adminToken.value) return <Unlock />;
     if (plan) return <Confirm draft={draft} plan={plan} confirm={confirm} />;
     return <Buttons>{!error && <span class="soft">Dry run…</span>}</Buttons>;
   }
   return (
-    <dialog class="dialog" ref={dialog} aria-labelledby="order" onClose={() => propose()}>
+    <dialog class="dialog" ref={dialog} aria-labelledby="order" onClose={() => setDraft()}>
       <h2 id="order">{title(draft)}</h2>
       <p class="soft">{KINDS[draft.kind].effect}</p>
       {error && (
@@ -41,37 +41,37 @@ export function OrderDialog({ draft }: { draft: Draft }) {
 }
 
 /**
- * Requests the dry run as soon as the secret is available, and tracks the command once it is
+ * Requests the dry run as soon as the admin token is available, and tracks the command once it is
  * submitted.
  */
-function useOrder(draft: Draft) {
+function useCommand(draft: Draft) {
   const [plan, setPlan] = useState<Plan>();
-  const [given, setGiven] = useState<Order>();
+  const [submitted, setSubmitted] = useState<Command>();
   const [error, setError] = useState<Error>();
-  const isUnlocked = secret.value !== "";
+  const isUnlocked = adminToken.value !== "";
   useEffect(() => {
     setPlan(undefined);
     if (!isUnlocked) return;
     setError(undefined);
     dryRun(draft).then(setPlan, setError);
   }, [draft, isUnlocked]);
-  const order = orders.value.find(({ id }) => id === given?.id) ?? given;
+  const command = commands.value.find(({ id }) => id === submitted?.id) ?? submitted;
   const confirm = (reason: string, acceptLoss: boolean) => {
     setError(undefined);
-    return give(draft, reason, acceptLoss).then(setGiven, setError);
+    return submitCommand(draft, reason, acceptLoss).then(setSubmitted, setError);
   };
-  return { plan, order, confirm, error: order?.result?.message ?? error?.message };
+  return { plan, command, confirm, error: command?.result?.message ?? error?.message };
 }
 
 function Unlock() {
   return (
-    <form onSubmit={(event) => unlock(fields(event).secret ?? "")}>
+    <form onSubmit={(event) => unlock(formValues(event).token ?? "")}>
       <label>
-        Secret <input ref={focus} name="secret" type="password" autocomplete="off" required />
+        Admin token <input ref={focus} name="token" type="password" autocomplete="off" required />
       </label>
       <p class="soft">
-        <code>hearth console</code> prints it. This page forgets it after 15 minutes without an
-        order.
+        <code>hearth console</code> prints the token. This page clears it 15 minutes after the last
+        command.
       </p>
       <Buttons>
         <button type="submit" class="primary">
@@ -89,12 +89,12 @@ interface ConfirmProps {
 }
 
 function Confirm({ draft, plan, confirm }: ConfirmProps) {
-  const [{ name, reason = "", loss }, setTyped] = useState<Record<string, string>>({});
+  const [{ name, reason = "", loss }, setValues] = useState<Record<string, string>>({});
   const [isSending, setSending] = useState(false);
-  const wanted = draft.region ?? draft.node ?? draft.to;
-  const wouldLose = plan.failover?.planned === false;
-  const isComplete = name === wanted && reason !== "" && (!wouldLose || Boolean(loss));
-  const { verb, isHarsh } = KINDS[draft.kind];
+  const targetName = draft.region ?? draft.node ?? draft.to;
+  const mayLoseData = plan.failover?.planned === false;
+  const isComplete = name === targetName && reason !== "" && (!mayLoseData || Boolean(loss));
+  const { verb, isDestructive } = KINDS[draft.kind];
 
   async function submit(event: Event) {
     event.preventDefault();
@@ -103,18 +103,18 @@ function Confirm({ draft, plan, confirm }: ConfirmProps) {
     setSending(false);
   }
   return (
-    <form onInput={(event) => setTyped(fields(event))} onSubmit={submit}>
+    <form onInput={(event) => setValues(formValues(event))} onSubmit={submit}>
       <DryRun draft={draft} plan={plan} />
       <label>
         <span>
-          Type <b>{wanted}</b> to confirm
+          Type <b>{targetName}</b> to confirm
         </span>
         <input ref={focus} name="name" autocomplete="off" autocapitalize="off" spellcheck={false} />
       </label>
       <label>
-        Reason, for the audit line <input name="reason" maxLength={200} />
+        Reason, for the audit log <input name="reason" maxLength={200} />
       </label>
-      {wouldLose && (
+      {mayLoseData && (
         <label class="row">
           <input type="checkbox" name="loss" /> I accept that acknowledged messages may be missing
         </label>
@@ -122,7 +122,7 @@ function Confirm({ draft, plan, confirm }: ConfirmProps) {
       <Buttons>
         <button
           type="submit"
-          class={isHarsh ? "primary harsh" : "primary"}
+          class={isDestructive ? "primary harsh" : "primary"}
           disabled={!isComplete || isSending}
         >
           {verb}
@@ -132,22 +132,29 @@ function Confirm({ draft, plan, confirm }: ConfirmProps) {
   );
 }
 
-function Outcome({ order }: { order: Order }) {
+function Outcome({ command }: { command: Command }) {
   return (
     <>
       <p ref={focus} tabIndex={-1}>
-        <Badge state={order.state} /> {order.state === "running" && "It goes on if you close this."}
+        <Badge state={command.state} />{" "}
+        {command.state === "running" && "The command continues if you close this dialog."}
       </p>
-      <Buttons leave="Close" />
+      <Buttons closeLabel="Close" />
     </>
   );
 }
 
-function Buttons({ leave = "Cancel", children }: { leave?: string; children?: ComponentChildren }) {
+function Buttons({
+  closeLabel = "Cancel",
+  children,
+}: {
+  closeLabel?: string;
+  children?: ComponentChildren;
+}) {
   return (
     <footer class="row">
       <button type="button" onClick={(event) => event.currentTarget.closest("dialog")?.close()}>
-        {leave}
+        {closeLabel}
       </button>
       {children}
     </footer>

@@ -1,8 +1,8 @@
 // The label and description of each kind of admin command.
 
-import type { Draft, OrderKind } from "../mesh/types.ts";
+import type { CommandKind, Draft } from "../mesh/types.ts";
 
-export const KINDS: Record<OrderKind, { verb: string; effect: string; isHarsh?: true }> = {
+export const KINDS: Record<CommandKind, { verb: string; effect: string; isDestructive?: true }> = {
   drain: { verb: "Drain", effect: "Moves its shards and sessions away and rejects new work." },
   undrain: {
     verb: "Undrain",
@@ -11,17 +11,25 @@ export const KINDS: Record<OrderKind, { verb: string; effect: string; isHarsh?: 
   failover: {
     verb: "Fail over",
     effect: "Other regions serve its single-region shards until it is failed back.",
-    isHarsh: true,
+    isDestructive: true,
   },
   failback: { verb: "Fail back", effect: "It catches up, and then serves its own shards again." },
   move: {
     verb: "Move",
     effect: "Moves the conversation to another home region. Its messages wait during the move.",
   },
-  kill: { verb: "Kill", effect: "Stops it at once and mid-write, as a crash does.", isHarsh: true },
+  kill: {
+    verb: "Kill",
+    effect: "Stops it immediately, even during a write, to simulate a crash.",
+    isDestructive: true,
+  },
   restore: { verb: "Restore", effect: "Restarts it with its existing data." },
-  cut: { verb: "Cut", effect: "Drops direct traffic between the two regions.", isHarsh: true },
-  heal: { verb: "Heal", effect: "The two regions reach each other directly again." },
+  cut: {
+    verb: "Cut",
+    effect: "Drops direct traffic between the two regions.",
+    isDestructive: true,
+  },
+  heal: { verb: "Heal", effect: "Restores direct traffic between the two regions." },
 };
 
 /** Returns a title such as "Cut eu-west to us-east". */

@@ -1,8 +1,8 @@
 // The admin commands that apply to a region, node or link in its current state.
 
-import type { Draft, Link, Mesh, Node, OrderKind, Region } from "../mesh/types.ts";
+import type { CommandKind, Draft, Link, Mesh, Node, Region } from "../mesh/types.ts";
 import { KINDS, title } from "./kinds.ts";
-import { propose } from "./session.ts";
+import { setDraft } from "./session.ts";
 
 /**
  * Returns whether this is `hearth up`, which drains whole regions. A deployed node drains only
@@ -11,7 +11,7 @@ import { propose } from "./session.ts";
 const isLocal = (mesh: Mesh) => mesh.can.includes("kill");
 
 export function forRegion(mesh: Mesh, { name, state, failed_over }: Region): Draft[] {
-  const kinds: OrderKind[] = [];
+  const kinds: CommandKind[] = [];
   if (isLocal(mesh) && (state === "up" || state === "degraded")) kinds.push("drain");
   if (isLocal(mesh) && state === "drained") kinds.push("undrain");
   if (mesh.world.zones.some(({ regions }) => regions.length > 1 && regions.includes(name))) {
@@ -31,17 +31,17 @@ export function forLink({ from, to, cut }: Link): Draft[] {
 }
 
 /** Renders a button for each command that this console supports. */
-export function Offers({ mesh, drafts }: { mesh: Mesh; drafts: Draft[] }) {
+export function CommandButtons({ mesh, drafts }: { mesh: Mesh; drafts: Draft[] }) {
   return (
     <span class="row">
       {drafts
         .filter(({ kind }) => mesh.can.includes(kind))
-        .map((draft, place) => (
+        .map((draft, index) => (
           <button
-            key={place}
+            key={index}
             type="button"
             aria-label={title(draft)}
-            onClick={() => propose(draft)}
+            onClick={() => setDraft(draft)}
           >
             {KINDS[draft.kind].verb}
           </button>

@@ -1,6 +1,6 @@
 // Displays the result of a dry run.
 
-import { clock, plural } from "../format.ts";
+import { formatTime, plural } from "../format.ts";
 import type { Draft, Plan } from "../mesh/types.ts";
 import { Table } from "../parts/basics.tsx";
 
@@ -18,14 +18,15 @@ export function DryRun({ draft, plan }: { draft: Draft; plan: Plan }) {
       {plan.failover?.planned === false && (
         <>
           <p>
-            <b>This would be missing until {draft.region} returns:</b>
+            <b>This data would be missing until {draft.region} returns:</b>
           </p>
           <Table
             rows={plan.failover.shards}
             columns={{
               Shard: (it) => it.shard,
               "At least": (it) => plural(it.missing_frames_min, "frame"),
-              Perhaps: (it) => (it.since_ms ? `all since ${clock(it.since_ms)}` : "everything"),
+              "At most": (it) =>
+                it.since_ms ? `all since ${formatTime(it.since_ms)}` : "everything",
             }}
           />
         </>

@@ -85,10 +85,10 @@ interface ChoiceProps<T> {
   label: string;
   options: Record<string, T>;
   value: T;
-  choose: (value: T) => void;
+  onChange: (value: T) => void;
 }
 
-export function Choice<T>({ label, options, value, choose }: ChoiceProps<T>) {
+export function Choice<T>({ label, options, value, onChange }: ChoiceProps<T>) {
   return (
     <fieldset class="choice" aria-label={label}>
       {Object.entries(options).map(([name, option]) => (
@@ -96,7 +96,7 @@ export function Choice<T>({ label, options, value, choose }: ChoiceProps<T>) {
           key={name}
           type="button"
           aria-pressed={option === value}
-          onClick={() => choose(option)}
+          onClick={() => onChange(option)}
         >
           {name}
         </button>
@@ -109,19 +109,19 @@ export function Choice<T>({ label, options, value, choose }: ChoiceProps<T>) {
  * Returns a search box and a predicate that tests whether the given texts contain all of its words.
  */
 export function useFilter(label: string) {
-  const [wanted, setWanted] = useState("");
-  const words = wanted.toLowerCase().split(" ");
-  const box = (
+  const [query, setQuery] = useState("");
+  const words = query.toLowerCase().split(" ");
+  const searchBox = (
     <input
       type="search"
       aria-label={label}
       placeholder={label}
-      onInput={(event) => setWanted(event.currentTarget.value)}
+      onInput={(event) => setQuery(event.currentTarget.value)}
     />
   );
   const matches = (...texts: unknown[]) =>
     words.every((word) => texts.join(" ").toLowerCase().includes(word));
-  return [box, matches] as const;
+  return [searchBox, matches] as const;
 }
 
 /** Tracks the size of an element in pixels. Drawings use it so that their text is never scaled. */

@@ -3,15 +3,15 @@
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
-import { clock } from "../format.ts";
+import { formatTime } from "../format.ts";
 import { history } from "../mesh/live.ts";
-import type { Second } from "../mesh/types.ts";
+import type { Sample } from "../mesh/types.ts";
 import { Card, Table, useSize } from "./basics.tsx";
 
-export interface Figure {
+export interface ChartSpec {
   title: string;
   format: (value: number | undefined) => string;
-  series: Record<string, (second: Second) => number | undefined>;
+  series: Record<string, (sample: Sample) => number | undefined>;
 }
 
 // CSS does not apply to a canvas, so it is redrawn when the colour scheme changes.
@@ -23,61 +23,64 @@ scheme.addEventListener("change", () => {
 const LIGHT = { lines: ["#0072b2", "#a8518a"], text: "#566170", grid: "#eceef1" };
 const DARK = { lines: ["#56b4e9", "#d991bd"], text: "#a0abb8", grid: "#262d36" };
 
-export function Chart({ figure }: { figure: Figure }) {
+export function Chart({ spec }: { spec: ChartSpec }) {
   const [isTable, setTable] = useState(false);
-  const [pointed, point] = useState<number | null>();
-  const shown = history.value.at(pointed ?? -1);
-  const cells = Object.entries(figure.series).map(
-    ([name, pick]) => [name, (second?: Second) => figure.format(second && pick(second))] as const,
+  const [hoveredIndex, onHover] = useState<number | null>();
+  const shown = history.value.at(hoveredIndex ?? -1);
+  const cells = Object.entries(spec.series).map(
+    ([name, pick]) => [name, (sample?: Sample) => spec.format(sample && pick(sample))] as const,
   );
-  const columns = { Time: (second: Second) => clock(second.at_ms), ...Object.fromEntries(cells) };
+  const columns = {
+    Time: (sample: Sample) => formatTime(sample.at_ms),
+    ...Object.fromEntries(cells),
+  };
   const toggle = (
     <button type="button" class="quiet" aria-pressed={isTable} onClick={() => setTable(!isTable)}>
       Table
     </button>
   );
   return (
-    <Card title={figure.title} aside={toggle}>
+    <Card title={spec.title} aside={toggle}>
       <p class="legend">
         {cells.map(([name, cell]) => (
           <span key={name}>
             {name} <b>{cell(shown)}</b>
           </span>
         ))}
-        {pointed != null && <time>{clock(shown?.at_ms)}</time>}
+        {hoveredIndex != null && <time>{formatTime(shown?.at_ms)}</time>}
       </p>
       <div class="chart">
         {isTable ? (
           <Table rows={history.value.toReversed()} columns={columns} />
         ) : (
-          <Plot figure={figure} point={point} />
+          <Plot spec={spec} onHover={onHover} />
         )}
       </div>
     </Card>
   );
 }
 
-function Plot({ figure, point }: { figure: Figure; point: (index?: number | null) => void }) {
+function Plot({ spec, onHover }: { spec: ChartSpec; onHover: (index?: number | null) => void }) {
   const [ref, { width, height }] = useSize();
   const plot = useRef<uPlot | null>(null);
-  const [colours, seconds] = [isDark.value ? DARK : LIGHT, history.value];
+  const [colours, samples] = [isDark.value ? DARK : LIGHT, history.value];
   useEffect(() => {
     if (!ref.current || width === 0) return;
-    const hooks = { setCursor: [({ cursor }: uPlot) => point(cursor.idx)] };
-    const all = { ...options(figure, colours), width, height, hooks };
-    plot.current = new uPlot(all, data(figure, history.peek()), ref.current);
+    const hooks = { setCursor: [({ cursor }: uPlot) => onHover(cursor.idx)] };
+    const all = { ...options(spec, colours), width, height, hooks };
+    plot.current = new uPlot(all, data(spec, history.peek()), ref.current);
     return () => plot.current?.destroy();
-  }, [figure, colours, width, height, ref, point]);
-  useEffect(() => plot.current?.setData(data(figure, seconds)), [figure, seconds]);
-  return <div ref={ref} role="img" aria-label={`${figure.title} over time`} />;
+  }, [spec, colours, width, height, ref, onHover]);
+  useEffect(() => plot.current?.setData(data(spec, samples)), [spec, samples]);
+  return <div ref={ref} role="img" aria-label={`${spec.title} over time`} />;
 }
 
-function data({ series }: Figure, seconds: Second[]): uPlot.AlignedData {
-  const values = Object.values(series).map((pick) => seconds.map((it) => pick(it) ?? null));
-  return [seconds.map(({ at_ms }) => at_ms / 1_000), ...values];
+function data({ series }: ChartSpec, samples: Sample[]): uPlot.AlignedData {
+  const values = Object.values(series).map((pick) => samples.map((it) => pick(it) ?? null));
+  return [samples.map(({ at_ms }) => at_ms / 1_000), ...values];
 }
 
-function options({ series, format }: Figure, colours: typeof LIGHT) {
+function options({ series, format }: ChartSpec, colours: typeof LIGHT) {
   const axis = { stroke: colours.text, font: "11px system-ui, sans-serif", ticks: { show: false } };
   const lines = Object.keys(series).map((_, n) => ({
     stroke: colours.lines[n],
@@ -97,14 +100,14 @@ function options({ series, format }: Figure, colours: typeof LIGHT) {
         size: 20,
         space: 80,
         grid: { show: false },
-        values: (_, at) => at.map((s) => clock(s * 1_000)),
+        values: (_, ticks) => ticks.map((s) => formatTime(s * 1_000)),
       },
       {
         ...axis,
         size: 50,
         space: 24,
         grid: { stroke: colours.grid, width: 1 },
-        values: (_, at) => at.map(format),
+        values: (_, ticks) => ticks.map(format),
       },
     ],
   } satisfies Partial<uPlot.Options>;

@@ -2,16 +2,16 @@
 
 import { computed } from "@preact/signals";
 import { useState } from "preact/hooks";
-import { clock, duration } from "../format.ts";
-import { type Line, lastIncident, lines, summary } from "../mesh/digest.ts";
+import { duration, formatTime } from "../format.ts";
+import { type EventGroup, groupEvents, lastIncident, summary } from "../mesh/digest.ts";
 import { toneOf } from "../mesh/health.ts";
 import { events } from "../mesh/live.ts";
 import { Mark } from "./basics.tsx";
 
-export const digest = computed(() => lines(events.value));
+export const digest = computed(() => groupEvents(events.value));
 const incident = computed(() => lastIncident(digest.value));
 
-export function EventList({ shown }: { shown: Line[] }) {
+export function EventList({ shown }: { shown: EventGroup[] }) {
   if (shown.length === 0) return <p class="empty">No events.</p>;
   return (
     <ol class="events">
@@ -23,14 +23,14 @@ export function EventList({ shown }: { shown: Line[] }) {
 }
 
 /** One line of the timeline. Expands to show the report of each node. */
-function EventLine({ line }: { line: Line }) {
+function EventLine({ line }: { line: EventGroup }) {
   const [isOpen, setOpen] = useState(false);
   const { at_ms, kind } = line.first;
   return (
     <li>
       <details onToggle={(event) => setOpen(event.currentTarget.open)}>
         <summary>
-          <time>{clock(at_ms)}</time>
+          <time>{formatTime(at_ms)}</time>
           <Mark tone={toneOf(kind.split(".")[1] ?? "")} />
           <span>{summary(line)}</span>
           <code>{kind}</code>
@@ -55,7 +55,7 @@ export function LastIncident() {
   return (
     <figure class="incident">
       <figcaption>
-        Loss of {region} <time>{clock(atMs)}</time>
+        Loss of {region} <time>{formatTime(atMs)}</time>
       </figcaption>
       {phases.map(({ name, fromMs, toMs }) => (
         <p key={name}>

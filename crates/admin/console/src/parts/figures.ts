@@ -1,9 +1,9 @@
 // The chart definitions.
 
 import { count, duration, sum } from "../format.ts";
-import type { Figure } from "./chart.tsx";
+import type { ChartSpec } from "./chart.tsx";
 
-export const FIGURES = {
+export const CHARTS = {
   messages: {
     title: "Messages per second",
     format: count,
@@ -26,9 +26,9 @@ export const FIGURES = {
     series: { p50: (it) => it.commit_ms?.p50, p99: (it) => it.commit_ms?.p99 },
   },
   lag: { title: "Slowest follower", format: count, series: { "frames behind": (it) => it.lag } },
-  refused: {
-    title: "Refusals per second",
+  rejected: {
+    title: "Rejections per second",
     format: count,
-    series: { refused: (it) => sum(Object.values(it.refused)) },
+    series: { rejected: (it) => sum(Object.values(it.refused)) },
   },
-} satisfies Record<string, Figure>;
+} satisfies Record<string, ChartSpec>;

@@ -1,7 +1,7 @@
 // The land mask and map projection of the simulator's report, zoomed to the regions of this world.
 
 import LAND from "../../../../../topology/sim/src/report/land.txt?raw";
-import type { Place } from "../mesh/types.ts";
+import type { RegionLocation } from "../mesh/types.ts";
 
 /** Degrees per character of the land mask. `NORTH` is the latitude of its first line. */
 const STEP = 2.5;
@@ -25,8 +25,8 @@ export const DOTS = LAND.split("\n")
   )
   .join("");
 
-export function projection(places: Place[], width: number, height: number) {
-  const [lon, lat] = [extent(places.map((it) => it.lon)), extent(places.map((it) => it.lat))];
+export function projection(locations: RegionLocation[], width: number, height: number) {
+  const [lon, lat] = [extent(locations.map((it) => it.lon)), extent(locations.map((it) => it.lat))];
   const scale = Math.min(
     (width - 2 * MARGIN) / lon.span,
     (height - 2 * MARGIN) / lat.span,
@@ -35,7 +35,10 @@ export function projection(places: Place[], width: number, height: number) {
   const [x, y] = [width / 2 - lon.middle * scale, height / 2 + lat.middle * scale];
   return {
     transform: `translate(${x} ${y}) scale(${scale})`,
-    point: (place: Place): Point => ({ x: x + place.lon * scale, y: y - place.lat * scale }),
+    point: (region: RegionLocation): Point => ({
+      x: x + region.lon * scale,
+      y: y - region.lat * scale,
+    }),
   };
 }
 
@@ -63,16 +66,16 @@ export const labelWidth = (text: string) => text.length * 6.8 + 16;
  * or returns `undefined` if there is none.
  */
 export function labelPlacer(markers: Point[], mapWidth: number) {
-  const taken = markers.map((point) => ({ ...point, width: LABEL_HEIGHT }));
-  return (text: string, spots: Point[]): Point | undefined => {
+  const occupied = markers.map((point) => ({ ...point, width: LABEL_HEIGHT }));
+  return (text: string, candidates: Point[]): Point | undefined => {
     const width = labelWidth(text);
-    const inside = (x: number) => Math.min(Math.max(x, width / 2), mapWidth - width / 2);
+    const clampX = (x: number) => Math.min(Math.max(x, width / 2), mapWidth - width / 2);
     const isFree = ({ x, y }: Point) =>
-      taken.every(
+      occupied.every(
         (it) => Math.abs(it.x - x) > (it.width + width) / 2 || Math.abs(it.y - y) > LABEL_HEIGHT,
       );
-    const spot = spots.map(({ x, y }) => ({ x: inside(x), y })).find(isFree);
-    if (spot) taken.push({ ...spot, width });
-    return spot;
+    const position = candidates.map(({ x, y }) => ({ x: clampX(x), y })).find(isFree);
+    if (position) occupied.push({ ...position, width });
+    return position;
   };
 }

@@ -1,7 +1,7 @@
 // A world map of regions and links. The Nodes view shows the same data as tables.
 
 import { duration, sum } from "../format.ts";
-import { linkState, pairs, toneOf } from "../mesh/health.ts";
+import { linkPairs, linkState, toneOf } from "../mesh/health.ts";
 import type { Link, Mesh } from "../mesh/types.ts";
 import { useSize } from "./basics.tsx";
 import {
@@ -26,14 +26,14 @@ export function WorldMap({ mesh }: { mesh: Mesh }) {
             <path key={path} class={`link ${toneOf(state)}`} d={path} />
           ))}
           {links.map(
-            ({ path, label, text }) => label && <Label key={path} at={label} text={text} />,
+            ({ path, label, text }) => label && <Label key={path} position={label} text={text} />,
           )}
           {regions.map(({ x, y, state, text, label }) => (
             <g key={text} class={`region ${toneOf(state)}`}>
               <circle class="halo" cx={x} cy={y} r="17" />
               <circle cx={x} cy={y} r="8" />
               {toneOf(state) === "bad" && <path d={`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`} />}
-              {label && <Label at={label} text={text} />}
+              {label && <Label position={label} text={text} />}
             </g>
           ))}
         </svg>
@@ -47,30 +47,30 @@ export function WorldMap({ mesh }: { mesh: Mesh }) {
  */
 function layOut(mesh: Mesh, width: number, height: number) {
   const { transform, point } = projection(mesh.world.regions, width, height);
-  const points = mesh.world.regions.map((place) => ({ name: place.name, ...point(place) }));
+  const points = mesh.world.regions.map((region) => ({ name: region.name, ...point(region) }));
   const mean = (axis: keyof Point) => sum(points.map((it) => it[axis])) / points.length;
   const centre = { x: mean("x"), y: mean("y") };
-  const place = labelPlacer(points, width);
+  const placeLabel = labelPlacer(points, width);
   const regions = points.map(({ name, x, y }) => {
     const state = mesh.regions.find((region) => region.name === name)?.state ?? "empty";
     const text = state === "up" ? name : `${name} · ${state}`;
     const outwards = y < centre.y ? -1 : 1;
-    const aside = labelWidth(text) / 2 + 20;
-    const spots = [
+    const offsetX = labelWidth(text) / 2 + 20;
+    const candidates = [
       { x, y: y + 32 * outwards },
       { x, y: y - 32 * outwards },
-      { x: x + aside, y },
-      { x: x - aside, y },
+      { x: x + offsetX, y },
+      { x: x - offsetX, y },
       { x, y: y - 56 * outwards },
     ];
-    return { x, y, state, text, label: place(text, spots) };
+    return { x, y, state, text, label: placeLabel(text, candidates) };
   });
-  const at = (name: string) => points.find((it) => it.name === name) ?? centre;
-  const worstFirst = pairs(mesh).sort((a, b) => Number(a.up) - Number(b.up));
+  const pointOf = (name: string) => points.find((it) => it.name === name) ?? centre;
+  const worstFirst = linkPairs(mesh).sort((a, b) => Number(a.up) - Number(b.up));
   const links = worstFirst.map((link) => {
-    const { path, middle } = arc(at(link.from), at(link.to), centre);
+    const { path, middle } = arc(pointOf(link.from), pointOf(link.to), centre);
     const text = caption(link);
-    return { path, text, state: linkState(link), label: place(text, [middle]) };
+    return { path, text, state: linkState(link), label: placeLabel(text, [middle]) };
   });
   return { transform, regions, links };
 }
@@ -80,10 +80,10 @@ function caption(link: Link): string {
   return link.relayed_via ? `${state} · via ${link.relayed_via}` : state;
 }
 
-function Label({ at, text }: { at: Point; text: string }) {
+function Label({ position, text }: { position: Point; text: string }) {
   const width = labelWidth(text);
   return (
-    <g transform={`translate(${at.x} ${at.y})`}>
+    <g transform={`translate(${position.x} ${position.y})`}>
       <rect x={-width / 2} y={-LABEL_HEIGHT / 2} width={width} height={LABEL_HEIGHT} rx="11" />
       <text y="4">{text}</text>
     </g>

@@ -11,14 +11,14 @@ const MEASURES = { Ack: "ack_ms", Delivery: "deliver_ms" } as const;
 const DARKEST_MS = 1_000;
 
 export function LatencyMatrix({ mesh }: { mesh: Mesh }) {
-  const [measure, choose] = useState<"ack_ms" | "deliver_ms">("ack_ms");
+  const [measure, setMeasure] = useState<"ack_ms" | "deliver_ms">("ack_ms");
   const regions = mesh.regions.map(({ name }) => name);
-  const between = (from: string, home: string) =>
+  const latencyOf = (from: string, home: string) =>
     latency.value.find((it) => it.from === from && it.home === home)?.[measure];
   return (
     <Card
       title="Latency, last minute"
-      aside={<Choice label="Measure" options={MEASURES} value={measure} choose={choose} />}
+      aside={<Choice label="Measure" options={MEASURES} value={measure} onChange={setMeasure} />}
     >
       <Scroller>
         <table class="matrix">
@@ -37,7 +37,7 @@ export function LatencyMatrix({ mesh }: { mesh: Mesh }) {
               <tr key={from}>
                 <th scope="row">{from}</th>
                 {regions.map((home) => (
-                  <Cell key={home} measured={between(from, home)} />
+                  <Cell key={home} measured={latencyOf(from, home)} />
                 ))}
               </tr>
             ))}

@@ -2,15 +2,15 @@
 // commands.
 
 import { plural } from "../format.ts";
-import { isAway, isServed, nodeState, toneOf } from "../mesh/health.ts";
+import { isAwayFromHome, isServed, nodeState, toneOf } from "../mesh/health.ts";
 import type { Mesh, Node, Region, Shard } from "../mesh/types.ts";
-import { forRegion, Offers } from "../orders/offers.tsx";
+import { CommandButtons, forRegion } from "../orders/offers.tsx";
 import { Badge, Card, Mark } from "./basics.tsx";
 
 export function RegionCard({ mesh, region }: { mesh: Mesh; region: Region }) {
   const nodes = mesh.nodes.filter((node) => node.region === region.name);
   const waiting = mesh.shards.filter((it) => it.home === region.name && !isServed(it)).length;
-  const remarks = [
+  const warnings = [
     waiting > 0 && `${plural(waiting, "shard")} not served`,
     region.failed_over && "failed over",
     region.acting_for.length > 0 && `acts for ${region.acting_for.join(", ")}`,
@@ -28,12 +28,12 @@ export function RegionCard({ mesh, region }: { mesh: Mesh; region: Region }) {
         ))}
       </ul>
       <footer>
-        {remarks.length > 0 ? (
-          <b>{remarks.join(" · ")}</b>
+        {warnings.length > 0 ? (
+          <b>{warnings.join(" · ")}</b>
         ) : (
           <span class="soft">zone {zones.map(({ name }) => name).join(", ")}</span>
         )}
-        <Offers mesh={mesh} drafts={forRegion(mesh, region)} />
+        <CommandButtons mesh={mesh} drafts={forRegion(mesh, region)} />
       </footer>
     </Card>
   );
@@ -51,7 +51,7 @@ function NodeLine({ node, shards }: { node: Node; shards: Shard[] }) {
         {shards.map((it) => (
           <i
             key={it.shard}
-            class={isAway(it) ? "away" : undefined}
+            class={isAwayFromHome(it) ? "away" : undefined}
             title={`${it.shard}, home ${it.home}`}
           />
         ))}

@@ -1,9 +1,9 @@
 // Tables of all nodes and links.
 
-import { clock, count, duration, NONE } from "../format.ts";
-import { linkState, nodeState, pairs } from "../mesh/health.ts";
+import { count, duration, formatTime, NONE } from "../format.ts";
+import { linkPairs, linkState, nodeState } from "../mesh/health.ts";
 import type { Mesh } from "../mesh/types.ts";
-import { forLink, forNode, Offers } from "../orders/offers.tsx";
+import { CommandButtons, forLink, forNode } from "../orders/offers.tsx";
 import { Badge, Card, Table } from "../parts/basics.tsx";
 
 export function Nodes({ mesh }: { mesh: Mesh }) {
@@ -16,26 +16,26 @@ export function Nodes({ mesh }: { mesh: Mesh }) {
             Node: (it) => it.node,
             State: (it) => <Badge state={nodeState(it)} />,
             Version: (it) => it.version ?? NONE,
-            "Last heard": (it) => clock(it.heard_ms),
+            "Last seen": (it) => formatTime(it.heard_ms),
             Shards: (it) => mesh.shards.filter(({ owner }) => owner === it.node).length || NONE,
             Sessions: (it) => count(it.sessions),
             "Online / away / busy": ({ presence: it }) =>
               it ? [it.online, it.away, it.dnd].map(count).join(" / ") : NONE,
-            Remarks: (it) => it.reasons.map((reason) => <p key={reason}>{reason}</p>),
-            Orders: (it) => <Offers mesh={mesh} drafts={forNode(mesh, it)} />,
+            Warnings: (it) => it.reasons.map((reason) => <p key={reason}>{reason}</p>),
+            Commands: (it) => <CommandButtons mesh={mesh} drafts={forNode(mesh, it)} />,
           }}
         />
       </Card>
       <Card title="Links">
         <Table
-          rows={pairs(mesh)}
-          empty="One region has no links to others."
+          rows={linkPairs(mesh)}
+          empty="No links, because the mesh has only one region."
           columns={{
             Between: (it) => `${it.from} and ${it.to}`,
             State: (it) => <Badge state={linkState(it)} />,
             "Round trip": (it) => duration(it.rtt_ms),
             "Relayed via": (it) => it.relayed_via ?? NONE,
-            Orders: (it) => <Offers mesh={mesh} drafts={forLink(it)} />,
+            Commands: (it) => <CommandButtons mesh={mesh} drafts={forLink(it)} />,
           }}
         />
       </Card>

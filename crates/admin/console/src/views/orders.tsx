@@ -1,28 +1,28 @@
 // The history of admin commands submitted through this console, and the form for moving a
 // conversation, which has no button elsewhere.
 
-import { clock } from "../format.ts";
-import { orders } from "../mesh/live.ts";
+import { formatTime } from "../format.ts";
+import { commands } from "../mesh/live.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { title } from "../orders/kinds.ts";
-import { fields, propose } from "../orders/session.ts";
+import { formValues, setDraft } from "../orders/session.ts";
 import { Badge, Card, Table } from "../parts/basics.tsx";
 
-export function Orders({ mesh }: { mesh: Mesh }) {
+export function Commands({ mesh }: { mesh: Mesh }) {
   const empty = mesh.can.length
-    ? "No orders yet. Regions have their buttons in Overview; nodes and links in Nodes."
-    : "Orders are disabled on this node because [admin] token_file is not set.";
+    ? "No commands yet. Region commands are in Overview; node and link commands are in Nodes."
+    : "Commands are disabled on this node because [admin] token_file is not set.";
   return (
     <>
-      <Card title="Orders" aside={<span class="soft">taken by {mesh.asked}</span>}>
+      <Card title="Commands" aside={<span class="soft">submitted to {mesh.asked}</span>}>
         <Table
-          rows={orders.value}
+          rows={commands.value}
           empty={empty}
           columns={{
-            Order: (it) => title(it) + (it.accept_loss ? ", accepting loss" : ""),
+            Command: (it) => title(it) + (it.accept_loss ? ", accepting loss" : ""),
             State: (it) => <Badge state={it.state} />,
-            Given: (it) => clock(it.steps[0]?.at_ms),
-            Ended: (it) => clock(it.steps[1]?.at_ms),
+            Submitted: (it) => formatTime(it.steps[0]?.at_ms),
+            Finished: (it) => formatTime(it.steps[1]?.at_ms),
             From: (it) => it.who,
             Reason: (it) => <p>{it.reason}</p>,
             Error: (it) => <p>{it.result?.message}</p>,
@@ -37,7 +37,7 @@ export function Orders({ mesh }: { mesh: Mesh }) {
 function Move({ mesh }: { mesh: Mesh }) {
   return (
     <Card title="Move a conversation">
-      <form class="inline" onSubmit={(event) => propose({ kind: "move", ...fields(event) })}>
+      <form class="inline" onSubmit={(event) => setDraft({ kind: "move", ...formValues(event) })}>
         <label>
           Conversation <input name="conversation" placeholder="cnv_…" size={44} required />
         </label>

@@ -1,13 +1,13 @@
 // The dashboard view: a status headline, five key numbers, the map and recent events.
 
 import { count, sum } from "../format.ts";
-import { isServed, verdict } from "../mesh/health.ts";
+import { healthSummary, isServed } from "../mesh/health.ts";
 import { history } from "../mesh/live.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { Card, Mark, Scroller } from "../parts/basics.tsx";
 import { Chart } from "../parts/chart.tsx";
 import { digest, EventList, LastIncident } from "../parts/events.tsx";
-import { FIGURES } from "../parts/figures.ts";
+import { CHARTS } from "../parts/figures.ts";
 import { WorldMap } from "../parts/map.tsx";
 import { LatencyMatrix } from "../parts/matrix.tsx";
 import { RegionCard } from "../parts/region.tsx";
@@ -33,8 +33,8 @@ export function Overview({ mesh }: { mesh: Mesh }) {
         ))}
       </div>
       <div class="grid">
-        <Chart figure={FIGURES.messages} />
-        <Chart figure={FIGURES.ack} />
+        <Chart spec={CHARTS.messages} />
+        <Chart spec={CHARTS.ack} />
         <LatencyMatrix mesh={mesh} />
       </div>
     </>
@@ -42,7 +42,7 @@ export function Overview({ mesh }: { mesh: Mesh }) {
 }
 
 function Headline({ mesh }: { mesh: Mesh }) {
-  const { tone, headline, detail } = verdict(mesh);
+  const { tone, headline, detail } = healthSummary(mesh);
   const { nodes, shards, followers } = mesh;
   const recent = history.value.slice(-5);
   const numbers = {

@@ -1,23 +1,23 @@
 // The owner of each shard and the lag of its followers. Unhealthy shards are listed first.
 
-import { age, clock, count, duration, NONE } from "../format.ts";
-import { isAway, isServed } from "../mesh/health.ts";
+import { age, count, duration, formatTime, NONE } from "../format.ts";
+import { isAwayFromHome, isServed } from "../mesh/health.ts";
 import type { Mesh, Shard } from "../mesh/types.ts";
 import { Badge, Card, Table, useFilter } from "../parts/basics.tsx";
 
-const trouble = (shard: Shard) => (isServed(shard) ? Number(isAway(shard)) : 2);
+const severity = (shard: Shard) => (isServed(shard) ? Number(isAwayFromHome(shard)) : 2);
 
 export function Shards({ mesh }: { mesh: Mesh }) {
-  const [box, matches] = useFilter("Filter shards");
+  const [searchBox, matches] = useFilter("Filter shards");
   const shards = mesh.shards.filter((it) =>
     matches(it.shard, it.zone, it.home, it.owner, it.stage),
   );
   const followers = mesh.followers.filter((it) => shards.some(({ shard }) => shard === it.shard));
   return (
     <>
-      <Card title="Shards" aside={box}>
+      <Card title="Shards" aside={searchBox}>
         <Table
-          rows={shards.sort((a, b) => trouble(b) - trouble(a))}
+          rows={shards.sort((a, b) => severity(b) - severity(a))}
           columns={{
             Shard: (it) => it.shard,
             Stage: (it) => <Badge state={it.stage} />,
@@ -25,11 +25,11 @@ export function Shards({ mesh }: { mesh: Mesh }) {
             Home: (it) => it.home,
             Owner: (it) => (
               <>
-                {it.owner ?? NONE} {isAway(it) && <Badge state="away" />}
+                {it.owner ?? NONE} {isAwayFromHome(it) && <Badge state="away" />}
               </>
             ),
             Epoch: (it) => count(it.epoch),
-            For: (it) => age(it.since_ms, mesh.at_ms),
+            Age: (it) => age(it.since_ms, mesh.at_ms),
             Committed: (it) => count(it.committed),
             Projected: (it) => count(it.projected),
             Forks: (it) => it.forks || NONE,
@@ -44,7 +44,7 @@ export function Shards({ mesh }: { mesh: Mesh }) {
               Shard: (it) => it.shard,
               Follower: (it) => it.node,
               "Frames behind": (it) => count(it.lacks),
-              "Last frame": (it) => clock(it.last_ts_ms),
+              "Last frame": (it) => formatTime(it.last_ts_ms),
             }}
           />
         </Card>
@@ -66,7 +66,7 @@ function Zones({ world }: Pick<Mesh, "world">) {
           Transit: (it) => it.transit,
           Fence: (it) => it.fence,
           Failover: ({ max_rpo_s }) =>
-            max_rpo_s === null ? "by order" : `RPO ${duration(max_rpo_s * 1_000)}`,
+            max_rpo_s === null ? "manual" : `RPO ${duration(max_rpo_s * 1_000)}`,
         }}
       />
     </Card>

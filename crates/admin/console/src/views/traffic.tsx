@@ -5,7 +5,7 @@ import { history, loadTraffic, windowS } from "../mesh/live.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { Card, Choice, Table } from "../parts/basics.tsx";
 import { Chart } from "../parts/chart.tsx";
-import { FIGURES } from "../parts/figures.ts";
+import { CHARTS } from "../parts/figures.ts";
 import { LatencyMatrix } from "../parts/matrix.tsx";
 
 const WINDOWS = { "1 min": 60, "5 min": 300, "15 min": 900 };
@@ -18,28 +18,28 @@ function chooseWindow(seconds: number): void {
 export function Traffic({ mesh }: { mesh: Mesh }) {
   return (
     <>
-      <Choice label="Window" options={WINDOWS} value={windowS.value} choose={chooseWindow} />
+      <Choice label="Window" options={WINDOWS} value={windowS.value} onChange={chooseWindow} />
       <div class="grid tall">
-        {Object.values(FIGURES).map((figure) => (
-          <Chart key={figure.title} figure={figure} />
+        {Object.values(CHARTS).map((spec) => (
+          <Chart key={spec.title} spec={spec} />
         ))}
-        <Refusals />
+        <Rejections />
         <LatencyMatrix mesh={mesh} />
       </div>
     </>
   );
 }
 
-function Refusals() {
+function Rejections() {
   const totals = new Map<string, number>();
   for (const [code, n] of history.value.flatMap(({ refused }) => Object.entries(refused))) {
     totals.set(code, (totals.get(code) ?? 0) + n);
   }
   return (
-    <Card title="Refusals by code">
+    <Card title="Rejections by code">
       <Table
         rows={[...totals].sort(([, a], [, b]) => b - a)}
-        empty="Nothing was refused in this time."
+        empty="No requests were rejected in this window."
         columns={{ Code: ([code]) => code, Requests: ([, n]) => count(n) }}
       />
     </Card>

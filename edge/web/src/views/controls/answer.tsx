@@ -1,17 +1,17 @@
 import { useEffect, useState } from "preact/hooks";
-import { explain } from "../../model/notices.ts";
+import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
 /**
  * Fetches data when the view mounts. `status` is a placeholder to render while loading or after an
  * error.
  */
-export function useAnswer<T>(read: () => Promise<T>) {
-  const [{ answer, error }, setState] = useState<{ answer?: T; error?: string }>({});
+export function useFetch<T>(read: () => Promise<T>) {
+  const [{ data, error }, setState] = useState<{ data?: T; error?: string }>({});
   const reload = () =>
     read().then(
-      (answer) => setState({ answer }),
-      (error) => setState({ error: explain(error) }),
+      (data) => setState({ data }),
+      (error) => setState({ error: errorText(error) }),
     );
   useEffect(() => void reload(), []);
   const status = error ? (
@@ -22,7 +22,7 @@ export function useAnswer<T>(read: () => Promise<T>) {
       </button>
     </p>
   ) : (
-    !answer && <p class="hint">{t.loading}</p>
+    !data && <p class="hint">{t.loading}</p>
   );
-  return { answer, status, reload };
+  return { data, status, reload };
 }

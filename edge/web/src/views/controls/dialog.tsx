@@ -33,9 +33,9 @@ export function Dialog({ title, anchor, wide, children }: Props) {
   useLayoutEffect(() => {
     const dialog = ref.current;
     if (!dialog || dialog.open || !modal.peek()) return;
-    const beside = anchor?.getBoundingClientRect();
+    const anchorRect = anchor?.getBoundingClientRect();
     dialog.showModal();
-    if (beside) place(dialog, beside);
+    if (anchorRect) positionPopup(dialog, anchorRect);
   });
   return (
     <dialog
@@ -61,7 +61,7 @@ export function Dialog({ title, anchor, wide, children }: Props) {
   );
 }
 
-function place({ style, offsetWidth, offsetHeight }: HTMLElement, anchor: DOMRect): void {
+function positionPopup({ style, offsetWidth, offsetHeight }: HTMLElement, anchor: DOMRect): void {
   const gap = 6;
   const fitsBelow = anchor.bottom + offsetHeight + 2 * gap < innerHeight;
   style.top = `${Math.max(gap, fitsBelow ? anchor.bottom + gap : anchor.top - offsetHeight - gap)}px`;

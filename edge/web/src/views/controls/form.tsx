@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
-import { explain } from "../../model/notices.ts";
+import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
 interface FormProps {
@@ -21,7 +21,7 @@ export function Form({ action, onSubmit, children }: FormProps) {
     const values = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement));
     onSubmit(values as Record<string, string>).then(
       () => setState({}),
-      (error) => setState({ error: explain(error) }),
+      (error) => setState({ error: errorText(error) }),
     );
   };
   return (

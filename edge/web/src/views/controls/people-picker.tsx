@@ -19,16 +19,19 @@ interface Props {
 
 export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
   const [text, setText] = useState("");
-  const [listed, setListed] = useState<string[]>([]);
+  const [searchResults, setSearchResults] = useState<string[]>([]);
   const query = typedId(text);
   useEffect(() => {
-    const timer = setTimeout(() => query && inBackground(search(query).then(setListed)), 150);
+    const timer = setTimeout(
+      () => query && inBackground(search(query).then(setSearchResults)),
+      150,
+    );
     return () => clearTimeout(timer);
   }, [query]);
 
   const allowed = (user: string) => user && user !== me && !except.includes(user);
   const contacts = inbox.sorted.value.flatMap(({ counterpart }) => counterpart ?? []);
-  const known = [...new Set([...contacts, ...listed])]
+  const known = [...new Set([...contacts, ...searchResults])]
     .filter((user) => allowed(user) && matches(user, query))
     .sort((a, b) => Number(b === query) - Number(a === query));
   const isKnown = known.some((user) => user.toLowerCase() === query.toLowerCase());

@@ -7,26 +7,26 @@ import { Avatar } from "./avatar.tsx";
 
 export function useSuggestions(users: string[], onPick: (user: string) => void) {
   const id = useId();
-  const [marked, mark] = useState("");
-  const index = Math.max(0, users.indexOf(marked));
+  const [highlighted, setHighlighted] = useState("");
+  const index = Math.max(0, users.indexOf(highlighted));
   const current = users[index];
 
   /** Returns whether the list handled the key. */
-  const onKey = (event: KeyboardEvent, picking = ["Enter"]): boolean => {
+  const onKey = (event: KeyboardEvent, pickKeys = ["Enter"]): boolean => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (!current || event.isComposing || !(step || picking.includes(event.key))) return false;
+    if (!current || event.isComposing || !(step || pickKeys.includes(event.key))) return false;
     event.preventDefault();
-    if (step) mark(users.at((index + step) % users.length) ?? "");
+    if (step) setHighlighted(users.at((index + step) % users.length) ?? "");
     else onPick(current);
     return true;
   };
 
   const list = current && (
     <div class="suggestions" id={id} role="listbox" aria-label={t.people}>
-      {users.map((user, place) => (
+      {users.map((user, position) => (
         <button
           key={user}
-          id={`${id}-${place}`}
+          id={`${id}-${position}`}
           type="button"
           class="item"
           role="option"

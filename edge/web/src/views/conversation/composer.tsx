@@ -2,8 +2,8 @@
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
-import { attempt } from "../../model/notices.ts";
+import { hasFeature } from "../../identity/config.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { matches } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
@@ -12,7 +12,7 @@ import { IconButton } from "../controls/icon.tsx";
 import { useSuggestions } from "../controls/suggestions.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
 import { Quote } from "../message/quote.tsx";
-import type { Place } from "./pane.tsx";
+import type { PaneState } from "./pane.tsx";
 import { Attach, Uploads } from "./uploads.tsx";
 
 /** The protocol's limit on the size of a message body. */
@@ -21,8 +21,8 @@ const SUGGESTIONS_MAX = 6;
 /** On a touch screen, Enter inserts a new line, and the field is not focused automatically. */
 const touch = matchMedia("(pointer: coarse)");
 
-export function Composer({ place }: { place: Place }) {
-  const { draft, timeline } = place;
+export function Composer({ pane }: { pane: PaneState }) {
+  const { draft, timeline } = pane;
   const { text, replyTo, editing } = draft.content.value;
   const field = useField(text, editing?.seq ?? replyTo);
   const [mention, setMention] = useState<string>();
@@ -40,13 +40,13 @@ export function Composer({ place }: { place: Place }) {
     onInput(area);
   };
   const users =
-    mention === undefined ? [] : mentionable(place).filter((user) => matches(user, mention));
+    mention === undefined ? [] : mentionable(pane).filter((user) => matches(user, mention));
   const suggestions = useSuggestions(users.slice(0, SUGGESTIONS_MAX), (user) =>
     insert(`${user} `, mention?.length),
   );
   const endMention = () => setMention(undefined);
   const send = () => {
-    if (!tooLong) submit(place);
+    if (!tooLong) submit(pane);
     endMention();
     field.current?.focus();
   };
@@ -63,7 +63,7 @@ export function Composer({ place }: { place: Place }) {
     if (event.key === "Enter" && !touch.matches) send();
     else if (event.key === "Escape" && users.length > 0) endMention();
     else if (event.key === "Escape" && (editing || replyTo)) draft.cancel();
-    else if (event.key === "ArrowUp" && !text) editLast(place);
+    else if (event.key === "ArrowUp" && !text) editLast(pane);
     else return;
     event.preventDefault();
   };
@@ -72,7 +72,7 @@ export function Composer({ place }: { place: Place }) {
   return (
     <div class="composer">
       {suggestions.list}
-      <Subject place={place} />
+      <ReplyOrEditBanner pane={pane} />
       {!editing && <Uploads draft={draft} uploads={draft.uploads.value} />}
       {tooLong && (
         <p class="error" role="alert">
@@ -93,7 +93,7 @@ export function Composer({ place }: { place: Place }) {
           onBlur={endMention}
           {...suggestions.aria}
         />
-        {offers("media") && !editing && <Attach draft={draft} />}
+        {hasFeature("media") && !editing && <Attach draft={draft} />}
         <IconButton
           icon="smile"
           label={t.emoji}
@@ -112,7 +112,7 @@ export function Composer({ place }: { place: Place }) {
 }
 
 /** Shows the message that is being edited or replied to. */
-function Subject({ place: { conversation, timeline, draft } }: { place: Place }) {
+function ReplyOrEditBanner({ pane: { conversation, timeline, draft } }: { pane: PaneState }) {
   const { replyTo, editing } = draft.content.value;
   const seq = editing?.seq ?? replyTo;
   if (!seq) return null;
@@ -122,7 +122,7 @@ function Subject({ place: { conversation, timeline, draft } }: { place: Place })
       <Quote
         conversation={conversation}
         seq={seq}
-        onClick={() => attempt(timeline.jump({ seq }))}
+        onClick={() => toastOnError(timeline.jump({ seq }))}
       />
       <IconButton icon="close" label={t.cancel} onClick={() => draft.cancel()} />
     </div>
@@ -130,11 +130,11 @@ function Subject({ place: { conversation, timeline, draft } }: { place: Place })
 }
 
 /** Resizes the field to fit its text, and focuses it whenever a reply or an edit starts. */
-function useField(text: string, subject?: number) {
+function useField(text: string, targetSeq?: number) {
   const field = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => {
-    if (subject || !touch.matches) field.current?.focus();
-  }, [subject]);
+    if (targetSeq || !touch.matches) field.current?.focus();
+  }, [targetSeq]);
   useLayoutEffect(() => {
     if (!field.current || CSS.supports("field-sizing", "content")) return;
     field.current.style.height = "auto";
@@ -143,11 +143,11 @@ function useField(text: string, subject?: number) {
   return field;
 }
 
-function submit(place: Place): void {
-  const { conversation, timeline, draft } = place;
+function submit(pane: PaneState): void {
+  const { conversation, timeline, draft } = pane;
   if (draft.isEmpty) return;
   const { editing } = draft.content.value;
-  attempt(draft.submit(mentionable(place)));
+  toastOnError(draft.submit(mentionable(pane)));
   if (editing) return;
   conversation.firstUnread.value = undefined;
   if (timeline.position) inBackground(timeline.jump());
@@ -157,17 +157,17 @@ function submit(place: Place): void {
  * Returns the users who can be mentioned, most recent senders first. A channel lists no members, so
  * only senders are available there.
  */
-function mentionable({ conversation, timeline }: Place): string[] {
-  const speakers =
+function mentionable({ conversation, timeline }: PaneState): string[] {
+  const senders =
     timeline.window
       .peek()
       ?.messages.map(({ sender }) => sender)
       .reverse() ?? [];
   const members = conversation.group.value?.members.map(({ user_id }) => user_id) ?? [];
-  return [...new Set([...speakers, ...members])].filter((user) => user !== me);
+  return [...new Set([...senders, ...members])].filter((user) => user !== me);
 }
 
-function editLast({ timeline, draft }: Place): void {
+function editLast({ timeline, draft }: PaneState): void {
   const message = timeline.window.value?.messages.findLast(
     ({ sender, deleted, thread }) => sender === me && !deleted && thread === timeline.thread,
   );

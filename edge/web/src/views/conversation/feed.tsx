@@ -4,27 +4,31 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Virtualizer } from "virtua";
 import * as inbox from "../../model/inbox.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
 import { t } from "../../text/language.ts";
 import { Icon } from "../controls/icon.tsx";
 import { MessageRow } from "../message/row.tsx";
-import type { Place } from "./pane.tsx";
+import type { PaneState } from "./pane.tsx";
 import { useScroll } from "./scroll.ts";
 
 /** Estimated height of an unmeasured row. A larger estimate overshoots after a new page loads. */
 const ROW_PX = 40;
 const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
 
-export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
-  const { timeline } = place;
-  const { viewport, list, shift, below, awayAt, reveal, handlers } = useScroll(place, rows);
+export function Feed({ pane, rows }: { pane: PaneState; rows: Row[] }) {
+  const { timeline } = pane;
+  const { viewport, list, shift, premeasured, lastVisibleKey, reveal, handlers } = useScroll(
+    pane,
+    rows,
+  );
   const target = timeline.target.value;
   const [currentKey, setCurrentKey] = useState(() =>
     target.focus ? rows.find(({ message }) => message.seq === target.seq)?.key : undefined,
   );
   const found = rows.findIndex(({ key }) => key === currentKey);
-  const current = found < 0 ? rows.findLastIndex(({ key }) => !awayAt || key === awayAt) : found;
+  const current =
+    found < 0 ? rows.findLastIndex(({ key }) => !lastVisibleKey || key === lastVisibleKey) : found;
 
   // A new row is hidden until the list has measured it, and cannot be focused before then.
   const wantsFocus = useRef(Boolean(target.focus));
@@ -45,8 +49,8 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
       setCurrentKey(rows[current + step]?.key);
       reveal(current + step);
     } else if (event.key === "Home")
-      attempt(timeline.jump({ seq: timeline.thread ?? 1, focus: true }));
-    else if (event.key === "End") attempt(timeline.jump({ focus: true }));
+      toastOnError(timeline.jump({ seq: timeline.thread ?? 1, focus: true }));
+    else if (event.key === "End") toastOnError(timeline.jump({ focus: true }));
     else return;
     event.preventDefault();
   };
@@ -67,7 +71,7 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
           shift={shift}
           bufferSize={400}
           itemSize={ROW_PX}
-          keepMounted={found < 0 ? below : [found, ...below]}
+          keepMounted={found < 0 ? premeasured : [found, ...premeasured]}
           {...handlers}
         >
           {({ key, ...row }: Row, index: number) => (
@@ -75,7 +79,7 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
               key={key}
               rowKey={key}
               {...row}
-              place={place}
+              pane={pane}
               current={index === current}
               last={index === rows.length - 1}
               onFocus={setCurrentKey}
@@ -83,16 +87,16 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
           )}
         </Virtualizer>
       </div>
-      {awayAt && <ToLatest place={place} />}
+      {lastVisibleKey && <ToLatest pane={pane} />}
     </div>
   );
 }
 
-function ToLatest({ place: { conversation, timeline } }: { place: Place }) {
+function ToLatest({ pane: { conversation, timeline } }: { pane: PaneState }) {
   const row = inbox.row(conversation.id);
   const unread = row && !timeline.thread ? inbox.unread(row) : 0;
   return (
-    <button type="button" class="chip to-latest" onClick={() => attempt(timeline.jump())}>
+    <button type="button" class="chip to-latest" onClick={() => toastOnError(timeline.jump())}>
       <Icon name="down" />
       {unread > 0 ? t.newMessages(unread) : t.toLatest}
     </button>

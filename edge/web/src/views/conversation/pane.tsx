@@ -6,71 +6,71 @@ import { me, state, suspension, tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { type Draft, draftOf } from "../../model/draft.ts";
 import * as inbox from "../../model/inbox.ts";
-import { attempt, explain } from "../../model/notices.ts";
+import { errorText, toastOnError } from "../../model/notices.ts";
 import { entries, failures } from "../../model/outbox.ts";
 import { blocked, nameOf, presence, setBlocked } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { rowsOf } from "../../model/rows.ts";
 import type { Timeline } from "../../model/timeline.ts";
-import { typists } from "../../model/typing.ts";
+import { typingUsers } from "../../model/typing.ts";
 import { route } from "../../route.ts";
-import { wordsOf } from "../../text/files.ts";
+import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { OtherRegions } from "../welcome.tsx";
 import { Composer } from "./composer.tsx";
 import { Feed } from "./feed.tsx";
-import { HeldMessages } from "./uploads.tsx";
+import { PendingMessages } from "./uploads.tsx";
 
 /** The state shared by all components of one pane. */
-export interface Place {
+export interface PaneState {
   conversation: Conversation;
   timeline: Timeline;
   draft: Draft;
 }
 
-export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
-  const place = useMemo(
+export function Pane({ conversation, timeline }: Omit<PaneState, "draft">) {
+  const pane = useMemo(
     () => ({ conversation, timeline, draft: draftOf(conversation.id, timeline.thread) }),
     [conversation, timeline],
   );
   useLayoutEffect(() => {
-    const save = () => place.draft.save();
+    const save = () => pane.draft.save();
     // Save on a route change, before the inbox renders the draft's preview.
     const unsubscribe = route.subscribe(save);
-    const adopt = (event: StorageEvent) => place.draft.adopt(event);
+    const onStorage = (event: StorageEvent) => pane.draft.onStorage(event);
     addEventListener("pagehide", save);
-    addEventListener("storage", adopt);
+    addEventListener("storage", onStorage);
     return () => {
       unsubscribe();
       removeEventListener("pagehide", save);
-      removeEventListener("storage", adopt);
+      removeEventListener("storage", onStorage);
     };
-  }, [place]);
+  }, [pane]);
   return (
     <>
       {!timeline.thread && <NotificationOffer />}
-      <Messages place={place} />
-      <Footer place={place} />
+      <Messages pane={pane} />
+      <Footer pane={pane} />
     </>
   );
 }
 
 export function typingLine(id: string): string {
-  const [first, second] = typists(id);
+  const [first, second] = typingUsers(id);
   if (second) return t.severalTyping;
   return first ? t.typing(isolate(nameOf(first))) : "";
 }
 
-function Messages({ place }: { place: Place }) {
-  const { conversation, timeline } = place;
+function Messages({ pane }: { pane: PaneState }) {
+  const { conversation, timeline } = pane;
   const rows = rowsOf(
     timeline,
     entries.value.filter((entry) => entry.conversation === conversation.id),
     me,
   );
-  if (rows.length > 0) return <Feed key={timeline.target.value.key} place={place} rows={rows} />;
+  if (rows.length > 0) return <Feed key={timeline.target.value.key} pane={pane} rows={rows} />;
   if (!timeline.window.value)
     return <p class="empty hint">{state.value.phase === "offline" ? t.notCached : t.loading}</p>;
   const other = inbox.row(conversation.id)?.counterpart;
@@ -83,30 +83,30 @@ function Messages({ place }: { place: Place }) {
   );
 }
 
-function Footer({ place }: { place: Place }) {
+function Footer({ pane }: { pane: PaneState }) {
   const {
     conversation: { id, mayPost },
     timeline: { thread },
-  } = place;
+  } = pane;
   const other = inbox.row(id)?.counterpart;
   const failed = failures(id).filter((entry) => !thread || threadOf(entry) === thread);
-  const barred = suspension.value
+  const restriction = suspension.value
     ? t.suspended(isolate(suspension.value))
     : !mayPost.value && t.adminsOnly;
-  const composer = barred ? <p class="note">{barred}</p> : <Composer place={place} />;
+  const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>
       <div class="failures">
         {failed.map((entry) => (
-          <Failure key={entry.id} place={place} entry={entry} />
+          <Failure key={entry.id} pane={pane} entry={entry} />
         ))}
-        <HeldMessages draft={place.draft} />
+        <PendingMessages draft={pane.draft} />
       </div>
       <p class="typing hint clip">{!thread && typingLine(id)}</p>
       {other && blocked.value.includes(other) ? (
         <p class="note">
           {t.youBlocked}
-          <button type="button" class="chip" onClick={() => attempt(setBlocked(other, false))}>
+          <button type="button" class="chip" onClick={() => toastOnError(setBlocked(other, false))}>
             {t.unblock}
           </button>
         </p>
@@ -123,17 +123,17 @@ function Footer({ place }: { place: Place }) {
  */
 function NotificationOffer() {
   if (!shouldOffer.value) return null;
-  const answer = (on: boolean) => {
-    attempt(allowNotifications(on));
+  const respond = (on: boolean) => {
+    toastOnError(allowNotifications(on));
     document.querySelector("textarea")?.focus();
   };
   return (
     <p class="note offer">
       {t.notifyOffer}
-      <button type="button" class="chip accent" onClick={() => answer(true)}>
+      <button type="button" class="chip accent" onClick={() => respond(true)}>
         {t.notifyMe}
       </button>
-      <button type="button" class="chip" onClick={() => answer(false)}>
+      <button type="button" class="chip" onClick={() => respond(false)}>
         {t.noThanks}
       </button>
     </p>
@@ -142,13 +142,13 @@ function NotificationOffer() {
 
 /** Shows a rejected operation above the composer, where it cannot scroll out of view. */
 function Failure({
-  place: { draft, timeline, conversation },
+  pane: { draft, timeline, conversation },
   entry,
 }: {
-  place: Place;
+  pane: PaneState;
   entry: OutboxEntry;
 }) {
-  const body = "body" in entry.payload ? wordsOf(entry.payload) : "";
+  const body = "body" in entry.payload ? summaryOf(entry.payload) : "";
   const editable =
     body &&
     !("attachments" in entry.payload) &&
@@ -168,7 +168,7 @@ function Failure({
     <div class="failure">
       <p class="lines" role="alert">
         <span class="error">
-          {entry.type === "message.send" ? t.notSent : t.notChanged}: {explain(entry.error)}
+          {entry.type === "message.send" ? t.notSent : t.notChanged}: {errorText(entry.error)}
         </span>
         <bdi class="clip">{excerpt(body)}</bdi>
       </p>

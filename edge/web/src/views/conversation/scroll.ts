@@ -10,7 +10,7 @@ import { visible } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { route } from "../../route.ts";
-import type { Place } from "./pane.tsx";
+import type { PaneState } from "./pane.tsx";
 
 const AT_END_PX = 8;
 const ROWS_BELOW = 16;
@@ -21,49 +21,57 @@ const CONTEXT_PX = 72;
 /** Delay before messages are marked as read, so that those that only scroll past are not. */
 const READ_AFTER_MS = 150;
 
-export function useScroll(place: Place, rows: Row[]) {
-  const { timeline } = place;
+export function useScroll(pane: PaneState, rows: Row[]) {
+  const { timeline } = pane;
   const viewport = useRef<HTMLDivElement>(null);
   const list = useRef<VirtualizerHandle>(null);
   // The key of the last row in view, while the reader is away from the end.
-  const [awayAt, setAwayAt] = useState<string>();
-  const last = useRef({ rows, offset: 0, sticks: false, scrolls: false, timer: 0 }).current;
+  const [lastVisibleKey, setLastVisibleKey] = useState<string>();
+  const state = useRef({
+    rows,
+    offset: 0,
+    stickToEnd: false,
+    isScrolling: false,
+    timer: 0,
+  }).current;
 
   // virtua requires `shift` in the same render that changes the start of the list.
-  const shift = last.rows[0]?.key !== rows[0]?.key;
-  last.rows = rows;
-  const below = timeline.loading.value && list.current && !shift ? rowsBelow(list.current) : [];
+  const shift = state.rows[0]?.key !== rows[0]?.key;
+  state.rows = rows;
+  const premeasured =
+    timeline.loading.value && list.current && !shift ? rowsBelow(list.current) : [];
 
   const check = () => {
-    last.timer = 0;
+    state.timer = 0;
     // In a narrow window a panel may cover the list.
     if (!viewport.current?.checkVisibility({ visibilityProperty: true }) || !list.current) return;
     const distance = distanceToEnd(viewport.current);
-    if (distance < AT_END_PX && !timeline.window.value?.hasNewer) last.sticks = true;
-    const away = !last.sticks && distance > AWAY_PX;
-    setAwayAt(away ? last.rows[lastInView(list.current)]?.key : undefined);
-    report(place, last.rows, list.current, last.sticks);
+    if (distance < AT_END_PX && !timeline.window.value?.hasNewer) state.stickToEnd = true;
+    const away = !state.stickToEnd && distance > AWAY_PX;
+    setLastVisibleKey(away ? state.rows[lastInView(list.current)]?.key : undefined);
+    reportVisibleRange(pane, state.rows, list.current, state.stickToEnd);
   };
   const checkSoon = () => {
-    last.timer ||= window.setTimeout(check, READ_AFTER_MS);
+    state.timer ||= window.setTimeout(check, READ_AFTER_MS);
   };
   // Only scrolling up detaches from the end, because growing rows also increase the distance to it.
   const onScroll = () => {
     const element = viewport.current;
     if (!element) return;
-    if (distanceToEnd(element) >= AT_END_PX && element.scrollTop < last.offset) last.sticks = false;
-    last.offset = element.scrollTop;
-    last.scrolls = true;
+    if (distanceToEnd(element) >= AT_END_PX && element.scrollTop < state.offset)
+      state.stickToEnd = false;
+    state.offset = element.scrollTop;
+    state.isScrolling = true;
     checkSoon();
   };
   const onScrollEnd = () => {
-    last.scrolls = false;
+    state.isScrolling = false;
   };
   const onResize = () => {
     const element = viewport.current;
-    if (element && last.sticks) {
+    if (element && state.stickToEnd) {
       element.scrollTop = element.scrollHeight;
-      last.offset = element.scrollTop;
+      state.offset = element.scrollTop;
     }
     checkSoon();
   };
@@ -71,9 +79,9 @@ export function useScroll(place: Place, rows: Row[]) {
 
   useLayoutEffect(() => {
     const index = rows.findIndex(({ message }) => message.seq === timeline.target.value.seq);
-    last.sticks = index < 0;
+    state.stickToEnd = index < 0;
     if (index >= 0) list.current?.scrollToIndex(index, { offset: -CONTEXT_PX });
-    timeline.activity = () => activityOf(viewport.current, last.scrolls);
+    timeline.activity = () => activityOf(viewport.current, state.isScrolling);
     // The list's own height changes only after virtua has rendered what it measured.
     const observer = new ResizeObserver(onResize);
     if (viewport.current?.firstElementChild) observer.observe(viewport.current.firstElementChild);
@@ -84,23 +92,23 @@ export function useScroll(place: Place, rows: Row[]) {
     route.value,
     visible.value,
     online.value,
-    inbox.row(place.conversation.id),
+    inbox.row(pane.conversation.id),
   ]);
 
   return {
     viewport,
     list,
     shift,
-    below,
-    awayAt,
+    premeasured,
+    lastVisibleKey,
     reveal,
     handlers: { onScroll, onScrollEnd, onResize },
   };
 }
 
 /** Reports the visible range to the model. */
-function report(
-  { conversation, timeline }: Place,
+function reportVisibleRange(
+  { conversation, timeline }: PaneState,
   rows: Row[],
   list: VirtualizerHandle,
   atEnd: boolean,
@@ -112,14 +120,15 @@ function report(
     : rows[list.findItemIndex(top + CONTEXT_PX)]?.message.seq || undefined;
   if (top < PREFETCH_PX) inBackground(timeline.extend("older"));
   if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
-  const seen = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
-  if (seen && visible.value && !timeline.thread) inbox.markRead(conversation.id, seen.message.seq);
+  const lastVisible = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
+  if (lastVisible && visible.value && !timeline.thread)
+    inbox.markRead(conversation.id, lastVisible.message.seq);
 }
 
-function activityOf(viewport: HTMLElement | null, scrolls: boolean) {
+function activityOf(viewport: HTMLElement | null, isScrolling: boolean) {
   // virtua hides a row until it is measured.
   if (viewport?.querySelector(":scope > * > [style*=hidden]")) return "measuring";
-  return viewport && scrolls ? "scrolling" : "idle";
+  return viewport && isScrolling ? "scrolling" : "idle";
 }
 
 /** Returns the rows to measure in advance while a page is loading. See `Timeline.activity`. */

@@ -2,7 +2,7 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Draft } from "../../model/draft.ts";
-import { attempt, explain } from "../../model/notices.ts";
+import { errorText, toastOnError } from "../../model/notices.ts";
 import type { Upload } from "../../model/upload.ts";
 import { fileSize } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
@@ -18,7 +18,7 @@ export function Attach({ draft }: { draft: Draft }) {
   const [dragging, setDragging] = useState(false);
   const pane = () => input.current?.closest<HTMLElement>(".pane");
   const attach = (files?: FileList | null) => {
-    attempt(draft.attach([...(files ?? [])]));
+    toastOnError(draft.attach([...(files ?? [])]));
     pane()?.querySelector("textarea")?.focus();
   };
   const onDrag = (event: DragEvent) => {
@@ -37,11 +37,11 @@ export function Attach({ draft }: { draft: Draft }) {
     attach(data.files);
   };
   useLayoutEffect(() => {
-    const stop = new AbortController();
+    const controller = new AbortController();
     for (const type of ["dragover", "dragleave", "drop"] as const)
-      pane()?.addEventListener(type, onDrag, { signal: stop.signal });
-    pane()?.addEventListener("paste", onPaste, { signal: stop.signal });
-    return () => stop.abort();
+      pane()?.addEventListener(type, onDrag, { signal: controller.signal });
+    pane()?.addEventListener("paste", onPaste, { signal: controller.signal });
+    return () => controller.abort();
   }, [draft]);
   return (
     <>
@@ -61,13 +61,13 @@ export function Attach({ draft }: { draft: Draft }) {
   );
 }
 
-export function HeldMessages({ draft }: { draft: Draft }) {
-  return draft.held.value.map((held) => (
-    <div key={held} class="held">
+export function PendingMessages({ draft }: { draft: Draft }) {
+  return draft.pending.value.map((pending) => (
+    <div key={pending} class="held">
       <p class="hint clip">
-        {t.sendsAfterUpload} <bdi>{excerpt(held.payload.body)}</bdi>
+        {t.sendsAfterUpload} <bdi>{excerpt(pending.payload.body)}</bdi>
       </p>
-      <Uploads draft={draft} uploads={held.uploads} />
+      <Uploads draft={draft} uploads={pending.uploads} />
     </div>
   ));
 }
@@ -115,7 +115,7 @@ function Progress({ upload: { file, error, attachment, sentBytes } }: { upload: 
   if (error.value)
     return (
       <span class="hint error" role="alert">
-        {explain(error.value, t.uploadErrors)}
+        {errorText(error.value, t.uploadErrors)}
       </span>
     );
   if (attachment.value) return <span class="hint">{fileSize(file.size)}</span>;

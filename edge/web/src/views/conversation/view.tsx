@@ -2,15 +2,15 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import * as inbox from "../../model/inbox.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { presence, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
-import { go, paths } from "../../route.ts";
+import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { brief } from "../../text/time.ts";
+import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, Dialog, show } from "../controls/dialog.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
@@ -31,7 +31,7 @@ export function ConversationView({
 }) {
   const conversation = useMemo(() => open(id), [id]);
   useLayoutEffect(() => inBackground(conversation.enter()), [conversation]);
-  if (conversation.gone.value) {
+  if (conversation.unavailable.value) {
     return (
       <div class="empty">
         <Fireplace />
@@ -67,21 +67,26 @@ function Header({ conversation, details }: { conversation: Conversation; details
   const group = conversation.group.value;
   // The edge sends the presence of an offline user only if that user is watched explicitly.
   useEffect(() => watch(other ? [other] : []), [other]);
-  const [fact, remark] = other
-    ? [seen(other), profile(other)?.status_text]
+  const [summary, description] = other
+    ? [presenceText(other), profile(other)?.status_text]
     : [group && t.memberCount(group.member_count), group?.topic];
   return (
     <header>
-      <IconButton icon="back" class="narrow-only" label={t.back} onClick={() => go(paths.home)} />
+      <IconButton
+        icon="back"
+        class="narrow-only"
+        label={t.back}
+        onClick={() => navigate(paths.home)}
+      />
       {row && <ConversationAvatar row={row} />}
       <div class="lines">
         <h2 class="clip">
           <bdi>{row ? inbox.title(row) : "…"}</bdi>
         </h2>
         <p class="hint preview">
-          {fact}
-          {remark && " · "}
-          <bdi class="clip">{remark}</bdi>
+          {summary}
+          {description && " · "}
+          <bdi class="clip">{description}</bdi>
         </p>
       </div>
       {group && group.pins.length > 0 && (
@@ -94,7 +99,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
           {group.pins.length}
         </button>
       )}
-      {offers("search") && (
+      {hasFeature("search") && (
         <IconButton
           icon="search"
           class="narrow-only"
@@ -106,21 +111,23 @@ function Header({ conversation, details }: { conversation: Conversation; details
         icon="info"
         label={t.details}
         aria-expanded={details}
-        onClick={() => go(details ? paths.conversation(id) : paths.details(id))}
+        onClick={() => navigate(details ? paths.conversation(id) : paths.details(id))}
       />
     </header>
   );
 }
 
-function seen(user: string): string {
+function presenceText(user: string): string {
   const { state = "offline", last_seen_ms } = presence.value.get(user) ?? {};
-  return state === "offline" && last_seen_ms ? t.lastSeen(brief(last_seen_ms)) : t.presence[state];
+  return state === "offline" && last_seen_ms
+    ? t.lastSeen(formatShort(last_seen_ms))
+    : t.presence[state];
 }
 
 function Pins({ conversation }: { conversation: Conversation }) {
   const jump = (seq: number) => {
     close();
-    attempt(conversation.timeline.jump({ seq, focus: true }));
+    toastOnError(conversation.timeline.jump({ seq, focus: true }));
   };
   return (
     <Dialog title={t.pinnedMessages}>
@@ -148,7 +155,7 @@ function Panel({
     <aside ref={ref} class="pane panel" aria-label={title} tabIndex={-1}>
       <header>
         <h2 class="lines">{title}</h2>
-        <IconButton icon="close" label={t.close} onClick={() => go(paths.conversation(id))} />
+        <IconButton icon="close" label={t.close} onClick={() => navigate(paths.conversation(id))} />
       </header>
       {children}
     </aside>

@@ -3,14 +3,14 @@
 
 import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@hearth/client";
 import { http } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import * as inbox from "../../model/inbox.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { blocked, setBlocked } from "../../model/people.ts";
-import { go, paths } from "../../route.ts";
+import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { brief } from "../../text/time.ts";
+import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
@@ -36,22 +36,22 @@ export function Details({ conversation }: { conversation: Conversation }) {
       </div>
       {!other && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
-      {conversation.moderates.value && <Rules group={group} />}
-      <Home group={group} />
-      {other ? offers("blocks") && <Block user={other} /> : <Leave id={conversation.id} />}
+      {conversation.canModerate.value && <Rules group={group} />}
+      <Placement group={group} />
+      {other ? hasFeature("blocks") && <Block user={other} /> : <Leave id={conversation.id} />}
     </div>
   );
 }
 
 function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row }) {
   const set = (change: PatchConversationSettings) =>
-    attempt(inbox.configure(conversation_id, change));
+    toastOnError(inbox.configure(conversation_id, change));
   const until = settings.muted_until_ms ?? 0;
   const muted = until > Date.now();
-  const mutes: Record<string, string> = {
+  const muteOptions: Record<string, string> = {
     0: t.off,
     ...t.hours,
-    ...(muted && { until: t.until(brief(until)) }),
+    ...(muted && { until: t.until(formatShort(until)) }),
   };
   const mute = (hours: string) =>
     set({ muted_until_ms: Number(hours) ? Date.now() + Number(hours) * HOUR_MS : null });
@@ -64,7 +64,7 @@ function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row })
         value={settings.notify}
         onChange={(notify) => set({ notify })}
       />
-      <Select label={t.mute} options={mutes} value={muted ? "until" : "0"} onChange={mute} />
+      <Select label={t.mute} options={muteOptions} value={muted ? "until" : "0"} onChange={mute} />
       <Switch label={t.pinToTop} on={settings.pinned} onChange={(pinned) => set({ pinned })} />
       <Switch
         label={t.archived}
@@ -93,18 +93,18 @@ function Rules({ group }: { group: GroupPayload }) {
       <Switch
         label={t.membersPost}
         on={group.post_policy === "all"}
-        onChange={(on) => attempt(set({ post_policy: on ? "all" : "admins" }))}
+        onChange={(on) => toastOnError(set({ post_policy: on ? "all" : "admins" }))}
       />
       <Switch
         label={t.membersInvite}
         on={group.join_policy === "link"}
-        onChange={(on) => attempt(set({ join_policy: on ? "link" : "invite" }))}
+        onChange={(on) => toastOnError(set({ join_policy: on ? "link" : "invite" }))}
       />
       <button type="button" class="setting" onClick={rename}>
         {t.nameAndTopic}
         <Icon name="edit" />
       </button>
-      {offers("hooks") && (
+      {hasFeature("hooks") && (
         <button type="button" class="setting" onClick={() => showHooks(group.conversation_id)}>
           {t.hooks}
           <Icon name="link" />
@@ -114,12 +114,12 @@ function Rules({ group }: { group: GroupPayload }) {
   );
 }
 
-function Home({
+function Placement({
   group: { home_region, acting_region, zone, durability },
 }: {
   group: GroupPayload;
 }) {
-  const facts = {
+  const fields = {
     [t.homeRegion]: home_region,
     ...(acting_region !== home_region && { [t.actingRegion]: acting_region }),
     [t.zone]: zone,
@@ -129,7 +129,7 @@ function Home({
     <section>
       <h3>{t.whereItLives}</h3>
       <dl class="facts">
-        {Object.entries(facts).map(([name, value]) => (
+        {Object.entries(fields).map(([name, value]) => (
           <div key={name}>
             <dt>{name}</dt>
             <dd>{value}</dd>
@@ -141,11 +141,15 @@ function Home({
 }
 
 function Block({ user }: { user: string }) {
-  const is = blocked.value.includes(user);
+  const isBlocked = blocked.value.includes(user);
   return (
-    <button type="button" class="button error" onClick={() => attempt(setBlocked(user, !is))}>
+    <button
+      type="button"
+      class="button error"
+      onClick={() => toastOnError(setBlocked(user, !isBlocked))}
+    >
       <Icon name="block" />
-      {is ? t.unblock : t.block}
+      {isBlocked ? t.unblock : t.block}
     </button>
   );
 }
@@ -153,7 +157,7 @@ function Block({ user }: { user: string }) {
 function Leave({ id }: { id: string }) {
   const leave = async () => {
     await http.post("/v1/groups/{id}/leave", { path: { id } });
-    go(paths.home);
+    navigate(paths.home);
   };
   return (
     <button

@@ -3,9 +3,9 @@
 import type { ChangeMembers, GroupPayload, MemberPayload, Role } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { matches, nameOf, profile, watch } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
@@ -25,14 +25,14 @@ interface Props {
 }
 
 export function Members({ conversation, group }: Props) {
-  const moderates = conversation.moderates.value;
+  const canModerate = conversation.canModerate.value;
   const channel = group.kind === "channel";
   return (
     <section>
       <h3>{t.memberCount(group.member_count)}</h3>
       {!channel && <List conversation={conversation} group={group} />}
       <div class="chips">
-        {moderates && (
+        {canModerate && (
           <button
             type="button"
             class="chip"
@@ -42,7 +42,7 @@ export function Members({ conversation, group }: Props) {
             {channel ? t.managePeople : t.addPeople}
           </button>
         )}
-        {offers("invites") && (moderates || group.join_policy === "link") && (
+        {hasFeature("invites") && (canModerate || group.join_policy === "link") && (
           <button
             type="button"
             class="chip"
@@ -103,24 +103,24 @@ function List({ conversation, group }: Props) {
 }
 
 function actionsOn(
-  { id, role: own }: Conversation,
+  { id, role: ownRole }: Conversation,
   { user_id: user, role }: MemberPayload,
 ): Action[] {
   const actions: Action[] = [
-    { icon: "thread", label: t.writeMessage, run: () => attempt(openDirect(user)) },
+    { icon: "thread", label: t.writeMessage, run: () => toastOnError(openDirect(user)) },
   ];
-  for (const next of own.value === "owner" ? ROLES.filter((other) => other !== role) : []) {
+  for (const next of ownRole.value === "owner" ? ROLES.filter((other) => other !== role) : []) {
     actions.push({
       icon: "group",
       label: t.makeRole[next],
-      run: () => attempt(change(id, { roles: { [user]: next } })),
+      run: () => toastOnError(changeMembers(id, { roles: { [user]: next } })),
     });
   }
-  if (own.value === "owner" || (own.value === "admin" && role === "member")) {
+  if (ownRole.value === "owner" || (ownRole.value === "admin" && role === "member")) {
     actions.push({
       icon: "leave",
       label: t.remove,
-      run: () => attempt(change(id, { remove: [user] })),
+      run: () => toastOnError(changeMembers(id, { remove: [user] })),
     });
   }
   return actions;
@@ -141,7 +141,7 @@ function ChangePeople({ conversation, group }: Props) {
   const submit = async ({ person, action = "add" }: Record<string, string>) => {
     const users = people.all(person);
     const role = ROLES.find((role) => role === action);
-    await change(
+    await changeMembers(
       conversation.id,
       role ? { roles: Object.fromEntries(users.map((user) => [user, role])) } : { [action]: users },
     );
@@ -157,6 +157,6 @@ function ChangePeople({ conversation, group }: Props) {
   );
 }
 
-function change(id: string, body: ChangeMembers) {
+function changeMembers(id: string, body: ChangeMembers) {
   return http.post("/v1/groups/{id}/members", { path: { id }, body });
 }

@@ -4,9 +4,9 @@ import type { Subscription, WebhookEvent } from "@hearth/client";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
-import { useAnswer } from "../controls/answer.tsx";
+import { useFetch } from "../controls/answer.tsx";
 import { Dialog } from "../controls/dialog.tsx";
 import { Copyable, Field, Form, Select } from "../controls/form.tsx";
 
@@ -123,7 +123,7 @@ function Health({ subscription_id: id, state }: Subscription) {
   };
   return (
     <>
-      <button type="button" class="chip" onClick={() => attempt(test())}>
+      <button type="button" class="chip" onClick={() => toastOnError(test())}>
         {t.test}
       </button>{" "}
       <span aria-live="polite">{outcome}</span>
@@ -142,13 +142,13 @@ interface Props {
 }
 
 function Credentials({ hint, label, list, create, children }: Props) {
-  const { answer, status, reload } = useAnswer(list);
+  const { data, status, reload } = useFetch(list);
   const [secret, setSecret] = useState<string>();
   return (
     <>
       <p class="hint">{hint}</p>
       {status}
-      {answer?.map((item) => (
+      {data?.map((item) => (
         <Entry key={item.id} {...item} remove={() => item.remove().then(reload)} />
       ))}
       {secret ? (
@@ -162,7 +162,7 @@ function Credentials({ hint, label, list, create, children }: Props) {
           </button>
         </>
       ) : (
-        answer && (
+        data && (
           <Form
             action={t.create}
             onSubmit={(values) => create(values).then(setSecret).then(reload)}
@@ -176,7 +176,7 @@ function Credentials({ hint, label, list, create, children }: Props) {
 }
 
 function Entry({ name, detail, remove }: Item) {
-  const [asked, setAsked] = useState(false);
+  const [confirming, setConfirming] = useState(false);
   return (
     <div class="entry">
       <strong dir="auto">{name}</strong>
@@ -184,11 +184,11 @@ function Entry({ name, detail, remove }: Item) {
         <span class="hint">{detail}</span>
         <button
           type="button"
-          class={asked ? "chip primary" : "chip"}
-          onClick={() => (asked ? attempt(remove()) : setAsked(true))}
-          onBlur={() => setAsked(false)}
+          class={confirming ? "chip primary" : "chip"}
+          onClick={() => (confirming ? toastOnError(remove()) : setConfirming(true))}
+          onBlur={() => setConfirming(false)}
         >
-          {asked ? t.confirm : t.delete}
+          {confirming ? t.confirm : t.delete}
         </button>
       </div>
     </div>

@@ -3,13 +3,13 @@
 import { useState } from "preact/hooks";
 import { http, state } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
 import { Copyable, Form, Select } from "../controls/form.tsx";
 
-export function InviteLink({ conversation: { id, moderates } }: { conversation: Conversation }) {
+export function InviteLink({ conversation: { id, canModerate } }: { conversation: Conversation }) {
   const [code, setCode] = useState<string>();
   const [hours, setHours] = useState("168");
   const create = async ({ uses }: Record<string, string>) => {
@@ -35,7 +35,7 @@ export function InviteLink({ conversation: { id, moderates } }: { conversation: 
           />
         </Form>
       )}
-      {!code && moderates.value && (
+      {!code && canModerate.value && (
         <button type="button" class="button error" onClick={revokeAll}>
           {t.revokeAll}
         </button>
@@ -47,7 +47,8 @@ export function InviteLink({ conversation: { id, moderates } }: { conversation: 
 function Link({ code }: { code: string }) {
   // Prefer the connected edge, because the edge that served the page may be down.
   const url = `${state.value.edge ?? location.origin}/${paths.invite(code)}`;
-  const revoke = () => attempt(http.delete("/v1/invites/{code}", { path: { code } }).then(close));
+  const revoke = () =>
+    toastOnError(http.delete("/v1/invites/{code}", { path: { code } }).then(close));
   return (
     <>
       <Copyable label={t.inviteLink} text={url} />

@@ -1,17 +1,17 @@
 // Rarely used dialogs, whose code is loaded when they open.
 
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { show } from "../controls/dialog.tsx";
 
 export function showSearch(): void {
-  attempt(import("./search.tsx").then(({ Search }) => show(<Search />)));
+  toastOnError(import("./search.tsx").then(({ Search }) => show(<Search />)));
 }
 
 export function showReports(): void {
-  attempt(import("./moderation.tsx").then(({ Moderation }) => show(<Moderation />)));
+  toastOnError(import("./moderation.tsx").then(({ Moderation }) => show(<Moderation />)));
 }
 
 /** Shows a conversation's webhooks, or those of the whole tenant if no conversation is given. */
 export function showHooks(conversation?: string): void {
-  attempt(import("./hooks.tsx").then(({ Hooks }) => show(<Hooks id={conversation} />)));
+  toastOnError(import("./hooks.tsx").then(({ Hooks }) => show(<Hooks id={conversation} />)));
 }

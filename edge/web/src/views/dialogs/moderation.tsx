@@ -3,11 +3,11 @@
 import type { MessageCopy, ReportView, ResolveReport } from "@hearth/client";
 import { useRef, useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
 import { isolate, t } from "../../text/language.ts";
-import { brief } from "../../text/time.ts";
-import { useAnswer } from "../controls/answer.tsx";
+import { formatShort } from "../../text/time.ts";
+import { useFetch } from "../controls/answer.tsx";
 import { Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select } from "../controls/form.tsx";
 
@@ -36,14 +36,14 @@ export function Moderation() {
 
 /** One page of reports, with a button that loads the next. */
 function Page(query: { state: ReportView["state"]; cursor?: string }) {
-  const { answer, status } = useAnswer(() => http.get("/v1/moderation/reports", { query }));
+  const { data, status } = useFetch(() => http.get("/v1/moderation/reports", { query }));
   const [more, setMore] = useState(false);
-  if (!answer) return status;
-  const { reports, next } = answer;
+  if (!data) return status;
+  const { reports, next } = data;
   return (
     <>
       {reports.map((report) => (
-        <Entry key={report.report_id} listed={report} />
+        <Entry key={report.report_id} initial={report} />
       ))}
       {!next && reports.length === 0 && <p class="hint">{t.nothingHere}</p>}
       {next && more && <Page state={query.state} cursor={next} />}
@@ -57,8 +57,8 @@ function Page(query: { state: ReportView["state"]; cursor?: string }) {
 }
 
 /** One report. It stays in the list after it is resolved, because a second action may follow. */
-function Entry({ listed }: { listed: ReportView }) {
-  const [report, setReport] = useState(listed);
+function Entry({ initial }: { initial: ReportView }) {
+  const [report, setReport] = useState(initial);
   const { report_id: id, reason, reporter, note, message, context = [], actions } = report;
   const ref = useRef<HTMLElement>(null);
   const resolve = async (body: ResolveReport) => {
@@ -69,7 +69,8 @@ function Entry({ listed }: { listed: ReportView }) {
     <section ref={ref} class="entry" tabIndex={-1}>
       <h3>
         <bdi>{new Map(Object.entries(t.reasons)).get(reason) ?? reason}</bdi> ·{" "}
-        {reporter ? t.reportedBy(isolate(nameOf(reporter))) : t.automatic} · {brief(report.ts_ms)}
+        {reporter ? t.reportedBy(isolate(nameOf(reporter))) : t.automatic} ·{" "}
+        {formatShort(report.ts_ms)}
       </h3>
       {note && <p dir="auto">{note}</p>}
       {context.length > 0 && (
@@ -85,7 +86,7 @@ function Entry({ listed }: { listed: ReportView }) {
       </blockquote>
       {actions.map(({ action, by, ts_ms }) => (
         <p key={`${action} ${ts_ms}`} class="hint">
-          {t.decided[action]} · <bdi>{nameOf(by)}</bdi> · {brief(ts_ms)}
+          {t.decided[action]} · <bdi>{nameOf(by)}</bdi> · {formatShort(ts_ms)}
         </p>
       ))}
       <Decision key={actions.length} report={report} resolve={resolve} />
@@ -119,7 +120,7 @@ function Decision({
   resolve(body: ResolveReport): Promise<void>;
 }) {
   const [action, setAction] = useState<ResolveReport["action"]>();
-  const possible = (
+  const available = (
     ["dismiss", report.verdict === "hold" ? "release" : "delete_message", "suspend_user"] as const
   ).filter((name) =>
     name === "dismiss"
@@ -129,7 +130,7 @@ function Decision({
   return (
     <>
       <div class="chips">
-        {possible.map((name) => (
+        {available.map((name) => (
           <button
             key={name}
             type="button"
@@ -165,20 +166,20 @@ function Decision({
 }
 
 function Suspended() {
-  const { answer, status, reload } = useAnswer(() => http.get("/v1/moderation/suspensions"));
-  const lift = (user: string) =>
-    attempt(http.delete("/v1/moderation/suspensions/{user}", { path: { user } }).then(reload));
-  if (!answer) return status;
-  if (answer.suspensions.length === 0) return <p class="hint">{t.nothingHere}</p>;
-  return answer.suspensions.map(({ user_id, reason, until_ms }) => (
+  const { data, status, reload } = useFetch(() => http.get("/v1/moderation/suspensions"));
+  const reinstate = (user: string) =>
+    toastOnError(http.delete("/v1/moderation/suspensions/{user}", { path: { user } }).then(reload));
+  if (!data) return status;
+  if (data.suspensions.length === 0) return <p class="hint">{t.nothingHere}</p>;
+  return data.suspensions.map(({ user_id, reason, until_ms }) => (
     <div key={user_id} class="setting">
       <span class="lines">
         <bdi class="clip">@{user_id}</bdi>
         <span class="hint">
-          <bdi>{reason}</bdi> · {until_ms ? t.until(brief(until_ms)) : t.noLimit}
+          <bdi>{reason}</bdi> · {until_ms ? t.until(formatShort(until_ms)) : t.noLimit}
         </span>
       </span>
-      <button type="button" class="chip" onClick={() => lift(user_id)}>
+      <button type="button" class="chip" onClick={() => reinstate(user_id)}>
         {t.reinstate}
       </button>
     </div>

@@ -3,10 +3,10 @@
 import type { Durability, GroupPayload } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import { config, offers } from "../../identity/config.ts";
+import { config, hasFeature } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
-import { attempt } from "../../model/notices.ts";
-import { go, paths } from "../../route.ts";
+import { toastOnError } from "../../model/notices.ts";
+import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { close, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select } from "../controls/form.tsx";
@@ -19,7 +19,7 @@ export function NewConversation() {
   return (
     <Dialog title={t.newConversation}>
       <div class="segments">
-        {KINDS.filter((name) => name !== "channel" || offers("channels")).map((name) => (
+        {KINDS.filter((name) => name !== "channel" || hasFeature("channels")).map((name) => (
           <button
             key={name}
             type="button"
@@ -32,7 +32,7 @@ export function NewConversation() {
       </div>
       <p class="hint">{t.kindHints[kind]}</p>
       {kind === "direct" ? (
-        <PeoplePicker autoFocus onPick={(user) => attempt(openDirect(user))} />
+        <PeoplePicker autoFocus onPick={(user) => toastOnError(openDirect(user))} />
       ) : (
         <NewGroup kind={kind} />
       )}
@@ -50,7 +50,7 @@ function NewGroup({ kind }: { kind: "group" | "channel" }) {
       home_region: home || undefined,
       durability: (durability as Durability) || undefined,
     };
-    enter(
+    openGroup(
       await http.post("/v1/groups", {
         body: { kind, name: name.trim(), members: people.all(person), ...placement },
       }),
@@ -70,11 +70,11 @@ function NewGroup({ kind }: { kind: "group" | "channel" }) {
 }
 
 export async function openDirect(user_id: string): Promise<void> {
-  enter(await http.post("/v1/conversations", { body: { kind: "direct", user_id } }));
+  openGroup(await http.post("/v1/conversations", { body: { kind: "direct", user_id } }));
 }
 
-export function enter(group: GroupPayload, { replace = false } = {}): void {
-  inbox.adopt(group);
+export function openGroup(group: GroupPayload, { replace = false } = {}): void {
+  inbox.addGroup(group);
   close();
-  go(paths.conversation(group.conversation_id), { replace });
+  navigate(paths.conversation(group.conversation_id), { replace });
 }

@@ -4,9 +4,9 @@
 import type { MessagePayload as Message } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import { blocked, nameOf, setBlocked } from "../../model/people.ts";
-import { wordsOf } from "../../text/files.ts";
+import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { close, Dialog } from "../controls/dialog.tsx";
@@ -32,11 +32,11 @@ export function Report({ id, message }: { id: string; message: Message }) {
         ) : (
           <>
             <p class="entry" dir="auto">
-              {excerpt(wordsOf(message))}
+              {excerpt(summaryOf(message))}
             </p>
             <Select label={t.reason} name="reason" options={t.reasons} />
             <Field label={t.note} name="note" />
-            {offers("blocks") && !blocked.value.includes(sender) && (
+            {hasFeature("blocks") && !blocked.value.includes(sender) && (
               <Switch label={t.alsoBlock(isolate(nameOf(sender)))} on={block} onChange={setBlock} />
             )}
             <p class="hint">{t.reportHint}</p>

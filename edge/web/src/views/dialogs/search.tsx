@@ -6,27 +6,27 @@ import { useEffect, useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { open } from "../../model/conversation.ts";
 import * as inbox from "../../model/inbox.ts";
-import { attempt, explain } from "../../model/notices.ts";
+import { errorText, toastOnError } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
 import { openId } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { brief } from "../../text/time.ts";
+import { formatShort } from "../../text/time.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { close, Dialog } from "../controls/dialog.tsx";
 import { Switch } from "../controls/form.tsx";
 
-const PAUSE_MS = 250;
+const DEBOUNCE_MS = 250;
 
 /** The query outlives the dialog, so that the user can return for the next hit. */
 const query = signal("");
 
 export function Search() {
   const [onlyHere, setOnlyHere] = useState(false);
-  const { found, error, more } = useHits(query.value.trim(), onlyHere ? openId() : undefined);
-  const count = found && (found.hits.length > 0 ? t.hits(found.hits.length) : t.noHits);
+  const { results, error, loadMore } = useHits(query.value.trim(), onlyHere ? openId() : undefined);
+  const count = results && (results.hits.length > 0 ? t.hits(results.hits.length) : t.noHits);
   return (
     <Dialog title={t.searchMessages} wide>
-      <search class="stack" onKeyDown={step}>
+      <search class="stack" onKeyDown={onNavigationKey}>
         <input
           type="search"
           dir={query.value ? "auto" : undefined}
@@ -41,15 +41,15 @@ export function Search() {
         {openId() && <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />}
         <p class={error ? "error" : "hint"} aria-live="polite">
           {error ?? count ?? t.searchHint}
-          {found?.complete === false && ` · ${t.searchIncomplete}`}
+          {results?.complete === false && ` · ${t.searchIncomplete}`}
         </p>
         <ul class="hits">
-          {found?.hits.map((hit) => (
+          {results?.hits.map((hit) => (
             <Hit key={`${hit.conversation_id} ${hit.seq}`} {...hit} />
           ))}
         </ul>
-        {found?.next && (
-          <button type="button" class="button" onClick={more}>
+        {results?.next && (
+          <button type="button" class="button" onClick={loadMore}>
             {t.showMore}
           </button>
         )}
@@ -60,11 +60,11 @@ export function Search() {
 
 function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: SearchHit) {
   const row = inbox.row(conversation_id);
-  const cuts = [0, ...highlights.flat()];
-  const parts = cuts.map((from, index) => snippet.slice(from, cuts[index + 1]));
+  const boundaries = [0, ...highlights.flat()];
+  const parts = boundaries.map((from, index) => snippet.slice(from, boundaries[index + 1]));
   const jump = () => {
     close();
-    attempt(open(conversation_id).reveal(seq));
+    toastOnError(open(conversation_id).reveal(seq));
   };
   return (
     <li>
@@ -79,7 +79,7 @@ function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: Searc
             {parts.map((part, index) => (index % 2 ? <mark>{part}</mark> : part))}
           </span>
         </span>
-        <time class="hint">{brief(ts_ms)}</time>
+        <time class="hint">{formatShort(ts_ms)}</time>
       </button>
     </li>
   );
@@ -89,40 +89,48 @@ function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: Searc
  * Up and Down move the focus through the field and the hits. Enter in the field moves to the first
  * hit.
  */
-function step(event: KeyboardEvent): void {
-  const stops = [...(event.currentTarget as Element).querySelectorAll<HTMLElement>("input, .item")];
-  const at = stops.indexOf(event.target as HTMLElement);
-  const by = { ArrowDown: 1, ArrowUp: -1, Enter: Number(at === 0) }[event.key];
-  if (!by || event.isComposing) return;
+function onNavigationKey(event: KeyboardEvent): void {
+  const focusable = [
+    ...(event.currentTarget as Element).querySelectorAll<HTMLElement>("input, .item"),
+  ];
+  const index = focusable.indexOf(event.target as HTMLElement);
+  const offset = { ArrowDown: 1, ArrowUp: -1, Enter: Number(index === 0) }[event.key];
+  if (!offset || event.isComposing) return;
   event.preventDefault();
-  stops[at + by]?.focus();
+  focusable[index + offset]?.focus();
 }
 
 function useHits(q: string, conversation_id?: string) {
   const key = `${conversation_id} ${q}`;
-  const [state, setState] = useState<{ key?: string; found?: SearchResponse; error?: string }>({});
-  const [asked, setAsked] = useState(0);
+  const [state, setState] = useState<{ key?: string; results?: SearchResponse; error?: string }>(
+    {},
+  );
+  const [pageRequests, setPageRequests] = useState(0);
   useEffect(() => {
     if (!q) return setState({});
-    const stop = new AbortController();
-    const { signal } = stop;
-    const earlier = state.key === key && state.found?.next ? state.found : undefined;
+    const controller = new AbortController();
+    const { signal } = controller;
+    const previous = state.key === key && state.results?.next ? state.results : undefined;
     const read = () =>
       http
         .get("/v1/search", {
-          query: { q, conversation_id, cursor: earlier?.next ?? undefined },
+          query: { q, conversation_id, cursor: previous?.next ?? undefined },
           signal,
         })
         .then(
           (page) =>
-            setState({ key, found: { ...page, hits: [...(earlier?.hits ?? []), ...page.hits] } }),
-          (error) => signal.aborted || setState({ key, found: earlier, error: explain(error) }),
+            setState({
+              key,
+              results: { ...page, hits: [...(previous?.hits ?? []), ...page.hits] },
+            }),
+          (error) =>
+            signal.aborted || setState({ key, results: previous, error: errorText(error) }),
         );
-    const timer = setTimeout(read, earlier ? 0 : PAUSE_MS);
+    const timer = setTimeout(read, previous ? 0 : DEBOUNCE_MS);
     return () => {
       clearTimeout(timer);
-      stop.abort();
+      controller.abort();
     };
-  }, [key, asked]);
-  return { ...state, more: () => setAsked(asked + 1) };
+  }, [key, pageRequests]);
+  return { ...state, loadMore: () => setPageRequests(pageRequests + 1) };
 }

@@ -5,31 +5,38 @@ import type { Signal } from "@preact/signals";
 import { useEffect, useState } from "preact/hooks";
 import { deviceId } from "../../connection/leader.ts";
 import { http, signOut } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
-import { attempt } from "../../model/notices.ts";
-import { availability, blocked, nameOf, own, setBlocked, update } from "../../model/people.ts";
+import { hasFeature } from "../../identity/config.ts";
+import { toastOnError } from "../../model/notices.ts";
+import {
+  availability,
+  blocked,
+  nameOf,
+  ownProfile,
+  setBlocked,
+  update,
+} from "../../model/people.ts";
 import {
   allowNotifications,
   canNotify,
-  forgetDevice,
+  disablePush,
   systemNotifications,
 } from "../../model/push.ts";
 import { inBackground } from "../../model/schedule.ts";
-import { stored } from "../../storage/local.ts";
+import { storedSignal } from "../../storage/local.ts";
 import { LANGUAGES, language, t } from "../../text/language.ts";
-import { brief } from "../../text/time.ts";
-import { useAnswer } from "../controls/answer.tsx";
+import { formatShort } from "../../text/time.ts";
+import { useFetch } from "../controls/answer.tsx";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
 import { showHooks, showReports } from "./lazy.tsx";
 
-const theme = stored<keyof typeof t.themes>("theme", "system");
+const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
 
 export function Settings() {
   const { offline: _, ...choices } = t.presence;
-  const profile = own.value;
+  const profile = ownProfile.value;
   return (
     <Dialog title={t.settings}>
       {profile && (
@@ -40,14 +47,14 @@ export function Settings() {
       )}
       <section>
         <h3>{t.thisDevice}</h3>
-        <Select label={t.showMeAs} options={choices} {...bound(availability)} />
-        <Select label={t.theme} options={t.themes} {...bound(theme)} />
+        <Select label={t.showMeAs} options={choices} {...bindSignal(availability)} />
+        <Select label={t.theme} options={t.themes} {...bindSignal(theme)} />
         <LanguageSelect />
         {canNotify && (
           <Switch
             label={t.systemNotifications}
             on={systemNotifications.value ?? false}
-            onChange={(on) => attempt(allowNotifications(on))}
+            onChange={(on) => toastOnError(allowNotifications(on))}
           />
         )}
       </section>
@@ -57,7 +64,7 @@ export function Settings() {
       <button
         type="button"
         class="button error"
-        onClick={() => confirm(t.signOut, t.signOutWarning, () => forgetDevice().then(signOut))}
+        onClick={() => confirm(t.signOut, t.signOutWarning, () => disablePush().then(signOut))}
       >
         {t.signOut}
       </button>
@@ -66,11 +73,11 @@ export function Settings() {
 }
 
 export function LanguageSelect() {
-  return <Select label={t.language} options={LANGUAGES} {...bound(language)} />;
+  return <Select label={t.language} options={LANGUAGES} {...bindSignal(language)} />;
 }
 
 function Privacy({ profile: { settings } }: { profile: MePayload }) {
-  const set = (settings: PatchUserSettings) => attempt(update({ settings }));
+  const set = (settings: PatchUserSettings) => toastOnError(update({ settings }));
   return (
     <section>
       <h3>{t.privacy}</h3>
@@ -84,7 +91,7 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
         on={settings.show_last_seen}
         onChange={(show_last_seen) => set({ show_last_seen })}
       />
-      {offers("push") && (
+      {hasFeature("push") && (
         <Select
           label={t.pushPreview}
           options={t.pushPreviews}
@@ -95,7 +102,7 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
       {blocked.value.map((user) => (
         <div key={user} class="setting">
           <bdi class="clip">{nameOf(user)}</bdi>
-          <button type="button" class="chip" onClick={() => attempt(setBlocked(user, false))}>
+          <button type="button" class="chip" onClick={() => toastOnError(setBlocked(user, false))}>
             {t.unblock}
           </button>
         </div>
@@ -109,21 +116,22 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
  * to roles.
  */
 function Administration() {
-  const reports = useAnswer(
-    async () => offers("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),
+  const reports = useFetch(
+    async () =>
+      hasFeature("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),
   );
-  const bots = useAnswer(async () => offers("hooks") && http.get("/v1/bots"));
-  if (!reports.answer && !bots.answer) return null;
+  const bots = useFetch(async () => hasFeature("hooks") && http.get("/v1/bots"));
+  if (!reports.data && !bots.data) return null;
   return (
     <section>
       <h3>{t.forEveryone}</h3>
-      {reports.answer && (
+      {reports.data && (
         <button type="button" class="setting" onClick={showReports}>
           {t.reports}
           <Icon name="flag" />
         </button>
       )}
-      {bots.answer && (
+      {bots.data && (
         <button type="button" class="setting" onClick={() => showHooks()}>
           {t.botsAndHooks}
           <Icon name="link" />
@@ -136,7 +144,7 @@ function Administration() {
 function Devices() {
   const [devices, setDevices] = useState<DeviceView[]>([]);
   useEffect(
-    () => inBackground(http.get("/v1/devices").then((answer) => setDevices(answer.devices))),
+    () => inBackground(http.get("/v1/devices").then((response) => setDevices(response.devices))),
     [],
   );
   const disconnect = async (device_id: string) => {
@@ -152,9 +160,9 @@ function Devices() {
         <div key={device_id} class="setting">
           <span class="lines">
             <bdi class="clip">{device_id}</bdi>
-            <span class="hint">{t.lastSeen(brief(last_seen_ms))}</span>
+            <span class="hint">{t.lastSeen(formatShort(last_seen_ms))}</span>
           </span>
-          <button type="button" class="chip" onClick={() => attempt(disconnect(device_id))}>
+          <button type="button" class="chip" onClick={() => toastOnError(disconnect(device_id))}>
             {t.disconnect}
           </button>
         </div>
@@ -163,7 +171,7 @@ function Devices() {
   );
 }
 
-function bound<T>(setting: Signal<T>) {
+function bindSignal<T>(setting: Signal<T>) {
   const onChange = (value: T) => {
     setting.value = value;
   };

@@ -3,11 +3,11 @@ import { savedText } from "../../model/draft.ts";
 import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
 import { failures } from "../../model/outbox.ts";
 import { nameOf } from "../../model/people.ts";
-import { typists } from "../../model/typing.ts";
+import { typingUsers } from "../../model/typing.ts";
 import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
-import { brief } from "../../text/time.ts";
+import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
 import { typingLine } from "../conversation/pane.tsx";
@@ -29,7 +29,7 @@ export function InboxRow({ row }: { row: Row }) {
             <bdi class="clip name">{title(row)}</bdi>
             {row.settings.pinned && <Icon name="pin" label={t.pinned} />}
             {isMuted(row) && <Icon name="mute" label={t.muted} />}
-            <time>{brief(row.last_ts_ms)}</time>
+            <time>{formatShort(row.last_ts_ms)}</time>
           </span>
           <span class="line">
             <span class="preview">
@@ -60,7 +60,7 @@ export function InboxRow({ row }: { row: Row }) {
 function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
   const draft = id !== openId() && savedText(id);
   if (failures(id).length > 0) return <em>{t.notSent}</em>;
-  if (typists(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
+  if (typingUsers(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
   if (draft)
     return (
       <>

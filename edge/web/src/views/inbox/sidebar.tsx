@@ -2,10 +2,10 @@
 
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
-import { availability, matches, nameOf, own } from "../../model/people.ts";
-import { go, paths } from "../../route.ts";
+import { availability, matches, nameOf, ownProfile } from "../../model/people.ts";
+import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { show } from "../controls/dialog.tsx";
@@ -34,7 +34,7 @@ export function Sidebar() {
         <h1>
           <a href={paths.home}>Hearth</a>
         </h1>
-        {offers("search") && (
+        {hasFeature("search") && (
           <IconButton icon="search" label={t.searchMessages} onClick={showSearch} />
         )}
         <IconButton
@@ -51,7 +51,9 @@ export function Sidebar() {
           <strong class="clip">
             <bdi>{nameOf(me)}</bdi>
           </strong>
-          <span class="hint clip">{own.value?.status_text ?? t.presence[availability.value]}</span>
+          <span class="hint clip">
+            {ownProfile.value?.status_text ?? t.presence[availability.value]}
+          </span>
         </span>
         <IconButton icon="keyboard" label={t.shortcuts} onClick={() => show(<Shortcuts />)} />
         <IconButton icon="settings" label={t.settings} onClick={() => show(<Settings />)} />
@@ -70,7 +72,7 @@ function Inbox() {
   );
   const openFirst = (event: Event) => {
     event.preventDefault();
-    if (rows[0]) go(paths.conversation(rows[0].conversation_id));
+    if (rows[0]) navigate(paths.conversation(rows[0].conversation_id));
     setQuery("");
   };
   return (

@@ -2,48 +2,52 @@
 
 import type { MessagePayload as Message } from "@hearth/client";
 import { http, me } from "../../connection/session.ts";
-import { offers } from "../../identity/config.ts";
+import { hasFeature } from "../../identity/config.ts";
 import { reaction } from "../../model/changes.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";
-import { go, paths } from "../../route.ts";
+import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { type Action, confirm, show, showMenu } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
-import type { Place } from "../conversation/pane.tsx";
+import type { PaneState } from "../conversation/pane.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
 import { Report } from "../dialogs/report.tsx";
 
 const IN_TOOLBAR = 3;
 
-export function actionsOf({ conversation, timeline, draft }: Place, message: Message): Action[] {
+export function actionsOf(
+  { conversation, timeline, draft }: PaneState,
+  message: Message,
+): Action[] {
   if (!message.seq || message.deleted) return [];
   const { id } = conversation;
   const { seq } = message;
   const own = message.sender === me;
-  const posts = conversation.mayPost.value;
+  const mayPost = conversation.mayPost.value;
   const pinned = conversation.group.value?.pins.includes(seq);
   const react = (anchor: Element) =>
     pickEmoji(anchor, (emoji) => toggleReaction(id, message, emoji));
-  const thread = () => go(paths.thread(id, message.thread ?? seq));
-  const pin = () => attempt(setPinned(id, seq, !pinned));
-  const copy = () => attempt(navigator.clipboard.writeText(message.body));
+  const thread = () => navigate(paths.thread(id, message.thread ?? seq));
+  const pin = () => toastOnError(setPinned(id, seq, !pinned));
+  const copy = () => toastOnError(navigator.clipboard.writeText(message.body));
   const remove = () =>
     confirm(t.delete, t.deleteWarning, () =>
       enqueue({ conversation: id, type: "message.delete", payload: { seq } }),
     );
   const report = () => show(<Report id={id} message={message} />);
-  const mayThread = offers("threads") && posts && !timeline.thread;
-  const mayEdit = offers("edits") && posts && own;
-  const mayDelete = offers("edits") && (own || conversation.moderates.value);
+  const mayThread = hasFeature("threads") && mayPost && !timeline.thread;
+  const mayEdit = hasFeature("edits") && mayPost && own;
+  const mayDelete = hasFeature("edits") && (own || conversation.canModerate.value);
   const all: (Action | false)[] = [
-    offers("reactions") && { key: "A", icon: "smile", label: t.react, run: react },
-    posts && { key: "R", icon: "reply", label: t.reply, run: () => draft.reply(seq) },
+    hasFeature("reactions") && { key: "A", icon: "smile", label: t.react, run: react },
+    mayPost && { key: "R", icon: "reply", label: t.reply, run: () => draft.reply(seq) },
     mayThread && { key: "T", icon: "thread", label: t.replyInThread, run: thread },
     mayEdit && { key: "E", icon: "edit", label: t.edit, run: () => draft.edit(message) },
-    offers("pins") && posts && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
+    hasFeature("pins") &&
+      mayPost && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
     { key: "C", icon: "copy", label: t.copy, run: copy },
-    offers("moderation") && !own && { key: "F", icon: "flag", label: t.report, run: report },
+    hasFeature("moderation") && !own && { key: "F", icon: "flag", label: t.report, run: report },
     mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },
   ];
   return all.filter((action) => action !== false);
@@ -88,7 +92,7 @@ export function runByKey(actions: Action[], event: KeyboardEvent): void {
 
 export function toggleReaction(conversation: string, message: Message, emoji: string): void {
   const payload = { seq: message.seq, emoji, active: !reaction(message, emoji).me };
-  attempt(enqueue({ conversation, type: "reaction.set", payload }));
+  toastOnError(enqueue({ conversation, type: "reaction.set", payload }));
 }
 
 function setPinned(id: string, seq: number, pinned: boolean) {

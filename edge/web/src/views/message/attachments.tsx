@@ -5,7 +5,7 @@ import type { AttachmentPayload } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
 import { online } from "../../connection/session.ts";
 import { download, readImage, readThumbnail } from "../../model/media.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { fileSize } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { Dialog, show } from "../controls/dialog.tsx";
@@ -32,13 +32,15 @@ function Picture(file: AttachmentPayload) {
   const { name, width = 1, height = 1 } = file;
   const { url, failed, retry } = useImage(file.media_id, readThumbnail);
   const scale = Math.min(1, PICTURE_MAX_PX / Math.max(width, height));
-  const [across, down] = [width, height].map((px) => Math.max(PICTURE_MIN_PX, px * scale));
+  const [displayWidth, displayHeight] = [width, height].map((px) =>
+    Math.max(PICTURE_MIN_PX, px * scale),
+  );
   return (
     <button
       type="button"
       class="picture"
       aria-label={failed ? `${t.retry}: ${name}` : name}
-      style={{ inlineSize: `${across}px`, aspectRatio: `${across} / ${down}` }}
+      style={{ inlineSize: `${displayWidth}px`, aspectRatio: `${displayWidth} / ${displayHeight}` }}
       onClick={failed ? retry : () => show(<Viewer {...file} />)}
     >
       {failed ? t.retry : url && <img src={url} alt="" />}
@@ -48,11 +50,17 @@ function Picture(file: AttachmentPayload) {
 
 function Viewer(file: AttachmentPayload) {
   const { name = "", width, height } = file;
-  const small = useImage(file.media_id, readThumbnail);
-  const whole = useImage(file.media_id, readImage);
+  const thumbnail = useImage(file.media_id, readThumbnail);
+  const fullSize = useImage(file.media_id, readImage);
   return (
     <Dialog title={name} wide>
-      <img class="whole" src={whole.url ?? small.url} alt={name} width={width} height={height} />
+      <img
+        class="whole"
+        src={fullSize.url ?? thumbnail.url}
+        alt={name}
+        width={width}
+        height={height}
+      />
       <Download {...file} />
     </Dialog>
   );
@@ -60,7 +68,7 @@ function Viewer(file: AttachmentPayload) {
 
 function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
   return (
-    <button type="button" class="file" onClick={() => attempt(download(media_id))}>
+    <button type="button" class="file" onClick={() => toastOnError(download(media_id))}>
       <Icon name="download" label={t.download} />
       <span class="lines">
         <bdi class="clip">{name}</bdi>
@@ -73,17 +81,17 @@ function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
 /** Loads an image. A failed load is retried when the page is back online. */
 function useImage(id: string, read: typeof readThumbnail) {
   const [{ url, failed }, setState] = useState<{ url?: string; failed?: boolean }>({});
-  const [round, setRound] = useState(0);
+  const [retries, setRetries] = useState(0);
   useEffect(() => {
     if (url) return;
-    const stop = new AbortController();
+    const controller = new AbortController();
     setState({});
-    read(id, stop.signal).then(
-      (blob) => stop.signal.aborted || setState({ url: URL.createObjectURL(blob) }),
-      () => stop.signal.aborted || setState({ failed: true }),
+    read(id, controller.signal).then(
+      (blob) => controller.signal.aborted || setState({ url: URL.createObjectURL(blob) }),
+      () => controller.signal.aborted || setState({ failed: true }),
     );
-    return () => stop.abort();
-  }, [round, online.value]);
+    return () => controller.abort();
+  }, [retries, online.value]);
   useEffect(() => () => URL.revokeObjectURL(url ?? ""), [url]);
-  return { url, failed, retry: () => setRound(round + 1) };
+  return { url, failed, retry: () => setRetries(retries + 1) };
 }

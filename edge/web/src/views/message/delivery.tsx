@@ -15,7 +15,7 @@ interface Props {
 }
 
 export function DeliveryMark(props: Props) {
-  const { icon, text, read } = progress(props);
+  const { icon, text, read } = deliveryStatus(props);
   return (
     <span class="delivery" data-read={read} title={text}>
       <Icon name={icon} label={text} />
@@ -27,12 +27,12 @@ export function DeliveryMark(props: Props) {
 export function DeliveryLine(props: Props) {
   return (
     <p class="delivery-line clip" aria-hidden="true">
-      {progress(props).text}
+      {deliveryStatus(props).text}
     </p>
   );
 }
 
-function progress({ conversation, seq, entry }: Props): {
+function deliveryStatus({ conversation, seq, entry }: Props): {
   icon: IconName;
   text: string;
   read?: true;
@@ -43,14 +43,14 @@ function progress({ conversation, seq, entry }: Props): {
   const saved = group ? t.saved[group.durability] : t.sent;
   const readers = conversation.receipts.reached("read", seq);
   if (readers.length > 0)
-    return { icon: "checks", text: `${t.readBy(names(readers))} · ${saved}`, read: true };
+    return { icon: "checks", text: `${t.readBy(formatNames(readers))} · ${saved}`, read: true };
   const delivered = conversation.receipts.reached("delivered", seq).length > 0;
   return delivered
     ? { icon: "checks", text: `${t.delivered} · ${saved}` }
     : { icon: "check", text: saved };
 }
 
-function names(users: string[]): string {
+function formatNames(users: string[]): string {
   if (users.length > NAMES_MAX) return String(users.length);
   return new Intl.ListFormat(language.value).format(users.map((user) => isolate(nameOf(user))));
 }

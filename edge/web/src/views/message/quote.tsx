@@ -1,6 +1,6 @@
 import type { Conversation } from "../../model/conversation.ts";
 import { nameOf } from "../../model/people.ts";
-import { wordsOf } from "../../text/files.ts";
+import { summaryOf } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { hueOf } from "../controls/avatar.tsx";
@@ -22,7 +22,7 @@ export function Quote({
   return (
     <button type="button" class="quote" style={hueOf(message?.sender ?? "")} onClick={onClick}>
       <bdi class="sender clip">{message ? nameOf(message.sender) : "…"}</bdi>
-      <bdi class="clip">{message ? excerpt(wordsOf(message)) || t.deleted : t.loading}</bdi>
+      <bdi class="clip">{message ? excerpt(summaryOf(message)) || t.deleted : t.loading}</bdi>
     </button>
   );
 }

@@ -4,29 +4,29 @@
 import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
-import { attempt } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
 import { paths } from "../../route.ts";
-import { wordsOf } from "../../text/files.ts";
+import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt, markdown } from "../../text/markdown.tsx";
 import { splitMentions } from "../../text/mentions.ts";
-import { clock, day, daysBetween } from "../../text/time.ts";
+import { daysBetween, formatDay, formatTime } from "../../text/time.ts";
 import { Avatar, hueOf } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
-import type { Place } from "../conversation/pane.tsx";
+import type { PaneState } from "../conversation/pane.tsx";
 import { actionsOf, runByKey, Toolbar, toggleReaction } from "./actions.tsx";
 import { Attachments } from "./attachments.tsx";
 import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
 import { Quote } from "./quote.tsx";
 
 /** Consecutive messages from one sender within this time are grouped under one name. */
-const RUN_MS = 5 * 60_000;
+const GROUPING_MS = 5 * 60_000;
 const ONLY_EMOJI = /^\p{RGI_Emoji}{1,3}$/v;
 
 interface Props extends Omit<Row, "key"> {
-  place: Place;
+  pane: PaneState;
   rowKey: string;
   /** Whether this row is the list's tab stop. */
   current: boolean;
@@ -35,7 +35,7 @@ interface Props extends Omit<Row, "key"> {
 }
 
 export const MessageRow = memo((props: Props) => {
-  const { place, message, previous, current } = props;
+  const { pane, message, previous, current } = props;
   const id = useId();
   const ref = useRef<HTMLElement>(null);
   const [hovered, setHovered] = useState(false);
@@ -45,11 +45,11 @@ export const MessageRow = memo((props: Props) => {
     for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
       control.tabIndex = focused ? 0 : -1;
   });
-  const { found, seq } = place.timeline.target.value;
-  const inThread = Boolean(place.timeline.thread);
+  const { highlight, seq } = pane.timeline.target.value;
+  const inThread = Boolean(pane.timeline.thread);
   const newDay = !previous || daysBetween(previous.ts_ms, message.ts_ms) !== 0;
-  const unread = !inThread && place.conversation.firstUnread.value === message.seq;
-  const heading = [newDay && day(message.ts_ms), unread && t.unreadFromHere]
+  const unread = !inThread && pane.conversation.firstUnread.value === message.seq;
+  const heading = [newDay && formatDay(message.ts_ms), unread && t.unreadFromHere]
     .filter(Boolean)
     .join(" · ");
   const continues =
@@ -57,7 +57,7 @@ export const MessageRow = memo((props: Props) => {
     previous?.sender === message.sender &&
     previous.thread === message.thread &&
     previous.username === message.username &&
-    message.ts_ms - previous.ts_ms < RUN_MS;
+    message.ts_ms - previous.ts_ms < GROUPING_MS;
   return (
     <article
       ref={ref}
@@ -65,7 +65,7 @@ export const MessageRow = memo((props: Props) => {
       aria-labelledby={id}
       aria-posinset={(!inThread && message.seq) || undefined}
       aria-setsize={-1}
-      data-found={found && seq === message.seq}
+      data-found={highlight && seq === message.seq}
       onFocusIn={() => {
         setFocused(true);
         props.onFocus(props.rowKey);
@@ -75,7 +75,7 @@ export const MessageRow = memo((props: Props) => {
       }
       onMouseEnter={() => setHovered(true)}
       onMouseLeave={() => setHovered(false)}
-      onKeyDown={(event) => runByKey(actionsOf(place, message), event)}
+      onKeyDown={(event) => runByKey(actionsOf(pane, message), event)}
     >
       {heading && (
         <h3 class={unread ? "divider unread" : "divider"}>
@@ -92,17 +92,17 @@ export const MessageRow = memo((props: Props) => {
 });
 
 function Message(props: Props & { id: string; continues: boolean; active: boolean }) {
-  const { place, message, entry, continues } = props;
+  const { pane, message, entry, continues } = props;
   const { sender, seq } = message;
   const own = sender === me;
-  const named = !own && !continues;
+  const showSender = !own && !continues;
   return (
     <div class="message" data-own={own} data-continues={continues}>
-      {named && <Avatar user={sender} name={message.username} />}
+      {showSender && <Avatar user={sender} name={message.username} />}
       <div class="said">
         <div id={props.id}>
           <p
-            class={named ? "sender byline" : "visually-hidden"}
+            class={showSender ? "sender byline" : "visually-hidden"}
             style={hueOf(sender)}
             title={`@${sender}`}
           >
@@ -111,37 +111,41 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
           </p>
           <Bubble {...props} />
         </div>
-        {props.active && <Toolbar actions={actionsOf(place, message)} />}
+        {props.active && <Toolbar actions={actionsOf(pane, message)} />}
       </div>
-      <Responses {...props} />
+      <ReactionsAndReplies {...props} />
       {own && props.last && (
-        <DeliveryLine conversation={place.conversation} seq={seq} entry={entry} />
+        <DeliveryLine conversation={pane.conversation} seq={seq} entry={entry} />
       )}
     </div>
   );
 }
 
-function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
+function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
   const { body, mentions, reply_to, seq, ts_ms } = message;
-  const absent = message.deleted ? t.deleted : message.body_kind && t.unreadable;
+  const placeholder = message.deleted ? t.deleted : message.body_kind && t.unreadable;
   return (
     <div class="bubble" data-mentioned={mentions?.includes(me)}>
       {reply_to && !message.deleted && (
         <Quote
           conversation={conversation}
           seq={reply_to}
-          onClick={() => attempt(timeline.jump({ seq: reply_to, focus: true }))}
+          onClick={() => toastOnError(timeline.jump({ seq: reply_to, focus: true }))}
         />
       )}
       {message.attachments && <Attachments files={message.attachments} />}
       <div class="body" data-large={ONLY_EMOJI.test(body)}>
-        {absent ? <em class="hint">{absent}</em> : <Text body={body} mentions={mentions} />}
+        {placeholder ? (
+          <em class="hint">{placeholder}</em>
+        ) : (
+          <Text body={body} mentions={mentions} />
+        )}
       </div>
       <span class="meta">
         {conversation.group.value?.pins.includes(seq) && <Icon name="pin" label={t.pinned} />}
         {message.recovered && <span title={t.recoveredHint}>{t.recovered}</span>}
         {message.edited_ts_ms && !message.deleted && <span>{t.edited}</span>}
-        <time title={day(ts_ms)}>{clock(ts_ms)}</time>
+        <time title={formatDay(ts_ms)}>{formatTime(ts_ms)}</time>
         {message.sender === me && (
           <DeliveryMark conversation={conversation} seq={seq} entry={entry} />
         )}
@@ -170,7 +174,7 @@ function Mention({ user }: { user: string }) {
   );
 }
 
-function Responses({ place: { conversation, timeline }, message }: Props) {
+function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Props) {
   const replies = timeline.thread ? 0 : (message.thread_replies ?? 0);
   return (
     <div class="chips">
@@ -199,12 +203,12 @@ function Responses({ place: { conversation, timeline }, message }: Props) {
  * A one-line summary of a thread reply. It is shown in the conversation because it counts as unread
  * like any other message.
  */
-function ThreadReply({ id, place, message }: Props & { id: string }) {
+function ThreadReply({ id, pane, message }: Props & { id: string }) {
   return (
-    <a id={id} class="thread-reply" href={paths.thread(place.conversation.id, message.thread ?? 0)}>
+    <a id={id} class="thread-reply" href={paths.thread(pane.conversation.id, message.thread ?? 0)}>
       <Icon name="thread" />
       <span class="clip">{t.inThread(isolate(nameOf(message.sender)))}</span>
-      <bdi class="clip">{excerpt(wordsOf(message)) || t.deleted}</bdi>
+      <bdi class="clip">{excerpt(summaryOf(message)) || t.deleted}</bdi>
     </a>
   );
 }
