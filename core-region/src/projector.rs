@@ -38,7 +38,7 @@ use self::gathered::FrameBatch;
 use self::marks::Marks;
 use crate::limits::Limits;
 
-/// Delay before a failed write of a projection or a mark is retried.
+/// Delay before a failed write of a projection or a progress mark is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Time between the starts of two batches, unless a batch is needed sooner. It is a fraction of the
 /// checkpoint interval.
@@ -116,7 +116,7 @@ impl Projector {
         self.committed.subscribe()
     }
 
-    /// Waits until all queued frames are projected and both marks are written.
+    /// Waits until all queued frames are projected and both progress marks are written.
     pub(crate) async fn finish(mut self) {
         let (done, wait) = oneshot::channel();
         if self.finish.take().is_some_and(|finish| finish.send(done).is_ok()) {

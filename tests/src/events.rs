@@ -24,7 +24,7 @@ impl Drop for Events {
 }
 
 impl Events {
-    /// Opens `GET /v1/events`, starting after the event `last_id` or at the current time.
+    /// Opens `GET /v1/events`, starting after the event `last` or at the current time.
     pub async fn open(base: &str, token: &str, last: Option<&str>) -> Self {
         let host = base.trim_start_matches("http://");
         let stream = net::Net::connect(&net::OsNet, host.parse().unwrap()).await.unwrap();

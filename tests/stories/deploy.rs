@@ -1,4 +1,4 @@
-//! Tests that the program accepts the files in `deploy_dir/`.
+//! Tests that the program accepts the files in `deploy/`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -104,7 +104,7 @@ impl Entry {
 
     /// Returns whether the conversation's location is safe to report, because losing a region
     /// cannot undo its last move
-    /// ([`Location::is_location_confirmed`](conversation::moving::Location::is_confirmed)).
+    /// ([`Location::is_confirmed`](conversation::moving::Location::is_confirmed)).
     pub(super) fn is_location_confirmed(&self) -> bool {
         self.has_moved_out || self.conversation.location().is_confirmed()
     }

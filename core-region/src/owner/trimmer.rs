@@ -4,9 +4,9 @@
 //!
 //! The order of the steps matters:
 //!
-//! 1. Rewrite, at quorum, the marks from which a takeover may start. A mark that was only read may
-//!    be on too few disks, and the next owner would then start before the trim point and find a
-//!    gap.
+//! 1. Rewrite, at quorum, the progress marks from which a takeover may start. A mark that was only
+//!    read may be on too few disks, and the next owner would then start before the trim point and
+//!    find a gap.
 //! 2. **Then** read the lease. If our epoch is still the latest, every later claimant reads these
 //!    marks or newer ones. None of them belongs to a log that has forked from ours, and any later
 //!    fork begins after them.

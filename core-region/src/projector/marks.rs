@@ -1,5 +1,5 @@
-//! Periodically writes the marks of one term, which record how far the shard is committed and
-//! projected.
+//! Periodically writes the progress marks of one term, which record how far the shard is committed
+//! and projected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl Marks {
         }
     }
 
-    /// Writes the marks. A failed write is retried at the next tick.
+    /// Writes the progress marks. A failed write is retried at the next tick.
     async fn write_or_log(&mut self, checkpoint: Option<Slot>, committed: Slot) {
         if let Err(error) = self.write(checkpoint, committed).await {
             tracing::debug!(%error, "failed to write a shard mark");

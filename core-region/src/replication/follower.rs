@@ -1,8 +1,8 @@
 //! Replicates single-region shards that are served in other regions. A follower projects their logs
 //! locally as the rows arrive, and records the position from which a takeover by this region would
-//! resume ([`Mark::Follower`]; the owner writes this mark for the serving region). The serving
-//! region's own projections may be replicated before the log rows that they derive from, or never.
-//! Because a takeover resumes from the mark, it never depends on data that is missing here.
+//! resume ([`Mark::Follower`]; the owner writes this progress mark for the serving region). The
+//! serving region's own projections may be replicated before the log rows that they derive from, or
+//! never. Because a takeover resumes from the mark, it never depends on data that is missing here.
 //!
 //! One core of the region follows each shard. A row is processed only once this region knows that
 //! it was acknowledged (R6). A row that stays missing for a while is fetched from the serving
@@ -157,7 +157,7 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
                     behind |= more;
                     followers.insert(shard, follower);
                 }
-                // The follower restarts from its stored mark.
+                // The follower restarts from its stored progress mark.
                 Err(error) => {
                     tracing::debug!(%shard, %error, "failed to follow the shard, retrying")
                 }
@@ -223,7 +223,8 @@ impl FollowerContext {
             follower.status = FollowerStatus { serves: true, ..follower.status };
             return Ok((follower, false));
         }
-        // The local owner has advanced the mark, and may have trimmed the log past our cursor.
+        // The local owner has advanced the progress mark, and may have trimmed the log past our
+        // cursor.
         if follower.status.serves {
             return Ok((self.load_follower(shard).await?, true));
         }
@@ -262,7 +263,7 @@ impl FollowerContext {
         if let Some((source_mark, polled_ms)) = fresh
             && reader.next_slot() >= follower.lease.starts.bound(source_mark)
         {
-            // The mark may not include the acknowledgements of the last second.
+            // The committed mark may not include the acknowledgements of the last second.
             let as_of_ms = polled_ms.saturating_sub(1_000);
             self.store.write_fresh_as_of(shard, self.node.region, as_of_ms).await?;
         }
@@ -319,7 +320,8 @@ impl FollowerContext {
         follower: &mut ShardFollower,
     ) -> Option<Position> {
         follower.poll_source_at = Instant::now() + SOURCE_POLL_INTERVAL;
-        // Refresh the lease first, because a previous serving region would return a stale mark.
+        // Refresh the lease first, because a previous serving region would return a stale progress
+        // mark.
         follower.lease = self.store.lease(shard).await.ok()?;
         let source = follower.lease.acting?.region;
         if source == self.node.region {
@@ -383,8 +385,8 @@ impl FollowerContext {
         Ok((from < until).then(|| (source, Rebuild::new(store, gap))))
     }
 
-    /// Projects the next part of a rebuild, and advances the mark once the rebuild is complete.
-    /// Also returns whether to continue without a delay.
+    /// Projects the next part of a rebuild, and advances the progress mark once the rebuild is
+    /// complete. Also returns whether to continue without a delay.
     async fn rebuild(
         &self,
         source: RegionId,

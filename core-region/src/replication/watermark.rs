@@ -1,6 +1,6 @@
 //! The replication watermark of a single-region shard: the slot up to which every region of the
 //! zone has the log and its projections. No takeover can lose anything below it (M5). The serving
-//! region contributes its projected slot, and every other region the mark of its
+//! region contributes its projected slot, and every other region the progress mark of its
 //! [`super::follower`].
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::replication::follower::{committed_slot, follower_slot};
 use consumer::Projected;
 use consumer::log_tail::CommittedLog;
 
-/// Polling interval for the followers' marks while a caller is waiting.
+/// Polling interval for the followers' progress marks while a caller is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A region that has not caught up within this time is considered not to be replicating.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,8 +38,8 @@ pub(crate) struct ReplicationWatermark {
 }
 
 impl ReplicationWatermark {
-    /// Starts tracking the watermark. `zone` lists all regions of the shard's zone. The marks of
-    /// other regions are polled only while a caller is [waiting](Self::wait_for).
+    /// Starts tracking the watermark. `zone` lists all regions of the shard's zone. The progress
+    /// marks of other regions are polled only while a caller is [waiting](Self::wait_for).
     pub(crate) fn start(
         tasks: &Tasks,
         log: &CommittedLog,
@@ -115,8 +115,8 @@ impl Poll {
     }
 }
 
-/// Returns the lowest position of the followers in `regions`. A region whose mark cannot be read
-/// counts as 0.
+/// Returns the lowest position of the followers in `regions`. A region whose progress mark cannot
+/// be read counts as 0.
 pub(crate) async fn min_position(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -173,8 +173,8 @@ pub(crate) async fn all_replicas_caught_up(
     }
 }
 
-/// Returns the latest marks of each follower: its position, and when it was last fully caught up.
-/// While a follower is alive, at least one of them advances.
+/// Returns the latest progress marks of each follower: its position, and when it was last fully
+/// caught up. While a follower is alive, at least one of them advances.
 async fn heartbeats(
     store: &Arc<dyn Store>,
     shard: ShardId,

@@ -323,7 +323,7 @@ async fn a_live_region_fails_over_and_back_without_data_loss() {
     );
 }
 
-/// Waits until a region's follower has processed all slots before `end`, and returns its mark.
+/// Waits until a region's follower has processed all slots before `end`. Returns its progress mark.
 async fn wait_for_follower(harness: &Harness, core: &str, shard: ShardId, end: u64) -> Position {
     let core = node(core);
     let find_follower = || {
@@ -364,7 +364,7 @@ async fn followers_project_exactly_the_acknowledged_rows_that_were_replicated() 
     let frame =
         LogFrame { epoch: Epoch(1), slot: Slot(end), ts_ms: 1, changes: vec![], receipts: vec![] };
     harness.store(HOME).append(shard, unacknowledged, frame.to_bytes()).await.unwrap();
-    // A restarted follower resumes from the mark.
+    // A restarted follower resumes from the progress mark.
     harness.kill(&node("r2/core/1"));
     add(&mut harness, &node("r2/core/1"));
     let follower = || {

@@ -178,8 +178,8 @@ impl LogTail {
     pub async fn next(&mut self, has_room: bool) -> Next {
         let Some(frames) = &mut self.frames else { return Next::Ended };
         loop {
-            // A frame is published before the mark advances. If the mark is ahead and no frame is
-            // queued, the ring buffer has dropped one.
+            // A frame is published before the committed mark advances. If the mark is ahead and no
+            // frame is queued, the ring buffer has dropped one.
             let behind = self.consumer.next_slot() < *self.log.committed.borrow_and_update();
             if has_room && behind && frames.is_empty() {
                 // Under load, a reader that uses only the store is always behind, but must still

@@ -135,7 +135,7 @@ impl Runner {
         }
     }
 
-    /// Runs a new consumer instance until it fails or the term ends. Updates `complete` with its
+    /// Runs a new consumer instance until it fails or the term ends. Updates `done` with its
     /// progress.
     async fn attempt(
         &self,

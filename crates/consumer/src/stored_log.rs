@@ -22,7 +22,7 @@ use wire::{Durability, Position, ShardId, Slot};
 use super::log_tail::{CommittedLog, LogTail, Page, Publisher, retry_read};
 use crate::Projected;
 
-/// Polling interval for a mark that a reader is waiting for.
+/// Polling interval for a progress mark that a reader is waiting for.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Polling interval for quorum reads, which are needed because this region's replica may have
 /// missed a write.
@@ -177,8 +177,9 @@ impl StoredLog {
         &self.log
     }
 
-    /// Polls the marks of the log, and returns when a later term has been sealed. Each poll runs in
-    /// its own loop, so that slow responses from an unreachable region do not delay the others.
+    /// Polls the progress marks of the log, and returns when a later term has been sealed. Each
+    /// poll runs in its own loop, so that slow responses from an unreachable region do not delay
+    /// the others.
     pub(crate) async fn poll(&self) {
         tokio::select! {
             () = self.poll_committed(&self.local_store, POLL_INTERVAL) => {}
@@ -221,7 +222,8 @@ impl StoredLog {
         }
     }
 
-    /// Reads a mark and advances `slot` to it. Returns `false` if the mark belongs to a later term.
+    /// Reads a progress mark and advances `slot` to it. Returns `false` if the mark belongs to a
+    /// later term.
     async fn advance_to_mark(
         &self,
         store: &Arc<dyn Store>,

@@ -194,8 +194,8 @@ mod tests {
         let mut consumer = Consumer::new(Some(at(2, 9)));
         let forked = starts(&[(1, 0), (2, 3), (3, 5)]);
         let old_mark = rows(&[(3, 5)]);
-        // The old mark is at slot 9, but its term was truncated at slot 5. It does not commit any
-        // row of epoch 3.
+        // The old progress mark is at slot 9, but its term was truncated at slot 5. It does not
+        // commit any row of epoch 3.
         let batch = consumer.consume(&old_mark, true, &forked, at(2, 9));
         assert_eq!((batch.rows.len(), batch.status), (0, ConsumeStatus::CaughtUp));
         assert_eq!(consumer.cursor(), at(2, 5));

@@ -9,7 +9,7 @@
 //! keeps alive and a claimant revokes. [`salvage`] recovers the rows that a takeover left behind in
 //! a lost region.
 //!
-//! **Marks** (the checkpoint, the committed mark and consumer cursors) are *exclusive*
+//! **Progress marks** (the checkpoint, the committed mark and consumer cursors) are *exclusive*
 //! [`Position`](wire::Position)s: `(epoch, slot)` means "everything before `slot`" in the term
 //! `epoch`. They are ordered by (epoch, slot).
 

@@ -4,7 +4,7 @@
 //! A trimmed row is indistinguishable from a gap, and a takeover ends the log at the first gap. No
 //! row may therefore be removed while a takeover in any region could still read it. The positions
 //! from which a takeover starts must be durable at their quorum before the trim is written. Having
-//! read a mark does not guarantee that.
+//! read a progress mark does not guarantee that.
 
 use wire::Slot;
 

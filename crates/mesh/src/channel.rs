@@ -203,7 +203,7 @@ impl Sender {
         &self.shared.peer
     }
 
-    /// Returns the feature that a frame `required` if either end does not support it. Such a frame
+    /// Returns the feature `required` by a frame if either end does not support it. Such a frame
     /// must not be sent. If the peer's features are unknown, returns `None` and leaves it to the
     /// peer to reject the frame.
     #[must_use]

@@ -191,7 +191,8 @@ pub(crate) fn zone_range(zone: ZoneId) -> (Vec<u8>, Vec<u8>) {
 /// The result of [`shard_key`], as the prefix of a longer key.
 pub(crate) type ShardPrefix = [u8; 7];
 
-/// Returns the key of a shard's lease and fence, which is also the prefix of its log and mark keys.
+/// Returns the key of a shard's lease and fence, which is also the prefix of its log and progress
+/// mark keys.
 pub(crate) fn shard_key(shard: ShardId) -> Vec<u8> {
     let mut key = Vec::with_capacity(24);
     key.extend_from_slice(&shard.zone.0.to_be_bytes());
@@ -269,8 +270,8 @@ pub(crate) fn mark_key(shard: ShardId, mark: &Mark) -> Vec<u8> {
     key
 }
 
-/// Returns the key of a follower's freshness time. It shares the table with the marks, whose kinds
-/// are below 4.
+/// Returns the key of a follower's freshness time. It shares the table with the progress marks,
+/// whose kinds are below 4.
 pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     let mut key = shard_key(shard);
     key.push(4);
@@ -278,8 +279,8 @@ pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     key
 }
 
-/// Returns the key of a shard's trim point. It shares the table with the marks, whose kinds are
-/// below 4.
+/// Returns the key of a shard's trim point. It shares the table with the progress marks, whose
+/// kinds are below 4.
 pub(crate) fn trimmed_key(shard: ShardId) -> Vec<u8> {
     [&shard_key(shard)[..], &[5]].concat()
 }

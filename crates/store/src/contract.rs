@@ -50,7 +50,7 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
 
     /// Returns a human-readable reason if new writes to this shard should be rejected now. Performs
     /// no I/O. Writes in progress may still complete, as may the writes needed to keep serving:
-    /// leases, fences, marks and projection rows.
+    /// leases, fences, progress marks and projection rows.
     ///
     /// A store that cannot detect such conditions returns `None`.
     fn rejects_writes(&self, _shard: ShardId) -> Option<String> {

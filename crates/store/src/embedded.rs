@@ -230,8 +230,8 @@ impl Embedded {
         spawn_repairs(&shared, requests)?;
         let this = Self { conditional: Arc::new(ConditionalWrites::new(boot)), shared, repairs };
         if !clean {
-            // After a crash, unsynced projections and marks and writes that were still being
-            // replicated may exist on only some replicas.
+            // After a crash, unsynced projections and progress marks and writes that were still
+            // being replicated may exist on only some replicas.
             for replica in this.shared.replicas() {
                 this.request_repair(replica.region, None);
             }

@@ -19,7 +19,7 @@
 //! ## Consistency
 //! | data | multi-region | single-region |
 //! |---|---|---|
-//! | log, fence, marks, projections (reads and writes) | `QUORUM` over the zone's datacenters | `LOCAL_QUORUM`, coordinated in the home region |
+//! | log, fence, progress marks, projections (reads and writes) | `QUORUM` over the zone's datacenters | `LOCAL_QUORUM`, coordinated in the home region |
 //! | lease | `SERIAL`, committed at `QUORUM` | the same |
 //!
 //! `LOCAL_QUORUM` refers to the coordinator's datacenter, so these requests are never coordinated

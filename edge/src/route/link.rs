@@ -91,7 +91,7 @@ impl<F: Feed> Link<F> {
         }
     }
 
-    /// Runs `wakeup` on the watches, then wakes the writers that have frames to send.
+    /// Runs `work` on the watches, then wakes the writers that have frames to send.
     pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
         let mut interest = self.interest.lock();
         let result = work(&mut interest);

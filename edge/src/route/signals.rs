@@ -44,7 +44,7 @@ impl Outgoing {
         }
     }
 
-    /// Takes the signals that are due. Unless `receipt_frames` is set, receipts stay queued and are
+    /// Takes the signals that are due. Unless `with_receipts` is set, receipts stay queued and are
     /// coalesced.
     pub(crate) fn take(
         &mut self,

@@ -27,15 +27,15 @@ use wire::{Epoch, Position, RegionId, ShardId, Slot};
 pub enum Mutant {
     /// The owner acknowledges without reading the fence.
     NoFenceRead,
-    /// A claimant reads the marks and the tail before it raises the fence.
+    /// A claimant reads the checkpoint, committed mark and log tail before it raises the fence.
     TailReadBeforeFence,
-    /// A claimant keeps the tail without rewriting it.
+    /// A claimant adopts the log tail without rewriting it to a quorum.
     NoRewrite,
     /// The fence holds the last value written instead of the highest.
     FenceNotMax,
     /// A seal succeeds after another core has claimed the shard.
     SealNotConditional,
-    /// A slot counts as durable once a later one is.
+    /// An append is reported as durable as soon as an append to a later slot is.
     AcksOutOfOrder,
     /// A new owner does not deduplicate sends from earlier terms.
     DedupeForgotten,
@@ -51,7 +51,7 @@ pub enum Mutant {
     MoveNotFollowed,
     /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
-    /// The owner of a single-region shard assumes that every region has its local projections.
+    /// The owner of a single-region shard does not wait for its projections to reach every region.
     HereIsEverywhere,
     /// A claimant revokes a timed lease before it is certain to have expired.
     LeaseNotWaitedFor,
@@ -65,7 +65,7 @@ pub enum Mutant {
     OwnClockIsEnough,
     /// An owner trims frames that takeovers, followers and consumers still need.
     TrimsWhatIsRead,
-    /// The latest receipt wins instead of the highest.
+    /// The latest receipt wins instead of the highest, so a user's cursor can move backwards.
     CursorMovesBack,
     /// A presence hub keeps the users of a failed edge. Detecting this requires two edges per
     /// region.
@@ -148,7 +148,7 @@ struct MutationState {
     durable: BTreeMap<(ShardId, Epoch), watch::Sender<u64>>,
 }
 
-/// The tail of a log and the marks that a claimant compares it with.
+/// The tail of a log and the progress marks that a claimant compares it with.
 struct EarlyRead {
     tail: Vec<LogRow>,
     marks: [(Mark, Option<Position>); 2],
@@ -235,7 +235,8 @@ impl Mutation {
         Some(early.tail.iter().filter(|row| row.at.slot >= from).take(limit).cloned().collect())
     }
 
-    /// Returns the mark that the claimant read early, or `None` if it should read the store.
+    /// Returns the progress mark that the claimant read early, or `None` if it should read the
+    /// store.
     pub(crate) fn mark(
         &self,
         region: RegionId,

@@ -1,20 +1,20 @@
 //! Decides when live events may be sent to a newly connected client.
 //!
 //! A connection is live from `hello` on, but the client may be about to report its position with a
-//! `on_sync`. An event written before the response to that `on_sync` would arrive out of order.
+//! `sync`. An event written before the response to that `sync` would arrive out of order.
 //! Events are therefore held until the client sends a different frame or a short timeout expires,
-//! and for as long as any `on_sync` has not been placed.
+//! and for as long as any `sync` has not been placed.
 //!
-//! A `on_sync` is *placed* once the subscriber is paused in every conversation that the `on_sync`
+//! A `sync` is *placed* once the subscriber is paused in every conversation that the `sync`
 //! lists, and the queued events that its response will repeat have been removed from the outbox.
 //! After that, the response and the live events cannot overtake each other.
 
 /// Tracks whether the live events of one connection must be held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Settling {
-    /// True while the client has sent no frame yet and may still send a `on_sync`.
+    /// True while the client has sent no frame yet and may still send a `sync`.
     undecided: bool,
-    /// Number of `on_sync` frames received but not yet placed.
+    /// Number of `sync` frames received but not yet placed.
     unplaced: u32,
 }
 
@@ -38,26 +38,26 @@ impl Settling {
         self.undecided || self.unplaced > 0
     }
 
-    /// Records that the client sent a `on_sync`. Events are held until it is placed.
+    /// Records that the client sent a `sync`. Events are held until it is placed.
     pub fn on_sync(&mut self) {
         self.undecided = false;
         self.unplaced += 1;
     }
 
-    /// Records that a `on_sync` has been placed.
+    /// Records that a `sync` has been placed.
     pub fn on_placed(&mut self) {
         self.unplaced = self.unplaced.saturating_sub(1);
     }
 
-    /// Withdraws a frame that turned out not to act as a `on_sync`, and treats the client as newly
+    /// Withdraws a frame that turned out not to act as a `sync`, and treats the client as newly
     /// connected again.
     pub fn cancel_sync(&mut self) {
         self.on_placed();
         self.undecided = true;
     }
 
-    /// Records that the client sent a different frame, or that the timeout for a `on_sync` expired.
-    /// An earlier `on_sync` still holds events back, because a later frame gives no information
+    /// Records that the client sent a different frame, or that the timeout for a `sync` expired.
+    /// An earlier `sync` still holds events back, because a later frame gives no information
     /// about the client's position.
     pub fn stop_waiting(&mut self) {
         self.undecided = false;

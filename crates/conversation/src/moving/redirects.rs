@@ -42,7 +42,7 @@ pub struct Redirects {
 
 impl Redirects {
     /// Handles a request at shard `shard` for a conversation whose home is `home`.
-    /// `may_redirect` is true if the move has finished. `is_location_confirmed` is true if losing a
+    /// `may_redirect` is true if the move has finished. `is_confirmed` is true if losing a
     /// region can no longer undo the move.
     pub fn on_request(
         &mut self,

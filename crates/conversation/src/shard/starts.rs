@@ -54,8 +54,8 @@ impl Starts {
         self.owns(at) || self.last().is_some_and(|(last, _)| at.epoch > last)
     }
 
-    /// Returns the slot up to which a mark is still valid. A later term that starts before the mark
-    /// truncates it.
+    /// Returns the slot up to which a progress mark is still valid. A later term that starts before
+    /// the mark truncates it.
     #[must_use]
     pub fn bound(&self, mark: Position) -> Slot {
         let after = (std::ops::Bound::Excluded(mark.epoch), std::ops::Bound::Unbounded);

@@ -13,7 +13,7 @@
 //! The lease row is read again between steps 1 and 2. An older epoch can still seal until the claim
 //! is applied, so only then are the epoch starts that validate the tail final, and only then is the
 //! previous region certain. For multi-region shards, that read, the fence write and the read of the
-//! marks run concurrently; see [`Takeover::concurrent_ops`].
+//! progress marks run concurrently; see [`Takeover::concurrent_ops`].
 //!
 //! **Single-region durability.** Within the region of the last sealed term, all of this uses local
 //! quorums. A claimant in another region uses its own region's quorums, which do not intersect
@@ -218,10 +218,10 @@ impl Takeover {
     /// Returns the operations that may run concurrently with [`Takeover::next`]. A driver that runs
     /// them must keep each result until `next` returns that same operation.
     ///
-    /// Writing the fence and reading the marks require only that the claim is applied. Marks read
-    /// before the fence is written can make the tail longer, but never shorter. A single-region
-    /// claimant cannot run ahead, because only the lease row shows which marks apply and whether it
-    /// must wait first.
+    /// Writing the fence and reading the progress marks require only that the claim is applied.
+    /// Marks read before the fence is written can make the tail longer, but never shorter. A
+    /// single-region claimant cannot run ahead, because only the lease row shows which marks apply
+    /// and whether it must wait first.
     #[must_use]
     pub fn concurrent_ops(&self) -> Vec<Op> {
         match (&self.step, self.claimant.durability) {
@@ -490,8 +490,8 @@ impl Claimed {
         if self.old_region.is_none() {
             return Err(TakeoverError::LogTruncated { end: tail.end(), committed: bounds.end_min });
         }
-        // Retry until the rows are replicated, or the follower rebuilds them and advances its mark
-        // past them.
+        // Retry until the rows are replicated, or the follower rebuilds them and advances its
+        // progress mark past them.
         Ok(Step::Marks(self))
     }
 }

@@ -147,7 +147,7 @@ fn cross_region_invariants_hold_on_random_walks() {
 
 #[test]
 fn counting_an_unsealed_claim_hides_the_previous_region() {
-    assert_caught(Mutant::LastClaimedCounts, bounds(2, 1, &[HOME, AWAY, AWAY]));
+    assert_caught(Mutant::UnsealedClaimSetsRegion, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn revoking_only_the_current_lease_lets_an_earlier_owner_acknowledge() {
 
 #[test]
 fn listing_cores_before_reading_the_epoch_misses_a_new_core() {
-    assert_caught(Mutant::CoresListedBeforeTheEpoch, bounds(2, 1, &[HOME, HOME, AWAY]));
+    assert_caught(Mutant::CoresListedBeforeLeaseRead, bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn without_the_regional_fence_a_local_zombie_acknowledges_void_rows() {
 
 #[test]
 fn trusting_unvalidated_dedupe_rows_loses_messages() {
-    assert_caught(Mutant::DedupeTableTrusted, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::DedupeRowsNotValidated, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
@@ -198,27 +198,27 @@ fn an_unfenced_region_with_a_bad_clock_acknowledges_after_the_salvage() {
 
 #[test]
 fn reading_one_replica_of_the_old_region_misses_rows() {
-    assert_caught(Mutant::OneReplicaRead, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::SalvageReadsOneReplica, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn closing_a_fork_before_the_salvage_commits_loses_messages() {
-    assert_caught(Mutant::EarlyClose, bounds(2, 1, &[HOME, AWAY, AWAY]));
+    assert_caught(Mutant::ForkClosedBeforeCommit, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
 fn starting_a_term_at_the_committed_mark_leaves_a_hole() {
-    assert_caught(Mutant::SealAtTheMark, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::SealAtCommitMark, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn counting_rows_reports_unacknowledged_frames_as_missing() {
-    assert_caught(Mutant::RowsCounted, bounds(2, 1, &[HOME, AWAY]));
+    assert_caught(Mutant::LossCountsUncommittedRows, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
 fn the_mark_of_a_truncated_term_overstates_the_loss() {
-    assert_caught(Mutant::StaleMarkReported, bounds(3, 2, &[HOME, AWAY, HOME]));
+    assert_caught(Mutant::LossUsesStaleCommitMark, bounds(3, 2, &[HOME, AWAY, HOME]));
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn ignoring_the_released_end_truncates_acknowledged_rows() {
 #[test]
 fn a_mark_without_its_epoch_lets_a_consumer_read_uncommitted_rows() {
     assert_caught(
-        Mutant::MarkBySlotAlone,
+        Mutant::CommitMarkEpochIgnored,
         Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) },
     );
 }

@@ -41,6 +41,7 @@ const REQUESTS: [Request; 6] =
 enum Action {
     /// Sends a request or retries it.
     Submit(Request),
+    /// A new owner loads the conversation from the projected rows.
     Takeover,
     /// The first owner writes the rows of this slot again.
     ProjectLate(usize),

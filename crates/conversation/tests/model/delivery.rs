@@ -45,14 +45,14 @@ const DROPS: usize = 3;
 /// A deliberate bug in the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
-    /// Treats the owner's head as already delivered.
-    SkippedVer,
+    /// Treats every change up to the owner's head as already delivered.
+    SkipsToHead,
     /// Does not report a re-add, so the removal that arrives later detaches the client.
     ReaddDetaches,
     /// Watches again without sending its last epoch, so the owner never reports a fork.
     NoRewindOnFork,
-    /// Treats a response from a different owner as filling its hole.
-    HoleFilledByAnother,
+    /// Keeps a pending hole when the stream breaks, so a different owner may fill it.
+    HoleKeptAcrossStreams,
     /// Treats a response that a change has overtaken as current.
     StaleResponseAsCurrent,
 }
@@ -221,20 +221,32 @@ struct State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
+    /// The owner commits a message.
     Commit,
-    Readd,
+    /// The owner removes the first user and adds them again.
+    RemoveAndReadd,
+    /// The edge receives the next change from the feed.
     Receive,
-    Drop,
+    /// The feed drops its next change.
+    DropChange,
+    /// The edge fetches the changes that it missed from the owner.
     FillHole,
-    Break,
+    /// The stream from the owner breaks, and everything in flight on it is lost.
+    BreakStream,
+    /// The edge opens a new stream, and the owner replays the changes that the edge lacks.
     Watch,
+    /// The late client subscribes, and the owner's response is now in flight.
     Subscribe,
-    Respond,
-    /// Loses a region, keeping only this many changes.
-    Lose(usize),
-    Read(usize),
+    /// The edge receives the owner's response for the late client.
+    ReceiveResponse,
+    /// A region is lost, and the log keeps only this many changes.
+    LoseRegion(usize),
+    /// This client reads from its outbox, which makes room for one more change.
+    ClientReads(usize),
+    /// This client's backfill delivers one change or rejoins the live feed.
     Backfill(usize),
-    Check,
+    /// If nothing is in flight, checks that the clients are up to date with the log.
+    CheckIfIdle,
 }
 
 struct Edge {
@@ -274,28 +286,28 @@ impl Model for Edge {
         let clients = 0..self.bounds.clients;
         let has_room = |more: usize| state.log.len() + more <= self.bounds.changes;
         let fault = |kind: usize| state.faults[kind] > 0;
-        let mut actions = vec![Action::Check];
+        let mut actions = vec![Action::CheckIfIdle];
         let mut enable = |enabled: bool, action: Action| actions.extend(enabled.then_some(action));
         enable(has_room(1), Action::Commit);
-        enable(has_room(2) && fault(READDS), Action::Readd);
+        enable(has_room(2) && fault(READDS), Action::RemoveAndReadd);
         enable(!state.feed.is_empty(), Action::Receive);
         // Only the first change after a fork reveals the fork, and a stream never drops changes
         // during a replay.
         let may_drop = fault(DROPS) && state.epoch == 1;
-        enable(!state.feed.is_empty() && may_drop, Action::Drop);
+        enable(!state.feed.is_empty() && may_drop, Action::DropChange);
         enable(state.hole.is_some() && state.streaming, Action::FillHole);
-        enable(state.streaming && fault(BREAKS), Action::Break);
+        enable(state.streaming && fault(BREAKS), Action::BreakStream);
         enable(!state.streaming, Action::Watch);
         let is_unsubscribed = state.clients.list[0].start.is_none() && !state.subscribed[0];
         enable(state.streaming && is_unsubscribed, Action::Subscribe);
-        enable(state.response.is_some(), Action::Respond);
+        enable(state.response.is_some(), Action::ReceiveResponse);
         let is_message = |change: &&TestChange| change.kind == Kind::Message && change.ver > 1;
         let messages = state.log.iter().rev().take_while(is_message).count();
         for lost in 1..=messages {
-            enable(fault(LOSSES), Action::Lose(state.log.len() - lost));
+            enable(fault(LOSSES), Action::LoseRegion(state.log.len() - lost));
         }
         for id in clients {
-            enable(!state.clients.list[id].has_room, Action::Read(id));
+            enable(!state.clients.list[id].has_room, Action::ClientReads(id));
             enable(state.backfills[id].is_some(), Action::Backfill(id));
         }
         for action in actions {
@@ -387,10 +399,10 @@ impl State {
 impl Edge {
     fn step(&self, state: &mut State, action: Action) -> Result<(), String> {
         match action {
-            Action::Check if state.is_idle() => state.check()?,
-            Action::Check => {}
+            Action::CheckIfIdle if state.is_idle() => state.check()?,
+            Action::CheckIfIdle => {}
             Action::Commit => state.commit(Kind::Message),
-            Action::Readd => {
+            Action::RemoveAndReadd => {
                 state.faults[READDS] -= 1;
                 self.readd(state);
             }
@@ -399,13 +411,13 @@ impl Edge {
                 state.dropped = false;
                 state.offer(change);
             }
-            Action::Drop => {
+            Action::DropChange => {
                 state.faults[DROPS] -= 1;
                 state.dropped = true;
                 state.feed.pop_front();
             }
             Action::FillHole => self.fill_hole(state),
-            Action::Break => {
+            Action::BreakStream => {
                 state.faults[BREAKS] -= 1;
                 self.break_stream(state);
             }
@@ -418,15 +430,15 @@ impl Edge {
                 state.watched.build_request(1, 10);
                 state.response = Some((state.head(), Epoch(state.log.last().unwrap().epoch)));
             }
-            Action::Respond => self.respond(state),
-            Action::Lose(kept) => {
+            Action::ReceiveResponse => self.respond(state),
+            Action::LoseRegion(kept) => {
                 state.faults[LOSSES] -= 1;
                 self.break_stream(state);
                 state.log.truncate(kept);
                 state.epoch += 1;
                 state.commit(Kind::Message);
             }
-            Action::Read(id) => state.clients.list[id].has_room = true,
+            Action::ClientReads(id) => state.clients.list[id].has_room = true,
             Action::Backfill(id) => self.backfill(state, id),
         }
         Ok(())
@@ -455,7 +467,7 @@ impl Edge {
     fn break_stream(&self, state: &mut State) {
         state.feed.clear();
         (state.streaming, state.dropped, state.response) = (false, false, None);
-        if self.mutant != Some(Mutant::HoleFilledByAnother) {
+        if self.mutant != Some(Mutant::HoleKeptAcrossStreams) {
             state.hole = None;
         }
         state.watched.begin_stream();
@@ -464,7 +476,7 @@ impl Edge {
     fn watch(&self, state: &mut State) {
         let request = state.watched.build_request(0, 10);
         let (head, epoch) = (state.head(), state.log.last().map(|last| Epoch(last.epoch)));
-        if self.mutant == Some(Mutant::SkippedVer) {
+        if self.mutant == Some(Mutant::SkipsToHead) {
             state.watched.skip_to(head, epoch);
         }
         let effects = state.watched.on_response(0, head, epoch, |_| true);
@@ -589,7 +601,7 @@ fn treating_an_overtaken_response_as_current_is_detected() {
 
 #[test]
 fn a_skipped_ver_is_detected() {
-    assert_caught(Mutant::SkippedVer, bounds(4, 1, [0, 0, 1, 0]));
+    assert_caught(Mutant::SkipsToHead, bounds(4, 1, [0, 0, 1, 0]));
 }
 
 #[test]
@@ -604,5 +616,5 @@ fn failing_to_rewind_after_a_fork_is_detected() {
 
 #[test]
 fn filling_a_hole_from_a_diverged_owner_is_detected() {
-    assert_caught(Mutant::HoleFilledByAnother, bounds(4, 1, [1, 0, 0, 1]));
+    assert_caught(Mutant::HoleKeptAcrossStreams, bounds(4, 1, [1, 0, 0, 1]));
 }

@@ -71,20 +71,17 @@ fn lease_invariants_hold_with_larger_bounds() {
 
 #[test]
 fn reading_the_clock_before_the_append_acknowledges_lost_rows() {
-    assert_caught(Mutant::ClockBeforeAppend, timed(1, 2, 2));
+    assert_caught(Mutant::StaleClockAtAck, timed(1, 2, 2));
 }
 
 #[test]
 fn a_lease_measured_from_the_reply_outlasts_the_claimants_wait() {
-    assert_caught(
-        Mutant::LeaseStartAtTheReply,
-        with_timed(timed(1, 2, 2), |timed| timed.ticks = 4),
-    );
+    assert_caught(Mutant::LeaseTimedFromReply, with_timed(timed(1, 2, 2), |timed| timed.ticks = 4));
 }
 
 #[test]
 fn a_claimant_that_skips_the_margin_claims_too_early() {
-    assert_caught(Mutant::ShortWait, timed(1, 2, 2));
+    assert_caught(Mutant::WaitOmitsMargin, timed(1, 2, 2));
 }
 
 #[test]
@@ -94,30 +91,27 @@ fn a_margin_smaller_than_the_clock_drift_is_unsafe() {
 
 #[test]
 fn a_renewal_that_ignores_revocation_revives_a_zombie() {
-    assert_caught(Mutant::BlindRenewal, timed(1, 2, 2));
+    assert_caught(Mutant::RenewalIgnoresRevocation, timed(1, 2, 2));
 }
 
 #[test]
 fn a_claim_that_ignores_a_renewal_takes_a_shard_from_a_live_owner() {
-    assert_caught(Mutant::BlindClaim, timed(1, 2, 2));
+    assert_caught(Mutant::ClaimIgnoresRenewal, timed(1, 2, 2));
 }
 
 #[test]
 fn a_wait_measured_from_sending_the_read_is_too_short() {
-    assert_caught(Mutant::WaitFromTheSend, timed(1, 2, 2));
+    assert_caught(Mutant::WaitTimedFromRequest, timed(1, 2, 2));
 }
 
 #[test]
 fn a_retried_renewal_that_restarts_the_lease_outlasts_the_wait() {
-    assert_caught(
-        Mutant::RetryRestartsTheLease,
-        with_timed(timed(1, 2, 2), |timed| timed.ticks = 4),
-    );
+    assert_caught(Mutant::LeaseTimedFromRetry, with_timed(timed(1, 2, 2), |timed| timed.ticks = 4));
 }
 
 #[test]
 fn a_reused_beat_hides_a_renewal() {
-    assert_caught(Mutant::BeatReused, timed(1, 2, 2));
+    assert_caught(Mutant::RenewalKeepsCounter, timed(1, 2, 2));
 }
 
 #[test]
@@ -130,12 +124,15 @@ fn acknowledging_after_a_release_loses_rows() {
 
 #[test]
 fn a_tail_read_during_the_wait_misses_an_acknowledged_row() {
-    assert_caught(Mutant::TailReadDuringTheWait, timed(1, 2, 2));
+    assert_caught(Mutant::TailReadBeforeLeaseExpiry, timed(1, 2, 2));
 }
 
 #[test]
 fn a_claimant_that_follows_its_own_fence_mode_skips_the_lease_wait() {
-    assert_caught(Mutant::OwnModeObeyed, with_timed(timed(1, 2, 2), |timed| timed.mixed = true));
+    assert_caught(
+        Mutant::PreviousFenceModeIgnored,
+        with_timed(timed(1, 2, 2), |timed| timed.mixed = true),
+    );
 }
 
 #[test]

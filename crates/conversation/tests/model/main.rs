@@ -17,7 +17,7 @@
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
 //! to its clients ([`delivery`]), and changes to a message ([`amendments`]).
 //!
-//! The default bounds take seconds to search. Set `HEARTH_MODEL=is_full_run` for larger ones. Every
+//! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
 
 #![allow(clippy::unwrap_used)]
@@ -78,7 +78,7 @@ fn format_trace<A: std::fmt::Debug>(trace: &[A]) -> String {
     trace.iter().map(|action| format!("  {action:?}\n")).collect()
 }
 
-/// Returns whether `HEARTH_MODEL=is_full_run` requests the larger, slower bounds.
+/// Returns whether `HEARTH_MODEL=full` requests the larger, slower bounds.
 fn is_full_run() -> bool {
     std::env::var("HEARTH_MODEL").is_ok_and(|value| value == "full")
 }

@@ -57,25 +57,44 @@ pub(crate) struct Bounds {
 /// A deliberate bug in a driver or a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
-    SendBehindMoveOut,
-    UncommittedDrive,
-    NoMoveNumber,
-    UnreplicatedMoveOut,
+    /// The source keeps accepting sends after it has appended `MovedOut`.
+    SendAcceptedAfterMoveOut,
+    /// The source offers the conversation before its `MovedOut` is committed.
+    OfferBeforeCommit,
+    /// The destination ignores an offer's generation, and so accepts an old offer again.
+    MoveGenerationIgnored,
+    /// The source offers the conversation before its `MovedOut` has reached every region.
+    OfferBeforeReplication,
+    /// The source redirects an edge while the move can still be lost.
     RedirectTooEarly,
+    /// An owner redirects an edge based on an unconfirmed move that it loaded from the store.
     UnconfirmedRedirect,
+    /// A move proceeds before the source's changes are projected.
     NoWaitForProjection,
-    MemoryOnly,
-    DedupeTableTrusted,
+    /// The owner deduplicates sends from memory and never reads the dedupe rows.
+    DedupeFromMemoryOnly,
+    /// The owner accepts a dedupe row without validating it against the epoch starts.
+    DedupeRowsNotValidated,
+    /// The owner loads a conversation from rows whose frames were lost with a region.
     LostRowsTrusted,
-    LocalStartsOnly,
+    /// The owner validates dedupe rows from earlier shards against its own shard's epoch starts.
+    DedupeUsesLocalEpochStarts,
+    /// A move resets the conversation's epoch to that of the destination shard.
     EpochReset,
-    OffsetFromTheEpoch,
-    OlderTime,
+    /// A move raises the conversation's epoch by just one, and may reuse that of lost changes.
+    EpochOnlyIncremented,
+    /// The destination timestamps `MovedIn` with its own clock, even if that clock is behind.
+    TimestampNotMonotonic,
+    /// Projected rows are ordered by log position, which is not comparable between shards.
     StampedByPosition,
+    /// The edge delivers changes in order of arrival instead of by `ver`.
     DeliveryByArrival,
-    OnlyTheOriginalDriver,
-    StopAtTheFirstMoveIn,
-    EdgeStartsAtTheHead,
+    /// A new owner does not continue its predecessor's moves.
+    MoveNotResumedAfterTakeover,
+    /// The source stops offering before the destination's `MovedIn` has reached every region.
+    OffersStopBeforeReplication,
+    /// A redirected edge resumes at the newest change and skips those that it has not delivered.
+    EdgeSkipsToHead,
 }
 
 pub(crate) struct World {
@@ -98,38 +117,24 @@ pub(crate) enum Replicated {
 #[allow(dead_code, reason = "the fields are printed in traces")]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action {
-    /// A send of a message arrives at a shard.
+    /// A send of a message (first field) arrives at a shard (second field).
     Send(usize, usize),
-    Move {
-        from: usize,
-        to: usize,
-    },
-    /// The offer for move number `n` arrives.
-    Offer {
-        n: u64,
-        to: usize,
-    },
+    /// Shard `from` starts a move to shard `to` by appending `MovedOut`.
+    Move { from: usize, to: usize },
+    /// The source's offer to hand over the conversation arrives. `n` is the move's generation.
+    Offer { n: u64, to: usize },
+    /// A shard commits its next frame.
     Commit(usize),
-    Project {
-        shard: usize,
-        seen_everywhere: bool,
-    },
+    /// A shard projects its next committed frame, visibly to all shards or only to itself.
+    Project { shard: usize, seen_everywhere: bool },
+    /// A shard's next projected frame reaches every region.
     Replicate(usize),
     /// A new owner takes over and keeps `keeps` of the uncommitted frames.
-    Takeover {
-        shard: usize,
-        keeps: usize,
-    },
+    Takeover { shard: usize, keeps: usize },
     /// A region is lost, which truncates the shard's log from slot `cut` on.
-    Fork {
-        shard: usize,
-        cut: usize,
-        replicated: Replicated,
-    },
-    Deliver {
-        from: usize,
-        ver: u64,
-    },
+    Fork { shard: usize, cut: usize, replicated: Replicated },
+    /// The edge receives the committed change `ver` from shard `from`.
+    Deliver { from: usize, ver: u64 },
 }
 
 type Steps = Vec<Step<State, Action>>;
@@ -283,22 +288,22 @@ fn a_move_can_always_be_finished() {
 
 #[test]
 fn a_send_after_move_out_is_decided_in_two_shards() {
-    assert_caught(Mutant::SendBehindMoveOut, MULTI);
+    assert_caught(Mutant::SendAcceptedAfterMoveOut, MULTI);
 }
 
 #[test]
 fn offering_an_uncommitted_move_is_unsafe() {
-    assert_caught(Mutant::UncommittedDrive, MULTI);
+    assert_caught(Mutant::OfferBeforeCommit, MULTI);
 }
 
 #[test]
 fn without_a_move_number_a_late_offer_brings_a_conversation_back() {
-    assert_caught(Mutant::NoMoveNumber, MULTI);
+    assert_caught(Mutant::MoveGenerationIgnored, MULTI);
 }
 
 #[test]
 fn an_unreplicated_move_out_is_truncated_after_the_move() {
-    assert_caught(Mutant::UnreplicatedMoveOut, REGION);
+    assert_caught(Mutant::OfferBeforeReplication, REGION);
 }
 
 #[test]
@@ -318,12 +323,12 @@ fn a_destination_that_does_not_wait_for_the_projection_duplicates_a_send() {
 
 #[test]
 fn a_destination_that_deduplicates_only_from_memory_duplicates_a_send() {
-    assert_caught(Mutant::MemoryOnly, MULTI);
+    assert_caught(Mutant::DedupeFromMemoryOnly, MULTI);
 }
 
 #[test]
 fn trusting_the_dedupe_table_treats_a_lost_message_as_a_duplicate() {
-    assert_caught(Mutant::DedupeTableTrusted, Bounds { messages: 2, ..REGION });
+    assert_caught(Mutant::DedupeRowsNotValidated, Bounds { messages: 2, ..REGION });
 }
 
 #[test]
@@ -333,7 +338,7 @@ fn trusting_rows_of_frames_lost_with_a_region_is_unsafe() {
 
 #[test]
 fn the_starts_of_the_current_shard_cannot_validate_an_earlier_tenure() {
-    assert_caught(Mutant::LocalStartsOnly, REGION);
+    assert_caught(Mutant::DedupeUsesLocalEpochStarts, REGION);
 }
 
 #[test]
@@ -343,12 +348,12 @@ fn resetting_the_epoch_on_a_move_makes_it_decrease() {
 
 #[test]
 fn an_offset_from_the_destinations_epoch_reuses_the_epoch_of_lost_changes() {
-    assert_caught(Mutant::OffsetFromTheEpoch, REGION);
+    assert_caught(Mutant::EpochOnlyIncremented, REGION);
 }
 
 #[test]
 fn a_destination_with_a_slow_clock_goes_back_in_time() {
-    assert_caught(Mutant::OlderTime, MULTI);
+    assert_caught(Mutant::TimestampNotMonotonic, MULTI);
 }
 
 #[test]
@@ -363,15 +368,15 @@ fn an_edge_that_delivers_in_arrival_order_leaves_a_gap() {
 
 #[test]
 fn an_edge_that_starts_at_the_head_of_the_destination_leaves_a_gap() {
-    assert_caught(Mutant::EdgeStartsAtTheHead, Bounds { crashes: 0, edge: true, ..MULTI });
+    assert_caught(Mutant::EdgeSkipsToHead, Bounds { crashes: 0, edge: true, ..MULTI });
 }
 
 #[test]
 fn a_move_known_only_to_its_first_driver_stalls_after_a_crash() {
-    cannot_finish(Mutant::OnlyTheOriginalDriver, Bounds { moves: 1, ..MULTI });
+    cannot_finish(Mutant::MoveNotResumedAfterTakeover, Bounds { moves: 1, ..MULTI });
 }
 
 #[test]
 fn a_move_that_stops_at_the_first_move_in_is_lost_with_a_region() {
-    cannot_finish(Mutant::StopAtTheFirstMoveIn, REGION);
+    cannot_finish(Mutant::OffersStopBeforeReplication, REGION);
 }

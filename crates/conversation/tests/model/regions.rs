@@ -62,22 +62,39 @@ pub(crate) struct Bounds {
 /// A deliberate bug in the drivers or the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
-    LastClaimedCounts,
+    /// A claim changes the shard's acting region immediately, instead of when it is sealed.
+    UnsealedClaimSetsRegion,
+    /// A claimant revokes only the current owner's lease instead of all in the old region.
     OnlyCurrentLeaseRevoked,
-    CoresListedBeforeTheEpoch,
+    /// A claimant lists the cores before it reads the lease row, and so misses newer cores.
+    CoresListedBeforeLeaseRead,
+    /// The owner acknowledges without checking whether its timed lease has expired.
     NoLeaseCheck,
+    /// The owner ignores the fence in its own region.
     NoLocalFence,
-    DedupeTableTrusted,
+    /// The owner accepts a dedupe row without validating it against the epoch starts.
+    DedupeRowsNotValidated,
+    /// Dedupe rows are ordered by wall clock instead of log position, so an older epoch wins.
     WallClockStamps,
+    /// A salvage appends the old region's messages without checking for duplicates.
     NoDedupeInSalvage,
+    /// A salvage reads the old region's log without raising the fence there.
     OldRegionNotFenced,
-    OneReplicaRead,
-    EarlyClose,
-    SealAtTheMark,
-    RowsCounted,
-    StaleMarkReported,
+    /// A salvage reads one replica instead of a quorum, and so may miss durable rows.
+    SalvageReadsOneReplica,
+    /// The owner closes a fork before the salvaged messages are committed.
+    ForkClosedBeforeCommit,
+    /// A claimant starts its term at the committed mark, even if the tail that it read is shorter.
+    SealAtCommitMark,
+    /// The reported loss counts every truncated row, including those never acknowledged.
+    LossCountsUncommittedRows,
+    /// The reported loss is based on the highest committed mark, even one from a truncated term.
+    LossUsesStaleCommitMark,
+    /// A claimant ignores the end of the log that the previous owner recorded on release.
     ReleasedEndIgnored,
-    MarkBySlotAlone,
+    /// A consumer takes the committed mark with the highest slot, regardless of its epoch.
+    CommitMarkEpochIgnored,
+    /// A consumer does not rewind its cursor after a fork truncates the log.
     NoRewind,
 }
 
@@ -172,30 +189,53 @@ struct Reader {
     view: [u8; SLOTS_MAX as usize],
 }
 
+/// A step of the model. The first field is the index of the actor.
 #[derive(Clone, Copy, Debug)]
 #[allow(dead_code, reason = "shown in traces")]
 pub(crate) enum Action {
+    /// Mutant only: a claimant lists the registered cores before it reads the lease row.
     ListCores(usize),
+    /// A claimant reads the shard's lease row.
     ReadLease(usize),
-    ReadCores(usize),
+    /// A claimant reads the timed leases of the cores (processes) in the previous owner's region.
+    ReadCoreLeases(usize),
+    /// A claimant waits until the leases that it read have expired, and revokes them.
     WaitAndRevoke(usize),
+    /// A claimant tries to claim the next epoch with a conditional write to the lease row.
     Claim(usize),
-    Fence(usize),
-    ReadMarks(usize),
+    /// A claimant's fence write becomes durable in its own region.
+    WriteFence(usize),
+    /// A claimant reads the committed mark, which may be stale or missing.
+    ReadCommitMark(usize),
+    /// A claimant reads the log tail in its own region.
     ReadTail(usize),
-    Rewrite(usize),
+    /// A claimant makes the tail rows that it read durable in its own region.
+    RewriteTail(usize),
+    /// A claimant tries to record its epoch's first slot, and becomes the owner if it succeeds.
     Seal(usize),
+    /// An owner appends the given message.
     Append(usize, u8),
-    AlreadySent(usize, u8),
-    Durable(usize, u64),
+    /// An owner finds that the given message is a duplicate, and acknowledges it without a write.
+    AcknowledgeDuplicate(usize, u8),
+    /// An owner's write for the given slot becomes durable in its own region.
+    AppendDurable(usize, u64),
+    /// An owner checks the fence and its timed lease, and acknowledges the durable slots.
     Acknowledge(usize),
-    Fenced(usize),
+    /// An owner reads a fence from a later epoch and stops.
+    StopOnFence(usize),
+    /// An owner gives up the shard and records where its log ends.
     Release(usize),
-    SalvageFence(usize),
-    SalvageRead(usize),
-    Recover(usize, u8),
-    Recovered(usize),
-    Close(usize),
+    /// An owner starts a salvage by raising the fence in the old region.
+    FenceOldRegion(usize),
+    /// An owner reads the rows that a fork left behind in the old region.
+    ReadOldRegion(usize),
+    /// An owner appends the given message from the old region, unless it is a duplicate.
+    SalvageMessage(usize, u8),
+    /// An owner reports that the messages it read from the old region are all committed.
+    FinishSalvageBatch(usize),
+    /// An owner removes a salvaged fork from the lease row, or reads the row to confirm this.
+    CloseFork(usize),
+    /// The consumer reads the log up to a committed mark, or rewinds after a fork.
     Consume,
 }
 

@@ -60,26 +60,45 @@ impl Bounds {
 /// A deliberate bug in the drivers or the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
+    /// The owner acknowledges without reading the fence.
     NoFenceRead,
+    /// A claimant reads the log tail before it writes the fence.
     TailReadBeforeFence,
+    /// A claimant adopts the tail without rewriting it to a quorum.
     NoRewrite,
+    /// A replica keeps the last fence written instead of the highest.
     FenceNotMax,
+    /// A seal succeeds even if another claimant has since claimed the shard.
     SealNotConditional,
+    /// The owner acknowledges a durable slot without waiting for the earlier ones.
     AcksOutOfOrder,
+    /// A claimant keeps using the epoch starts that it read before its claim.
     StartsReadBeforeClaim,
     // Mutants of the timed lease.
-    ClockBeforeAppend,
-    LeaseStartAtTheReply,
-    ShortWait,
+    /// The owner checks its lease against a clock reading taken before the append.
+    StaleClockAtAck,
+    /// The owner measures its lease from the renewal's reply instead of from its request.
+    LeaseTimedFromReply,
+    /// A claimant waits for the lease duration but not for the clock error margin.
+    WaitOmitsMargin,
+    /// The margin is zero, although the clocks are inaccurate.
     MarginTooSmall,
-    BlindRenewal,
-    BlindClaim,
-    WaitFromTheSend,
-    RetryRestartsTheLease,
-    BeatReused,
+    /// A renewal is unconditional, so it succeeds even after the lease was revoked.
+    RenewalIgnoresRevocation,
+    /// A claimant proceeds although its revocation failed because the owner had renewed.
+    ClaimIgnoresRenewal,
+    /// A claimant measures its wait from when it requested the core leases, not from the reply.
+    WaitTimedFromRequest,
+    /// The owner measures its lease from a renewal's latest attempt instead of its first.
+    LeaseTimedFromRetry,
+    /// A renewal does not increment the heartbeat counter, so claimants cannot detect it.
+    RenewalKeepsCounter,
+    /// The owner keeps appending and acknowledging after it releases the shard.
     AckAfterRelease,
-    TailReadDuringTheWait,
-    OwnModeObeyed,
+    /// A claimant reads the log tail while it is still waiting for the old lease to expire.
+    TailReadBeforeLeaseExpiry,
+    /// A claimant decides whether to wait by its own fence mode instead of the previous owner's.
+    PreviousFenceModeIgnored,
 }
 
 pub(crate) struct World {
@@ -124,12 +143,18 @@ struct Replica {
     queried: u64,
 }
 
+/// A conditional write whose outcome was reported as unknown and that may still take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum PendingWrite {
+    /// Claims the shard if its epoch is still `observed`.
     Claim { observed: Epoch },
+    /// Records `start` as the first slot of `epoch`.
     Seal { epoch: Epoch, start: Slot },
+    /// Renews a timed lease if its heartbeat counter ([`Beat`]) is still `from`.
     Renew { from: Beat },
+    /// Revokes an incarnation's timed lease if its heartbeat counter is still `beat`.
     Revoke { incarnation: u8, beat: Beat },
+    /// Releases the shard and records that its log ends at `end`.
     Release { epoch: Epoch, end: Slot },
 }
 
@@ -139,7 +164,7 @@ enum Actor {
         machine: Box<Takeover>,
         /// The tail rows returned by the replicas queried so far.
         tail: Rows,
-        /// The checkpoint at the earliest time at which the marks could have been read.
+        /// The checkpoint at the earliest time at which the progress marks could have been read.
         checkpoint_ahead: Option<Position>,
         /// Mutants only: the tail and the epoch starts, read too early.
         early_tail: Option<Rows>,
@@ -161,38 +186,69 @@ struct Read {
     max_fence: u8,
 }
 
+/// A step of the model. The first field is the index of the actor.
 #[derive(Clone, Copy, Debug)]
 #[allow(dead_code, reason = "shown in traces")]
 pub(crate) enum Action {
+    /// A claimant reads the shard's lease row.
     ReadLease(usize),
+    /// A claimant tries to claim the next epoch with a conditional write to the lease row.
     Claim(usize),
+    /// A claim returns an unknown outcome and stays in flight.
     ClaimUnknown(usize),
+    /// An in-flight claim reaches the store, and applies if its condition still holds.
     ClaimLands(usize),
-    FenceAtQuorum(usize),
-    ReadMarks(usize),
-    ReadTailAtOne(usize),
-    TailRewritten(usize),
+    /// A claimant's fence write reaches a quorum of replicas.
+    WriteFence(usize),
+    /// A claimant reads the checkpoint and the committed mark, which locate the log tail.
+    ReadCheckpointAndCommitMark(usize),
+    /// A claimant reads the log tail from one replica. The second such read completes the quorum.
+    ReadTailFromReplica(usize),
+    /// A claimant writes the tail rows that it read back to a quorum.
+    RewriteTail(usize),
+    /// A claimant tries to record its epoch's first slot, and becomes the owner if it succeeds.
     Seal(usize),
+    /// A seal returns an unknown outcome and stays in flight.
     SealUnknown(usize),
+    /// An in-flight seal reaches the store, and applies if its condition still holds.
     SealLands(usize),
+    /// An owner issues the write for its next slot.
     Append(usize),
+    /// An owner's write for the given slot reaches a quorum.
     AppendDurable(usize, u64),
-    FenceReadStarts(usize),
-    ReadFenceAtOne(usize),
+    /// An owner starts the fence read that must precede an acknowledgement.
+    StartFenceRead(usize),
+    /// An owner reads the fence from one replica. After the second, it acknowledges or stops.
+    ReadFenceFromReplica(usize),
+    /// An owner advances the checkpoint to its committed position.
     WriteCheckpoint(usize),
+    /// Time advances by one tick.
     Tick,
+    /// An owner tries to renew its timed lease by incrementing its heartbeat counter.
     Renew(usize),
+    /// A renewal returns an unknown outcome and stays in flight.
     RenewUnknown(usize),
+    /// An in-flight renewal reaches the store, and applies if its condition still holds.
     RenewLands(usize),
-    ReadRenewed(usize),
-    ReadCores(usize),
-    Waited(usize),
-    RevokeCores(usize),
+    /// An owner reads its own timed lease to find out whether a renewal was applied.
+    ReadOwnCoreLease(usize),
+    /// A claimant reads the timed lease of every core (process), which starts its wait.
+    ReadCoreLeases(usize),
+    /// A claimant's clock shows that the leases it read have expired, unless they were renewed.
+    FinishLeaseWait(usize),
+    /// A claimant revokes the leases that it read. This fails for any that were since renewed.
+    RevokeCoreLeases(usize),
+    /// A revocation returns an unknown outcome and stays in flight.
     RevokeUnknown(usize),
+    /// An in-flight revocation reaches the store, and applies if its condition still holds.
     RevokeLands(usize),
+    /// An owner checks that its timed lease is still valid and acknowledges the durable slots.
     Acknowledge(usize),
+    /// An owner gives up the shard and records where its log ends.
     Release(usize),
+    /// A release returns an unknown outcome and stays in flight.
     ReleaseUnknown(usize),
+    /// An in-flight release reaches the store, and applies if its condition still holds.
     ReleaseLands(usize),
 }
 
@@ -291,7 +347,7 @@ impl Model for World {
                 if let (true, Some(timed)) =
                     (self.bounds.reduced && self.time_is_reducible(), self.bounds.timed)
                 {
-                    state.reduce_time(timed, self.mutant == Some(Mutant::ClockBeforeAppend));
+                    state.reduce_time(timed, self.mutant == Some(Mutant::StaleClockAtAck));
                 }
                 state.replicas.sort_unstable();
             }
@@ -339,7 +395,11 @@ impl World {
     fn time_is_reducible(&self) -> bool {
         !matches!(
             self.mutant,
-            Some(Mutant::BlindRenewal | Mutant::BeatReused | Mutant::ClockBeforeAppend)
+            Some(
+                Mutant::RenewalIgnoresRevocation
+                    | Mutant::RenewalKeepsCounter
+                    | Mutant::StaleClockAtAck
+            )
         )
     }
 

@@ -246,7 +246,7 @@ async fn catch_up(
 }
 
 /// Waits until the index has read everything that this region currently knows to be committed. A
-/// fork may lower that mark during the wait.
+/// fork may lower that position during the wait.
 async fn wait_for_log_end(feed: &Feed, index: &Index, shard: ShardId) {
     let (store, mut end) = (feed.context.store.local(), Slot(u64::MAX));
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));

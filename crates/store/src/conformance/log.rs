@@ -1,4 +1,4 @@
-//! Cases for the log and the marks.
+//! Cases for the log and the progress marks.
 
 use bytes::Bytes;
 use conversation::log::LogRow;

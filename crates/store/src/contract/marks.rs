@@ -29,12 +29,12 @@ pub enum Mark {
 /// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Marks: Send + Sync {
-    /// Raises a mark. A lower position has no effect. Only [`Mark::Checkpoint`] and
+    /// Raises a progress mark. A lower position has no effect. Only [`Mark::Checkpoint`] and
     /// [`Mark::Follower`] are fsynced.
     async fn write_mark(&self, shard: ShardId, mark: &Mark, at: Position)
     -> Result<(), StoreError>;
 
-    /// Returns the highest position of the mark known to the shard's quorum.
+    /// Returns the highest position of the progress mark known to the shard's quorum.
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError>;
 
     /// Records that the follower in `region` holds everything that this single-region shard

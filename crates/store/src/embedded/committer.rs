@@ -6,8 +6,8 @@
 //!
 //! The thread alternates between the two lanes of its [`Queue`]. It first writes and syncs all
 //! urgent writes, so that an acknowledgement only waits for log rows. It then passes one batch of
-//! projections, marks and replicated writes to the operating system without syncing. The next sync
-//! covers that batch.
+//! projections, progress marks and replicated writes to the operating system without syncing. The
+//! next sync covers that batch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 //!
 //! **Free space.** Below the reserve, a replica signals that new writes should be rejected
 //! ([`Disk::is_low`], [`Store::rejects_writes`](crate::Store::rejects_writes)). The engine then
-//! still has space for the tables, leases and marks that it must write. New writes are accepted
-//! again when the free space exceeds the reserve by one eighth.
+//! still has space for the tables, leases and progress marks that it must write. New writes are
+//! accepted again when the free space exceeds the reserve by one eighth.
 //!
 //! **Recovery.** A replica that failed to write still holds everything it confirmed. Once a probe
 //! file can be written and synced, the replica is closed and reopened as after a crash, and catches

@@ -1,8 +1,8 @@
 //! The queue of writes for a replica's commit thread. It has two lanes.
 //!
 //! The **urgent** lane holds log rows, fences and leases. Callers wait for their sync, so they
-//! never queue behind projection rows. The **background** lane holds projections, marks and
-//! asynchronously replicated writes, in arrival order. A checkpoint guarantees that every
+//! never queue behind projection rows. The **background** lane holds projections, progress marks
+//! and asynchronously replicated writes, in arrival order. A checkpoint guarantees that every
 //! projection written before it is durable, so it stays behind those projections in this lane even
 //! though it is synced.
 //!
@@ -207,8 +207,8 @@ fn bytes(write: &Write) -> usize {
     write.cells.iter().map(|cell| cell.key.len() + cell.value.len()).sum()
 }
 
-/// Returns whether a write belongs in the urgent lane. Marks never do, because they must be synced
-/// after the projections that they cover.
+/// Returns whether a write belongs in the urgent lane. Progress marks never do, because they must
+/// be synced after the projections that they cover.
 fn is_urgent(write: &Write) -> bool {
     write.sync != Sync::Memory
         && write

@@ -133,7 +133,7 @@ mod tests {
         write(&engine, &rows);
         write(&engine, &[row(2, 3)]);
         let stamp = Position { epoch: Epoch(0), slot: Slot(700) };
-        // The same batch contains a row that the mark trims.
+        // The same batch contains a row that the trim mark hides.
         let mark = Cell::new(Table::Mark, trimmed_key(shard(1)), stamp, &[]);
         write(&engine, &[row(1, 5), mark]);
         assert_eq!(engine.trims.unremoved().len(), 1);

@@ -68,8 +68,9 @@ impl Slot {
     }
 }
 
-/// A slot and the epoch that wrote it. Marks, cursors and projections compare by (epoch, slot):
-/// after a fork, the successor's slots start below the lost ones but must still take precedence.
+/// A slot and the epoch that wrote it. Progress marks, cursors and projections compare by (epoch,
+/// slot): after a fork, the successor's slots start below the lost ones but must still take
+/// precedence.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]

@@ -8,18 +8,18 @@ const { publicKey, privateKey } = crypto.generateKeyPairSync("rsa", { modulusLen
 const EMAIL = "hearth@chat.iam.example";
 const granted = new Set();
 
-const text = (it) => typeof it === "string";
+const isString = (it) => typeof it === "string";
 const RESERVED = /^(from$|message_type$|google\.|gcm\.)/;
 const REQUEST = {
   message: {
-    token: text,
-    data: (it) => Object.entries(it).every(([key, value]) => !RESERVED.test(key) && text(value)),
-    notification: { title: text, body: text },
+    token: isString,
+    data: (it) => Object.entries(it).every(([key, value]) => !RESERVED.test(key) && isString(value)),
+    notification: { title: isString, body: isString },
     android: {
-      collapse_key: text,
+      collapse_key: isString,
       priority: (it) => /^(normal|high)$/i.test(it),
       ttl: (it) => /^\d+s$/.test(it),
-      notification: { tag: text, notification_count: Number.isInteger },
+      notification: { tag: isString, notification_count: Number.isInteger },
     },
   },
 };
@@ -72,7 +72,7 @@ const ERRORS = {
   503: ["UNAVAILABLE", "UNAVAILABLE"],
 };
 
-exports.answer = (code) => {
+exports.responseBody = (code) => {
   if (code === 200) return { name: "projects/chat/messages/1" };
   const [status, errorCode] = ERRORS[code];
   const details = [{ "@type": "type.googleapis.com/google.firebase.fcm.v1.FcmError", errorCode }];

@@ -10,9 +10,9 @@ const firefox = require("./firefox.cjs");
 const webpush = require("./webpush.cjs");
 
 const print = (line) => console.log(JSON.stringify(line));
-/** By address, the answer that a story has ordered. Status 0 never answers. */
-const answers = new Map();
-let sunk = 0;
+/** The response that a test has configured for each address. Status 0 means no response. */
+const overrides = new Map();
+let sinkCount = 0;
 
 function writeKeys() {
   const openssl = (args) => execFileSync("openssl", args.split(/\s+/), { stdio: "pipe" });
@@ -24,22 +24,22 @@ function writeKeys() {
 }
 
 function route({ url, headers, httpVersion }, body, origin, reply) {
-  const take = (push, taken, gone, answer = () => "") => {
-    const usual = { status: push.to.startsWith("dead") ? gone : taken };
-    const { status, headers } = answers.get(push.to) ?? usual;
+  const handlePush = (push, okStatus, goneStatus, bodyOf = () => "") => {
+    const fallback = { status: push.to.startsWith("dead") ? goneStatus : okStatus };
+    const { status, headers } = overrides.get(push.to) ?? fallback;
     print({ ...push, status, at_ms: Date.now(), http: httpVersion });
-    if (status) reply(status, answer(status), headers);
+    if (status) reply(status, bodyOf(status), headers);
   };
   const [, first, name] = url.split("/");
-  if (first === "push") return take(webpush.read(name, headers, body, origin), 201, 410);
-  if (url === "/v1/projects/chat/messages:send") return take(fcm.read(headers, body), 200, 404, fcm.answer);
+  if (first === "push") return handlePush(webpush.read(name, headers, body, origin), 201, 410);
+  if (url === "/v1/projects/chat/messages:send") return handlePush(fcm.read(headers, body), 200, 404, fcm.responseBody);
   if (first === "token") return reply(200, fcm.grant(headers, body, origin));
   if (first === "page") return reply(200, firefox.PAGE, { "content-type": "text/html" });
   if (first === "worker.js") return reply(200, firefox.WORKER, { "content-type": "text/javascript" });
   // For the benchmark: counts pushes without validating them.
-  if (first === "sink") return reply(200, name ? ++sunk : sunk);
+  if (first === "sink") return reply(200, name ? ++sinkCount : sinkCount);
   if (first === "report") print({ to: name, payload: JSON.parse(body) });
-  else if (first === "answer") answers.set(name, JSON.parse(body));
+  else if (first === "answer") overrides.set(name, JSON.parse(body));
   else if (first === "firefox") firefox.start(origin, name);
   else return reply(404, "");
   reply(200, "");

@@ -28,7 +28,7 @@ exports.serveFirefox = (socket, origin) => {
 exports.read = (to, headers, body, origin) => {
   const [, token, vapid] = headers.authorization.match(/^vapid t=(\S+), ?k=(\S+)$/);
   const point = Buffer.from(vapid, "base64url");
-  const [x, y] = [1, 33].map((at) => point.toString("base64url", at, at + 32));
+  const [x, y] = [1, 33].map((offset) => point.toString("base64url", offset, offset + 32));
   const key = crypto.createPublicKey({ format: "jwk", key: { kty: "EC", crv: "P-256", x, y } });
   const { aud, sub } = verify(token, "ES256", key, 24 * 3600);
   assert.equal(aud, origin);
@@ -38,8 +38,8 @@ exports.read = (to, headers, body, origin) => {
   assert(body.length <= 4096);
   const push = { to, vapid, subject: sub, collapse_id: headers.topic };
   if (to !== "firefox") {
-    const clear = ece.decrypt(body, { version: "aes128gcm", privateKey: ecdh, authSecret: auth });
-    return { ...push, payload: JSON.parse(clear) };
+    const plaintext = ece.decrypt(body, { version: "aes128gcm", privateKey: ecdh, authSecret: auth });
+    return { ...push, payload: JSON.parse(plaintext) };
   }
   assert(point.equals(firefox.key), "the subscription is for another key");
   firefox.send({

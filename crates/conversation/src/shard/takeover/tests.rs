@@ -248,7 +248,7 @@ fn a_full_page_with_a_gap_ends_the_tail() {
 fn a_log_that_lost_committed_rows_is_rejected() {
     for (marks, rows, end, committed) in [
         ((None, Some(at(2, 4))), vec![row(1, 0), row(1, 1), row(2, 2)], 3, 4),
-        // There are no marks, but epoch 2 was sealed at slot 2.
+        // There are no progress marks, but epoch 2 was sealed at slot 2.
         ((None, None), vec![row(1, 0)], 1, 2),
         ((Some(at(2, 3)), Some(at(2, 5))), vec![row(2, 4)], 3, 5),
     ] {

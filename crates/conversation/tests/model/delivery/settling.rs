@@ -30,12 +30,18 @@ struct State {
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
-    Message,
-    Sync,
-    Frame,
+    /// A new message for the client arrives at the edge.
+    NewMessage,
+    /// The client sends `sync` as its first frame.
+    ClientSendsSync,
+    /// The client sends another frame after the `sync`.
+    ClientSendsOtherFrame,
+    /// The edge registers the `sync`, discards the queued live events and starts the response.
     RegisterSync,
-    Respond,
-    Write,
+    /// The edge queues the next message of the `sync` response.
+    QueueResponse,
+    /// The socket writes the next queued message.
+    WriteToSocket,
 }
 
 struct Connection {
@@ -63,12 +69,12 @@ impl Model for Connection {
     fn steps(&self, state: &State, found: &mut Vec<Step<State, Action>>) {
         let can_write = !state.settling.holds_events() && !state.outbox.is_empty();
         for (enabled, action) in [
-            (state.head < MESSAGES, Action::Message),
-            (!state.synced, Action::Sync),
-            (state.synced && state.frames > 0, Action::Frame),
+            (state.head < MESSAGES, Action::NewMessage),
+            (!state.synced, Action::ClientSendsSync),
+            (state.synced && state.frames > 0, Action::ClientSendsOtherFrame),
             (state.synced && !state.registered, Action::RegisterSync),
-            (state.response.is_some(), Action::Respond),
-            (can_write, Action::Write),
+            (state.response.is_some(), Action::QueueResponse),
+            (can_write, Action::WriteToSocket),
         ] {
             if enabled {
                 let mut to = state.clone();
@@ -86,7 +92,7 @@ impl Model for Connection {
 impl Connection {
     fn step(&self, state: &mut State, action: Action) -> Result<(), String> {
         match action {
-            Action::Message => {
+            Action::NewMessage => {
                 state.head += 1;
                 // While the response is being written, the client receives no live events. It
                 // catches up on them when it rejoins.
@@ -95,11 +101,11 @@ impl Connection {
                     None => state.outbox.push_back(state.head),
                 }
             }
-            Action::Sync => {
+            Action::ClientSendsSync => {
                 state.synced = true;
                 state.settling.on_sync();
             }
-            Action::Frame => {
+            Action::ClientSendsOtherFrame => {
                 state.frames -= 1;
                 state.settling.stop_waiting();
                 if self.settles_early {
@@ -112,13 +118,13 @@ impl Connection {
                 state.response = Some((1, state.head));
                 state.settling.on_placed();
             }
-            Action::Respond => {
+            Action::QueueResponse => {
                 if let Some((from, to)) = state.response {
                     state.outbox.push_back(from);
                     state.response = (from < to).then_some((from + 1, to));
                 }
             }
-            Action::Write => {
+            Action::WriteToSocket => {
                 let next = state.outbox.pop_front().unwrap();
                 if next != state.written + 1 {
                     return Err(format!("{next} was written after {}", state.written));

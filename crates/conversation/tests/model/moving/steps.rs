@@ -59,7 +59,7 @@ impl World {
         for shard in &mut state.shards {
             let reached = match self.mutant {
                 Some(Mutant::NoWaitForProjection) => shard.committed,
-                Some(Mutant::UnreplicatedMoveOut) => shard.projected,
+                Some(Mutant::OfferBeforeReplication) => shard.projected,
                 _ if self.is_forking() => shard.replicated,
                 _ => shard.projected,
             };
@@ -155,12 +155,12 @@ impl World {
         let (shard, conversation) = (&state.shards[at], &cached.conversation);
         let mut entry = None;
         if conversation.needs_dedupe_lookup(&ann(), &send(message))
-            && !self.is_mutant(Mutant::MemoryOnly)
+            && !self.is_mutant(Mutant::DedupeFromMemoryOnly)
         {
             entry = shard.view.dedupe_entry(&client_msg_id(message)).filter(|entry| {
                 match self.mutant {
-                    Some(Mutant::DedupeTableTrusted) => true,
-                    Some(Mutant::LocalStartsOnly) => shard.starts.owns(entry.at),
+                    Some(Mutant::DedupeRowsNotValidated) => true,
+                    Some(Mutant::DedupeUsesLocalEpochStarts) => shard.starts.owns(entry.at),
                     _ => conversation.is_entry_valid(entry, &shard.starts),
                 }
             });
@@ -231,7 +231,7 @@ impl World {
             from: offer.from,
         };
         match cached.conversation.decide(context, &ann(), command, None) {
-            Decision::AlreadyApplied(_) if self.is_mutant(Mutant::NoMoveNumber) => {
+            Decision::AlreadyApplied(_) if self.is_mutant(Mutant::MoveGenerationIgnored) => {
                 Some(Ok(self.force_accept(state, offer, at)))
             }
             Decision::AlreadyApplied(_) => self.on_offer_reply(state, offer, at),
@@ -262,7 +262,7 @@ impl World {
         let (source, shard) = (index(offer.from), &state.shards[at]);
         let arrived = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedIn(moved) if moved.here.generation == offer.generation);
         let in_every_region = !self.is_forking()
-            || self.is_mutant(Mutant::StopAtTheFirstMoveIn)
+            || self.is_mutant(Mutant::OffersStopBeforeReplication)
             || shard.log.iter().position(arrived).is_none_or(|slot| slot < shard.replicated);
         let open = state.shards[source].mover.offers().any(|open| open == offer);
         if !open || !shard.all_committed() {
@@ -310,7 +310,7 @@ impl World {
             let mut applied = change.clone();
             if let Event::MovedOut(_) = &change.event {
                 cached.away_before = position.slot.next();
-                if self.is_mutant(Mutant::SendBehindMoveOut) {
+                if self.is_mutant(Mutant::SendAcceptedAfterMoveOut) {
                     applied.event = Event::Unknown(Unknown::new(99, bytes::Bytes::new()));
                 }
             }
@@ -334,7 +334,7 @@ impl World {
             context,
             self.bounds.messages,
         ));
-        if self.is_mutant(Mutant::UncommittedDrive) {
+        if self.is_mutant(Mutant::OfferBeforeCommit) {
             let last = shard.log.last().expect("just appended").clone();
             shard.mover.on_frame(&last.log);
             shard.mover.set_readable(last.log.slot.next());
@@ -351,11 +351,11 @@ impl World {
         if let Event::MovedIn(moved) = &mut change.event {
             match self.mutant {
                 Some(Mutant::EpochReset) => moved.epoch_base = Epoch(0),
-                Some(Mutant::OffsetFromTheEpoch) => {
+                Some(Mutant::EpochOnlyIncremented) => {
                     moved.epoch_base =
                         Epoch((moved.epoch_base.0 + 1).saturating_sub(context.epoch.0));
                 }
-                Some(Mutant::OlderTime) => change.ts_ms = context.now_ms,
+                Some(Mutant::TimestampNotMonotonic) => change.ts_ms = context.now_ms,
                 _ => return change,
             }
             change.epoch = Epoch(moved.epoch_base.0 + context.epoch.0);
@@ -495,7 +495,7 @@ impl World {
         shard.starts.insert(shard.epoch, shard.start);
         shard.cached = None;
         let mut cursor = shard.mover.cursor();
-        if self.is_mutant(Mutant::OnlyTheOriginalDriver) {
+        if self.is_mutant(Mutant::MoveNotResumedAfterTakeover) {
             cursor = Position { epoch: shard.epoch, slot: shard.start };
         }
         // A cursor beyond the truncation point rewinds to it.
@@ -566,7 +566,7 @@ impl World {
         if supersedes(placement, edge.placement) {
             edge.placement = Some(placement);
             edge.contacted |= 1 << index(placement.shard);
-            if self.is_mutant(Mutant::EdgeStartsAtTheHead) {
+            if self.is_mutant(Mutant::EdgeSkipsToHead) {
                 edge.cursor = EdgeCursor::after(to.history.len() as u64, None);
             }
         }

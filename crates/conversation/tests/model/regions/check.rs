@@ -39,8 +39,10 @@ impl State {
             (None, _) if missing > 0 => {
                 return Err(format!("{missing} committed frames were truncated without a fork"));
             }
-            (Some(_), Some(Mutant::RowsCounted)) => self.rows_past(before, term.start),
-            (Some(_), Some(Mutant::StaleMarkReported)) => {
+            (Some(_), Some(Mutant::LossCountsUncommittedRows)) => {
+                self.rows_past(before, term.start)
+            }
+            (Some(_), Some(Mutant::LossUsesStaleCommitMark)) => {
                 let highest =
                     self.marks_in_flight().into_iter().flatten().map(|mark| mark.slot.0).max();
                 highest.unwrap_or(0).saturating_sub(term.start.0)

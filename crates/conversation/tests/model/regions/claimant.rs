@@ -29,7 +29,7 @@ impl World {
                     replied_at: Uptime::default(),
                 };
                 found.push(Step {
-                    action: Action::ReadCores(actor),
+                    action: Action::ReadCoreLeases(actor),
                     to: self.advance(state.clone(), actor, result),
                 });
             }
@@ -44,7 +44,7 @@ impl World {
                     to.lease.claimed(observed, &self.nodes[actor], nonce(actor), FenceMode::Lease);
                 let cas = if claimed.is_some() { Cas::Applied } else { Cas::Refused };
                 to.lease = claimed.unwrap_or(to.lease);
-                if self.mutant == Some(Mutant::LastClaimedCounts)
+                if self.mutant == Some(Mutant::UnsealedClaimSetsRegion)
                     && cas == Cas::Applied
                     && let Some(acting) = &mut to.lease.acting
                 {
@@ -59,7 +59,7 @@ impl World {
                 let mut to = state.clone();
                 to.sites[at].fence = to.sites[at].fence.max(epoch.0 as u8);
                 found.push(Step {
-                    action: Action::Fence(actor),
+                    action: Action::WriteFence(actor),
                     to: self.advance(to, actor, OpResult::Fenced),
                 });
             }
@@ -68,7 +68,7 @@ impl World {
                 for committed in if matters { state.marks_in_flight() } else { vec![None] } {
                     let marks = OpResult::Marks { checkpoint: None, committed };
                     found.push(Step {
-                        action: Action::ReadMarks(actor),
+                        action: Action::ReadCommitMark(actor),
                         to: self.advance(state.clone(), actor, marks),
                     });
                 }
@@ -84,7 +84,7 @@ impl World {
                 let mut to = state.clone();
                 to.sites[at].durable |= rows.iter().fold(0, |set, row| set | 1 << bit(row.at));
                 found.push(Step {
-                    action: Action::Rewrite(actor),
+                    action: Action::RewriteTail(actor),
                     to: self.advance(to, actor, OpResult::Rewritten),
                 });
             }
@@ -99,7 +99,7 @@ impl World {
     fn read_lease(&self, state: &State, actor: usize, found: &mut Steps) {
         let mut to = state.clone();
         let Actor::Claimant { listed, .. } = &mut to.actors[actor] else { return };
-        if self.mutant == Some(Mutant::CoresListedBeforeTheEpoch) && listed.is_none() {
+        if self.mutant == Some(Mutant::CoresListedBeforeLeaseRead) && listed.is_none() {
             let registered = state.cores.iter().enumerate().filter(|(_, core)| core.registered);
             *listed = Some(registered.fold(0, |listed, (actor, _)| listed | 1 << actor));
             to.cores[actor].registered = true;
@@ -156,7 +156,7 @@ impl World {
 
     fn seal(&self, state: &State, actor: usize, epoch: Epoch, end: Slot) -> Result<State, String> {
         let mut to = state.clone();
-        let start = if self.mutant == Some(Mutant::SealAtTheMark) {
+        let start = if self.mutant == Some(Mutant::SealAtCommitMark) {
             self.highest_mark(state, actor).max(end)
         } else {
             end
@@ -237,7 +237,7 @@ impl State {
         let Actor::Claimant { machine, .. } = &self.actors[actor] else { return Ok(self) };
         let term = machine.clone().finished().ok_or("the takeover sealed but did not finish")?;
         let term = Term { start, ..term };
-        if term.forks != self.lease.forks && world.mutant != Some(Mutant::SealAtTheMark) {
+        if term.forks != self.lease.forks && world.mutant != Some(Mutant::SealAtCommitMark) {
             return Err("the state machine and the lease row disagree about the forks".into());
         }
         self.check_term_start(world, before, &term)?;

@@ -65,7 +65,7 @@ impl World {
     /// Returns whether a dedupe row is valid according to the epoch starts (R4).
     fn is_valid_entry(&self, state: &State, actor: usize, entry: Option<Position>) -> bool {
         let Actor::Owner(serving) = &state.actors[actor] else { return false };
-        let trusted = self.mutant == Some(Mutant::DedupeTableTrusted);
+        let trusted = self.mutant == Some(Mutant::DedupeRowsNotValidated);
         entry.is_some_and(|at| trusted || serving.starts.owns(at))
     }
 
@@ -75,8 +75,10 @@ impl World {
         if serving.owner.in_flight() == 0 {
             let mut to = state.clone();
             to.acked[usize::from(message) - 1] = true;
-            found
-                .push(Step { action: Action::AlreadySent(actor, message), to: to.check_no_loss() });
+            found.push(Step {
+                action: Action::AcknowledgeDuplicate(actor, message),
+                to: to.check_no_loss(),
+            });
         }
     }
 
@@ -114,7 +116,7 @@ impl World {
         if let Some(serving) = to.serving(actor) {
             serving.owner.on_append(at.slot, Appended::Durable).expect("the term has not ended");
         }
-        found.push(Step { action: Action::Durable(actor, at.slot.0), to: Ok(to) });
+        found.push(Step { action: Action::AppendDurable(actor, at.slot.0), to: Ok(to) });
     }
 
     /// Reads the fence in the owner's region, and then the clock.
@@ -137,7 +139,7 @@ impl World {
             let (mut to, mut owner) = (state.clone(), reading.clone());
             let Ok(none) = owner.on_fence(ticket.clone(), Some(Epoch(level))) else {
                 to.actors[actor] = Actor::Gone;
-                found.push(Step { action: Action::Fenced(actor), to: Ok(to) });
+                found.push(Step { action: Action::StopOnFence(actor), to: Ok(to) });
                 continue;
             };
             assert!(none.is_empty(), "the fence alone acknowledges nothing");
@@ -173,13 +175,16 @@ impl World {
                 if self.mutant != Some(Mutant::OldRegionNotFenced) {
                     old.fence = old.fence.max(epoch.0 as u8);
                 }
-                let required =
-                    if self.mutant == Some(Mutant::OneReplicaRead) { 0 } else { old.durable };
+                let required = if self.mutant == Some(Mutant::SalvageReadsOneReplica) {
+                    0
+                } else {
+                    old.durable
+                };
                 if let Some(serving) = to.serving(actor) {
                     serving.required = required;
                 }
                 found.push(Step {
-                    action: Action::SalvageFence(actor),
+                    action: Action::FenceOldRegion(actor),
                     to: to.advance_salvage(actor, SalvageResult::Fenced),
                 });
             }
@@ -191,7 +196,7 @@ impl World {
                         serving.stranded =
                             rows.iter().rev().map(|row: &LogRow| row.frame[0]).collect();
                     }
-                    found.push(Step { action: Action::SalvageRead(actor), to });
+                    found.push(Step { action: Action::ReadOldRegion(actor), to });
                 }
             }
             Some(SalvageOp::Recover { .. }) => self.recover(state, actor, serving, found),
@@ -202,12 +207,12 @@ impl World {
                 let to = to
                     .advance_salvage(actor, SalvageResult::Cas(cas))
                     .and_then(State::check_no_loss);
-                found.push(Step { action: Action::Close(actor), to });
+                found.push(Step { action: Action::CloseFork(actor), to });
             }
             Some(SalvageOp::ReadLease) => {
                 let lease = to.lease.clone();
                 found.push(Step {
-                    action: Action::Close(actor),
+                    action: Action::CloseFork(actor),
                     to: to.advance_salvage(actor, SalvageResult::Lease(lease)),
                 });
             }
@@ -217,14 +222,14 @@ impl World {
 
     fn recover(&self, state: &State, actor: usize, serving: &Serving, found: &mut Steps) {
         let Some(&message) = serving.stranded.last() else {
-            let early = self.mutant == Some(Mutant::EarlyClose);
+            let early = self.mutant == Some(Mutant::ForkClosedBeforeCommit);
             if serving.owner.in_flight() == 0 || early {
                 let to = state.clone().advance_salvage(actor, SalvageResult::Recovered);
-                found.push(Step { action: Action::Recovered(actor), to });
+                found.push(Step { action: Action::FinishSalvageBatch(actor), to });
             }
             return;
         };
-        let action = Action::Recover(actor, message);
+        let action = Action::SalvageMessage(actor, message);
         let mut popped = state.clone();
         if let Some(serving) = popped.serving(actor) {
             serving.stranded.pop();

@@ -10,8 +10,8 @@ impl World {
     /// Reads any one of the committed marks in flight, and all rows in flight.
     pub(super) fn reader_steps(&self, state: &State, reader: &Reader, found: &mut Steps) {
         let mut marks: Vec<Position> = state.marks_in_flight().into_iter().flatten().collect();
-        if self.mutant == Some(Mutant::MarkBySlotAlone) {
-            // The mark with the highest slot wins and is attributed to the latest epoch.
+        if self.mutant == Some(Mutant::CommitMarkEpochIgnored) {
+            // The progress mark with the highest slot wins and is attributed to the latest epoch.
             let slot = marks.iter().map(|mark| mark.slot).max();
             let epoch = reader.starts.last().map_or(Epoch(0), |(epoch, _)| epoch);
             marks.extend(slot.map(|slot| Position { epoch, slot }));

@@ -27,7 +27,7 @@ impl World {
                 {
                     lease.starts = early_starts.get_or_insert(lease.starts).clone();
                 }
-                if self.mutant == Some(Mutant::OwnModeObeyed) {
+                if self.mutant == Some(Mutant::PreviousFenceModeIgnored) {
                     lease.fence_mode = self.fence_mode(actor);
                 }
                 let to = self.advance(to, actor, OpResult::Lease(lease));
@@ -35,7 +35,7 @@ impl World {
             }
             Op::ReadCores { .. } => self.read_cores(state, actor, found),
             Op::WaitUntil { until } => {
-                if self.mutant == Some(Mutant::TailReadDuringTheWait)
+                if self.mutant == Some(Mutant::TailReadBeforeLeaseExpiry)
                     && let Actor::Claimant { early_tail: None, .. } = &state.actors[actor]
                 {
                     self.read_tail(state, actor, Slot(0), found);
@@ -79,7 +79,7 @@ impl World {
             Op::Rewrite { rows } => {
                 if self.mutant == Some(Mutant::NoRewrite) {
                     let to = self.advance(state.clone(), actor, OpResult::Rewritten);
-                    found.push(Step { action: Action::TailRewritten(actor), to });
+                    found.push(Step { action: Action::RewriteTail(actor), to });
                     return;
                 }
                 let mut states = vec![state.clone()];
@@ -89,7 +89,7 @@ impl World {
                 }
                 for to in states {
                     let to = self.advance(to, actor, OpResult::Rewritten);
-                    found.push(Step { action: Action::TailRewritten(actor), to });
+                    found.push(Step { action: Action::RewriteTail(actor), to });
                 }
             }
             Op::Seal { epoch, start, .. } => {
@@ -116,7 +116,7 @@ impl World {
         }
         if !self.uses_fence() {
             let to = self.advance(state.clone(), actor, OpResult::Fenced);
-            found.push(Step { action: Action::FenceAtQuorum(actor), to });
+            found.push(Step { action: Action::WriteFence(actor), to });
             return;
         }
         let level = epoch.0 as u8;
@@ -132,20 +132,21 @@ impl World {
                 };
             }
             found.push(Step {
-                action: Action::FenceAtQuorum(actor),
+                action: Action::WriteFence(actor),
                 to: self.advance(to, actor, OpResult::Fenced),
             });
         }
     }
 
-    /// Reads the marks, yielding either their current values or the values from an earlier read.
+    /// Reads the progress marks, yielding either their current values or the values from an earlier
+    /// read.
     fn read_marks(&self, state: &State, actor: usize, found: &mut Steps) {
         let mut to = state.clone();
         let Actor::Claimant { checkpoint_ahead, .. } = &mut to.actors[actor] else { return };
         for mark in [checkpoint_ahead.take(), state.checkpoint] {
             let marks = OpResult::Marks { checkpoint: mark, committed: mark };
             let to = self.advance(to.clone(), actor, marks);
-            found.push(Step { action: Action::ReadMarks(actor), to });
+            found.push(Step { action: Action::ReadCheckpointAndCommitMark(actor), to });
         }
     }
 
@@ -155,7 +156,7 @@ impl World {
             && matches!(machine.next(), Some(Op::ReadTail { .. }))
         {
             let to = self.advance(state.clone(), actor, OpResult::Tail(log_rows(*early, from)));
-            found.push(Step { action: Action::ReadTailAtOne(actor), to });
+            found.push(Step { action: Action::ReadTailFromReplica(actor), to });
             return;
         }
         let read_bit = 1u64 << (actor * READS);
@@ -191,7 +192,7 @@ impl World {
                         self.advance(to, actor, OpResult::Tail(log_rows(rows, from)))
                     }
                 };
-                found.push(Step { action: Action::ReadTailAtOne(actor), to });
+                found.push(Step { action: Action::ReadTailFromReplica(actor), to });
             }
         }
     }

@@ -84,7 +84,7 @@ impl World {
         };
         reads.push(read);
         let (index, id) = (reads.len() - 1, reads[reads.len() - 1].id);
-        let action = Action::FenceReadStarts(actor);
+        let action = Action::StartFenceRead(actor);
         if self.mutant == Some(Mutant::NoFenceRead) {
             found.push(Step { action, to: to.fence_read(actor, index, Epoch(0)) });
         } else if self.bounds.reduced {
@@ -124,7 +124,7 @@ impl World {
                     }
                     to.fence_read(actor, index, Epoch(u64::from(max_fence)))
                 };
-                found.push(Step { action: Action::ReadFenceAtOne(actor), to });
+                found.push(Step { action: Action::ReadFenceFromReplica(actor), to });
             }
         }
     }

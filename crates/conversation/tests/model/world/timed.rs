@@ -100,7 +100,7 @@ impl World {
         // Time that passes while no claimant is waiting only brings the expiry of an owner's lease
         // closer.
         let matters = !self.bounds.reduced || state.actors.iter().any(waits);
-        let watched_early = self.mutant == Some(Mutant::WaitFromTheSend);
+        let watched_early = self.mutant == Some(Mutant::WaitTimedFromRequest);
         if state.now < timed.ticks && (matters || watched_early) {
             let mut to = state.clone();
             to.now += 1;
@@ -119,7 +119,7 @@ impl World {
             let Some(renewal) = &mut to.incarnations[actor].renewal else { return };
             match renewal.next(now) {
                 Ok(RenewalOp::Beat { from, .. }) if from.0 < timed.beats => {
-                    if self.mutant == Some(Mutant::RetryRestartsTheLease) {
+                    if self.mutant == Some(Mutant::LeaseTimedFromRetry) {
                         to.incarnations[actor].last_attempt = Some(now);
                     }
                     let mut unknown = to.with_pending(actor, PendingWrite::Renew { from });
@@ -147,7 +147,7 @@ impl World {
                     if to.incarnations[actor].grant() != before {
                         self.overestimate_lease(&mut to, actor, now);
                     }
-                    found.push(Step { action: Action::ReadRenewed(actor), to: Ok(to) });
+                    found.push(Step { action: Action::ReadOwnCoreLease(actor), to: Ok(to) });
                 }
                 _ => {}
             }
@@ -158,7 +158,7 @@ impl World {
     /// confirmed.
     fn overestimate_lease(&self, to: &mut State, actor: usize, now: Uptime) {
         let incarnation = &mut to.incarnations[actor];
-        let start = if self.mutant == Some(Mutant::LeaseStartAtTheReply) {
+        let start = if self.mutant == Some(Mutant::LeaseTimedFromReply) {
             Some(now)
         } else {
             incarnation.last_attempt.take()
@@ -175,8 +175,8 @@ impl World {
             broken: incarnation.revoked,
         };
         match (row.renewed(from), self.mutant) {
-            (_, Some(Mutant::BeatReused)) if !incarnation.revoked => Cas::Applied,
-            (_, Some(Mutant::BlindRenewal)) => {
+            (_, Some(Mutant::RenewalKeepsCounter)) if !incarnation.revoked => Cas::Applied,
+            (_, Some(Mutant::RenewalIgnoresRevocation)) => {
                 incarnation.beat = from.next();
                 Cas::Applied
             }
@@ -201,24 +201,24 @@ impl World {
         };
         let leases: Vec<_> = state.incarnations.iter().enumerate().map(row).collect();
         for replied_at in self.readings(state, false) {
-            let early = self.mutant == Some(Mutant::WaitFromTheSend);
+            let early = self.mutant == Some(Mutant::WaitTimedFromRequest);
             let replied_at = if early { clock(0, false) } else { replied_at };
             let to = self.advance(
                 state.clone(),
                 actor,
                 OpResult::Cores { leases: leases.clone(), replied_at },
             );
-            found.push(Step { action: Action::ReadCores(actor), to });
+            found.push(Step { action: Action::ReadCoreLeases(actor), to });
         }
     }
 
     pub(super) fn wait(&self, state: &State, actor: usize, until: Uptime, found: &mut Steps) {
         for now in self.readings(state, true) {
-            let short = self.mutant == Some(Mutant::ShortWait);
+            let short = self.mutant == Some(Mutant::WaitOmitsMargin);
             let enough = if short { now.after(TICK * MARGIN_TICKS) } else { now };
             if enough >= until {
                 let to = self.advance(state.clone(), actor, OpResult::Clock(enough));
-                found.push(Step { action: Action::Waited(actor), to });
+                found.push(Step { action: Action::FinishLeaseWait(actor), to });
             }
         }
     }
@@ -238,7 +238,7 @@ impl World {
                 .find(|&index| nonce(index) == incarnation)
                 .expect("the incarnation was listed");
             if self.revoke(&mut to, index, beat) == Cas::Refused
-                && self.mutant != Some(Mutant::BlindClaim)
+                && self.mutant != Some(Mutant::ClaimIgnoresRenewal)
             {
                 all = Cas::Refused;
             }
@@ -246,7 +246,7 @@ impl World {
                 .with_pending(actor, PendingWrite::Revoke { incarnation: index as u8, beat });
         }
         found.push(Step {
-            action: Action::RevokeCores(actor),
+            action: Action::RevokeCoreLeases(actor),
             to: self.advance(to, actor, OpResult::Cas(all)),
         });
         found.push(Step {
@@ -271,7 +271,7 @@ impl World {
         let out_of_order = self.mutant == Some(Mutant::AcksOutOfOrder);
         let Some(grant) = state.incarnations[actor].grant() else { return };
         for now in self.readings(state, false) {
-            let early = self.mutant == Some(Mutant::ClockBeforeAppend);
+            let early = self.mutant == Some(Mutant::StaleClockAtAck);
             let now = state.incarnations[actor].term_start.filter(|_| early).unwrap_or(now);
             if now >= grant.until {
                 continue;
