@@ -50,11 +50,13 @@ pub enum Feature {
     /// Service tables, and services that act on behalf of users. An older node cannot parse table
     /// ids.
     Services,
+    /// Bans, reaction moderation, history visibility, presence privacy and unread totals.
+    Safety,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -65,6 +67,7 @@ impl Feature {
         Self::Channels,
         Self::Reports,
         Self::Services,
+        Self::Safety,
     ];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
@@ -81,6 +84,7 @@ impl Feature {
             Self::Channels => 160,
             Self::Reports => 190,
             Self::Services => 200,
+            Self::Safety => 210,
         }
     }
 
@@ -98,6 +102,7 @@ impl Feature {
             Self::Channels => "channels",
             Self::Reports => "reports",
             Self::Services => "services",
+            Self::Safety => "safety",
         }
     }
 }
