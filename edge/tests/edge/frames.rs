@@ -247,3 +247,27 @@ fn arbitrary_text_frames_get_a_response_and_never_cause_a_panic() {
         });
     });
 }
+
+#[tokio::test]
+async fn a_frame_that_takes_several_heartbeats_to_arrive_is_accepted() {
+    use std::time::Duration;
+
+    use tokio::io::AsyncWriteExt as _;
+
+    let limits = hearth_edge::Limits { heartbeat: Duration::from_secs(2), ..Default::default() };
+    let harness = Harness::with_limits(limits).await;
+    let conversation = harness.group("ann", &[]);
+    let mut ann = harness.session("ann").await;
+    let text =
+        json!({"type": "message.send", "conversation_id": conversation, "client_msg_id": "m",
+                      "payload": {"body": "x".repeat(16_000)}})
+        .to_string();
+    // A text frame with a 16-bit length and a mask of zeros.
+    let length = u16::try_from(text.len()).unwrap().to_be_bytes();
+    let frame = [[0x81, 0xfe].as_slice(), &length, &[0; 4], text.as_bytes()].concat();
+    for part in frame.chunks(200) {
+        ann.stream.get_mut().write_all(part).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], 1);
+}

@@ -129,7 +129,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 return Poll::Pending;
             }
             match self.poll_read(cx) {
-                Poll::Pending => return self.write(cx),
+                Poll::Pending => {
+                    // A client cannot send a pong in the middle of a frame, so part of a frame also
+                    // counts as a heartbeat.
+                    if self.socket.take_received() {
+                        self.session.mark_alive(self.shared.env.now_ms());
+                    }
+                    return self.write(cx);
+                }
                 Poll::Ready(incoming) => {
                     if let Some(end) = self.handle(incoming) {
                         return Poll::Ready(end);

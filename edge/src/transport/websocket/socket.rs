@@ -41,6 +41,8 @@ pub(crate) struct Socket<S> {
     writing: Bytes,
     /// Whether a write has succeeded since the last [`Self::take_progress`].
     progressed: bool,
+    /// Whether input has arrived since the last [`Self::take_received`].
+    received: bool,
 }
 
 /// The result of a read.
@@ -76,6 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             controls: Vec::new(),
             writing: Bytes::new(),
             progressed: false,
+            received: false,
         }
     }
 
@@ -84,8 +87,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         if self.controls.len() > CONTROL_BYTES_MAX {
             return Poll::Pending;
         }
-        let Self { io, parser, unparsed, controls, .. } = self;
-        let mut parser_io = ParserIo { io, cx, unparsed, controls };
+        let Self { io, parser, unparsed, controls, received, .. } = self;
+        let mut parser_io = ParserIo { io, cx, unparsed, controls, received };
         Poll::Ready(match parser.read(&mut parser_io) {
             Ok(Message::Text(text)) => Incoming::Text(text),
             Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
@@ -148,6 +151,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         std::mem::take(&mut self.progressed)
     }
 
+    /// Returns whether input has arrived since the last call, even if it completed no message.
+    pub(crate) fn take_received(&mut self) -> bool {
+        std::mem::take(&mut self.received)
+    }
+
     /// Finishes the current write, sends a close frame, and discards input until the client
     /// disconnects. Dropping a socket with unread data would send a reset that could overtake the
     /// close frame. The caller must apply a timeout.
@@ -205,6 +213,7 @@ struct ParserIo<'a, 'b, S> {
     cx: &'a mut Context<'b>,
     unparsed: &'a mut Bytes,
     controls: &'a mut Vec<u8>,
+    received: &'a mut bool,
 }
 
 impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
@@ -223,6 +232,7 @@ impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
             Poll::Ready(result) => result?,
             Poll::Pending => return Err(io::ErrorKind::WouldBlock.into()),
         }
+        *self.received |= !read.filled().is_empty();
         let (head, rest) = read.filled().split_at(read.filled().len().min(buf.len()));
         buf[..head.len()].copy_from_slice(head);
         *self.unparsed = Bytes::copy_from_slice(rest);
