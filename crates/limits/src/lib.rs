@@ -1,8 +1,9 @@
-//! Building blocks for bounding load and sharing it fairly. They never wait and never read a clock:
+//! Building blocks for bounding load and sharing it fairly. They never read a clock:
 //! callers pass in the time and decide how to reject.
 //!
 //! | item | purpose |
 //! |---|---|
+//! | [`Pool`] | shares slots or bytes between tenants and their users |
 //! | [`KeyedSemaphore`] | limits concurrent use per key |
 //! | [`ByteRateLimiter`] | delays work to a byte rate per key |
 //! | [`ExpiringMap`] | bounded per-key state that is swept periodically |
@@ -17,8 +18,10 @@ mod byte_rate;
 mod expiring_map;
 pub mod fair_queue;
 pub mod overload;
+mod pool;
 mod semaphore;
 
 pub use byte_rate::ByteRateLimiter;
 pub use expiring_map::ExpiringMap;
+pub use pool::{Capacity, Exhausted, Pool, PoolPermit, Usage};
 pub use semaphore::{KeyedSemaphore, Permit};
