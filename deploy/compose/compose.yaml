@@ -31,7 +31,8 @@ x-edge: &edge
 x-store: &store
   image: scylladb/scylla:2025.4
   healthcheck:
-    test: ["CMD-SHELL", "nodetool status | grep -q '^UN'"]
+    # `nodetool status` lists every server, so look for this one's own line.
+    test: ["CMD-SHELL", "nodetool status | grep -Eq \"^UN +$$(hostname -i) \""]
     interval: 5s
     timeout: 10s
     retries: 60
@@ -58,6 +59,8 @@ services:
     image: hearth
     command: ["admin", "schema", "apply", "--config", "/config/eu-west-core-1/config.toml"]
     volumes: [config:/config:ro]
+    # A server accepts CQL connections a little after it has joined.
+    restart: on-failure:10
     depends_on:
       prepare: { condition: service_completed_successfully }
       eu-west-store: { condition: service_healthy }

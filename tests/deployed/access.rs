@@ -1,9 +1,9 @@
 //! Tests that a wrong password, certificate or datacenter setting produces an error that identifies
-//! the field to change.
+//! the field to change, and that `hearth admin schema test` works.
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use hearth_stories::deployment::{Deployment, NodeRole, Servers, world};
 use hearth_stories::mesh::hearth;
@@ -35,16 +35,21 @@ fn edit_section(store: &str, without: &[&str], with: &str) -> String {
     remaining.collect::<String>() + with
 }
 
-/// Runs `hearth admin schema VERB`, which must fail, and returns its error output.
-fn schema_error(dir: &Path, verb: &str, store: &str) -> String {
+/// Runs `hearth admin schema VERB` with this `[store]` section.
+fn schema(dir: &Path, verb: &str, store: &str) -> Output {
     let config = format!("node = \"eu-west/core/1\"\n[store]\n{store}");
     fs::write(dir.join("core.toml"), config).unwrap();
-    let output = Command::new(hearth())
+    Command::new(hearth())
         .args(["admin", "schema", verb, "--config", "core.toml"])
         .current_dir(dir)
         .stdin(Stdio::null())
         .output()
-        .unwrap();
+        .unwrap()
+}
+
+/// Runs `hearth admin schema VERB`, which must fail, and returns its error output.
+fn schema_error(dir: &Path, verb: &str, store: &str) -> String {
+    let output = schema(dir, verb, store);
     assert!(!output.status.success(), "{store}");
     String::from_utf8(output.stderr).unwrap()
 }
@@ -159,5 +164,31 @@ async fn cores_reload_a_changed_store_password_without_a_restart() {
             core.metrics().await.contains(reachable).then_some(())
         })
         .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
+async fn schema_test_runs_the_conformance_suite_and_drops_its_keyspaces() {
+    let Some((cluster, _guard)) = Servers::healthy().await else { return };
+    let Some(access) = &cluster.access else {
+        test_cluster::skip("the servers in HEARTH_CQL may not require authentication");
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("world.toml"), world()).unwrap();
+    // Two regions share a datacenter, as on a cluster that has fewer than three.
+    let section = store(&cluster, access).replace("ap-south = \"dc3\"", "ap-south = \"dc1\"");
+    let output = schema(dir.path(), "test", &section);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    assert_eq!(output.stdout, b"the cluster passed the conformance suite\n");
+    assert!(stderr.contains("hearth_test_"), "{stderr}");
+
+    let query = "SELECT keyspace_name FROM system_schema.keyspaces";
+    let rows = session(&cluster).await.query_unpaged(query, ()).await.unwrap();
+    for keyspace in rows.into_rows_result().unwrap().rows::<(String,)>().unwrap() {
+        let (name,) = keyspace.unwrap();
+        assert!(!name.starts_with("hearth_test_") && !name.starts_with("nobody_"), "{name}");
     }
 }

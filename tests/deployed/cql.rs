@@ -138,59 +138,8 @@ impl Subject for World {
         let node = &self.cluster.nodes[usize::from(region.0) - 1];
         match node.dir() {
             Some(dir) => dir_contains(dir, needle),
-            None => self.tables_contain(region, needle).await,
+            None => self.connections[usize::from(region.0) - 1].tables_contain(needle).await,
         }
-    }
-}
-
-impl World {
-    async fn tables_contain(&self, region: RegionId, needle: &[u8]) -> bool {
-        use scylla::policies::load_balancing::DefaultPolicy;
-        use scylla::statement::{Consistency, Statement};
-        use scylla::value::{CqlValue, Row};
-
-        let datacenter = &self.cluster.nodes[usize::from(region.0) - 1].datacenter;
-        let local = DefaultPolicy::builder()
-            .prefer_datacenter(datacenter.clone())
-            .permit_dc_failover(false)
-            .build();
-        let read = async |text: String| {
-            let mut statement = Statement::new(text);
-            statement.set_consistency(Consistency::LocalOne);
-            statement.set_load_balancing_policy(Some(Arc::clone(&local)));
-            self.session.query_unpaged(statement, ()).await
-        };
-        for (zone, _) in conformance::zones() {
-            for keyspace in
-                [format!("{}ctl_{}", self.prefix, zone.0), format!("{}z_{}", self.prefix, zone.0)]
-            {
-                let tables = format!(
-                    "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{keyspace}'"
-                );
-                let tables = read(tables).await.unwrap().into_rows_result().unwrap();
-                for table in tables.rows::<(String,)>().unwrap() {
-                    // A datacenter that has no replica of the keyspace rejects the read.
-                    let Ok(found) =
-                        read(format!("SELECT * FROM {keyspace}.{}", table.unwrap().0)).await
-                    else {
-                        continue;
-                    };
-                    let found = found.into_rows_result().unwrap();
-                    for row in found.rows::<Row>().unwrap() {
-                        let hit =
-                            row.unwrap().columns.into_iter().flatten().any(|value| match value {
-                                CqlValue::Blob(bytes) => contains(&bytes, needle),
-                                CqlValue::Text(text) => contains(text.as_bytes(), needle),
-                                _ => false,
-                            });
-                        if hit {
-                            return true;
-                        }
-                    }
-                }
-            }
-        }
-        false
     }
 }
 

@@ -1,11 +1,16 @@
-//! `hearth admin schema`: plans, applies and checks the store's keyspaces and tables.
+//! `hearth admin schema`: plans, applies, checks and tests the store's keyspaces and tables.
 
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 
+use ::store::conformance;
+use ::store::scylla::ScyllaOptions;
 use ::store::scylla::schema::{SchemaIssue, Step};
+use ::store::scylla::scratch::Scratch;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use cli_io::out;
+use futures_util::FutureExt as _;
 use serde_json::json;
 use topology::World;
 
@@ -34,6 +39,9 @@ enum Verb {
     /// Check the keyspaces, tables and servers, and suggest a fix for each problem
     #[command(after_help = "Example:\n  hearth admin schema check --config core.toml")]
     Check(Common),
+    /// Run the store's conformance suite on the cluster, in temporary keyspaces
+    #[command(after_help = "Example:\n  hearth admin schema test --config core.toml")]
+    Test(Common),
 }
 
 #[derive(Args, Debug)]
@@ -49,13 +57,14 @@ struct Common {
 /// Runs the subcommand.
 ///
 /// # Errors
-/// Fails if the cluster does not respond or the check finds a problem.
+/// Fails if the cluster does not respond or the check or the test finds a problem.
 pub fn run(options: Options) -> anyhow::Result<()> {
     cli_io::runtime::block_on(execute(options))
 }
 
 async fn execute(options: Options) -> anyhow::Result<()> {
-    let (Verb::Plan(common) | Verb::Apply(common) | Verb::Check(common)) = &options.verb;
+    let (Verb::Plan(common) | Verb::Apply(common) | Verb::Check(common) | Verb::Test(common)) =
+        &options.verb;
     let config = CoreConfig::read(&common.config)?;
     let identity = &config.common.who;
     let world = read_world(&identity.world)?;
@@ -63,8 +72,8 @@ async fn execute(options: Options) -> anyhow::Result<()> {
         .parse_node_name(&identity.node)
         .with_context(|| format!("{}: node", common.config.display()))?
         .region;
-    let connection =
-        store::connect_once(&store::options(&config, &world, region)?, &config).await?;
+    let store_options = store::options(&config, &world, region)?;
+    let connection = store::connect_once(&store_options, &config).await?;
     let schema = connection.schema();
     match &options.verb {
         Verb::Plan(_) => print_steps(&world, &schema.plan().await?, common.json),
@@ -76,7 +85,37 @@ async fn execute(options: Options) -> anyhow::Result<()> {
             print_steps(&world, &applied, common.json)
         }
         Verb::Check(_) => report_issues(&schema.check().await?, common.json),
+        Verb::Test(_) => test(&store_options, common.json).await,
     }
+}
+
+/// Runs the conformance suite, and drops its keyspaces even if it fails or is interrupted.
+async fn test(options: &ScyllaOptions, json: bool) -> anyhow::Result<()> {
+    let mut scratch = Scratch::connect(options).await?;
+    let keyspaces = scratch.keyspaces();
+    let names = keyspaces.join(", ");
+    let run = async {
+        out::note(format_args!("creating the temporary keyspaces {names}"));
+        scratch.create().await?;
+        out::note("running the conformance suite");
+        // A failed case panics, which prints the assertion and its location.
+        let suite = AssertUnwindSafe(conformance::suite(&scratch)).catch_unwind();
+        suite.await.ok().context("the cluster failed the conformance suite at the assertion above")
+    };
+    let result = tokio::select! {
+        result = run => result,
+        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
+    };
+    out::note("dropping the temporary keyspaces");
+    if let Err(error) = scratch.remove().await {
+        out::note(format_args!("{error}; drop {names} manually"));
+    }
+    if json {
+        out::json(&json!({ "passed": result.is_ok(), "keyspaces": keyspaces }))?;
+    } else if result.is_ok() {
+        out::line("the cluster passed the conformance suite")?;
+    }
+    result
 }
 
 fn print_steps(world: &World, steps: &[Step], json: bool) -> anyhow::Result<()> {
@@ -105,6 +144,6 @@ fn report_issues(issues: &[SchemaIssue], json: bool) -> anyhow::Result<()> {
     match issues.len() {
         0 if json => Ok(()),
         0 => Ok(out::line("the store check passed")?),
-        n => bail!("the store check failed: {n} problem{}", if n == 1 { "" } else { "s" }),
+        n => bail!("the store check failed: {}", out::pluralize(n, "problem")),
     }
 }

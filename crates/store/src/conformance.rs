@@ -27,6 +27,12 @@ pub trait Subject: Send + Sync {
     /// Returns the store handle of a region.
     fn store(&self, region: RegionId) -> Arc<dyn Store>;
 
+    /// Returns whether two regions use the same files or servers, so that residency between them
+    /// cannot be tested.
+    fn shares_storage(&self, one: RegionId, other: RegionId) -> bool {
+        one == other
+    }
+
     /// Returns whether these bytes occur anywhere in the region's files or tables.
     async fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool;
 }

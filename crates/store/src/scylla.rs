@@ -6,6 +6,7 @@
 //! | [`access`] | mutual authentication of this process and the servers |
 //! | `refused` | detects permanent connection errors among the driver's errors |
 //! | [`schema`] | the versioned keyspaces and tables of each zone, and the required server settings |
+//! | [`scratch`] | temporary keyspaces for running the conformance suite on any cluster |
 //! | [`datacenters`] | the cluster's datacenters and the remaining redundancy |
 //! | `statements` | all statements, prepared when a handle is opened |
 //! | `routing` | consistency level and coordinators of an operation, by durability |
@@ -34,6 +35,7 @@
 pub mod access;
 pub mod datacenters;
 pub mod schema;
+pub mod scratch;
 
 mod call;
 mod cores;
@@ -66,7 +68,7 @@ use handle::Handle;
 use outages::Outages;
 use refused::ConnectFailure;
 use routing::Profiles;
-use schema::{Dialect, Schema};
+use schema::Schema;
 use statements::Statements;
 
 pub use refused::Refused;
@@ -280,11 +282,7 @@ impl Scylla {
     /// Returns a handle for planning, applying and checking the schema of the zones.
     #[must_use]
     pub fn schema(&self) -> Schema<'_> {
-        let state = self.session.get_cluster_state();
-        // Only ScyllaDB servers report CPU sharding information when a connection opens.
-        let is_scylla = state.get_nodes_info().iter().any(|node| node.sharder().is_some());
-        let dialect = if is_scylla { Dialect::Scylla } else { Dialect::Cassandra };
-        Schema { session: &self.session, options: &self.options, dialect }
+        Schema { session: &self.session, options: &self.options }
     }
 
     /// Prepares all statements for the region's zones and returns the region's store handle.
@@ -335,7 +333,9 @@ async fn open(
     let mut builder = SessionBuilder::new()
         .known_nodes(&options.contact_points)
         .default_execution_profile_handle(profiles.admin.clone())
-        .pool_size(PoolSize::PerHost(std::num::NonZeroUsize::new(2).expect("two is not zero")))
+        // A ScyllaDB connection is served by one CPU, so each CPU needs its own. A Cassandra server
+        // counts as one shard.
+        .pool_size(PoolSize::PerShard(std::num::NonZeroUsize::MIN))
         .connection_timeout(CONNECT_TIMEOUT)
         .keepalive_interval(KEEPALIVE_INTERVAL)
         .keepalive_timeout(KEEPALIVE_TIMEOUT)

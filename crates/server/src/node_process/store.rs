@@ -164,7 +164,9 @@ async fn try_to_open(
     let file = config.common.file.display();
     if config.store.check {
         let issues = connection.schema().check().await.map_err(|error| match error {
-            SchemaError::Forbidden { .. } => OpenFailure::Permanent(error.into()),
+            SchemaError::Forbidden { .. } | SchemaError::Rejected { .. } => {
+                OpenFailure::Permanent(error.into())
+            }
             SchemaError::Cluster { .. }
             | SchemaError::OtherFormat { .. }
             | SchemaError::Datacenters(_)

@@ -45,7 +45,7 @@ async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
     }
     for needle in [LOGGED, PROJECTED.as_bytes(), b"only-for-region-one"] {
         for region in REGIONS {
-            let allowed = region == RegionId(1);
+            let allowed = fixture.subject.shares_storage(region, RegionId(1));
             assert_eq!(
                 fixture.subject.contains_bytes(region, needle).await,
                 allowed,

@@ -12,6 +12,7 @@
 
 mod founding;
 mod replication;
+mod servers;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,33 +21,19 @@ use std::fmt::Write as _;
 use scylla::client::session::Session;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
-use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use scylla::statement::Statement;
 use wire::ZoneId;
 
-use self::tables::TABLES;
+use self::servers::Dialect;
+use self::tables::{ExistingTable, TABLES};
 use super::{ScyllaOptions, datacenters};
 
 /// The oldest schema version whose tables and rows this program can read. (Version 1 had one table
 /// per row type.)
 const FORMAT: i32 = 2;
 
-/// Reads query an additional replica after this time. It is fixed because a percentile would rise
-/// with the latency of a dead replica.
-const SPECULATIVE_RETRY: &str = "15ms";
-
 const OTHER_FORMAT_FIX: &str = "Use a different prefix for the new data, or drop the zone's keyspaces if their data is no \
  longer needed";
-
-/// The server implementation, as detected through the driver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
-    /// Apache Cassandra 5.0 and later.
-    Cassandra,
-    /// ScyllaDB. The conditional keyspace is created without tablets, because not every version
-    /// supports conditional writes on tablets.
-    Scylla,
-}
 
 /// A schema migration for one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +63,14 @@ pub enum SchemaError {
         statement: String,
         /// The driver's error.
         source: Box<ExecutionError>,
+    },
+    /// The cluster rejected the statement. Nothing was changed, and a retry fails in the same way.
+    #[error("the cluster rejected a statement: {reason}. The statement was: {statement}")]
+    Rejected {
+        /// The rejected statement.
+        statement: String,
+        /// The cluster's error message.
+        reason: String,
     },
     /// The configured role does not have the required permission. Nothing was changed.
     #[error("[store] user: permission denied: {reason}. Needed for: {statement}")]
@@ -107,7 +102,6 @@ pub enum SchemaError {
 pub struct Schema<'a> {
     pub(super) session: &'a Session,
     pub(super) options: &'a ScyllaOptions,
-    pub(super) dialect: Dialect,
 }
 
 /// Returns the names of a zone's conditional and unconditional keyspaces, in that order.
@@ -129,16 +123,11 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
     first.extend(founding::statements(options, zone, &z));
     let tables = TABLES.iter().map(|table| {
         let keyspace = if table.conditional { &ctl } else { &z };
-        let mut with = format!("speculative_retry = '{SPECULATIVE_RETRY}'");
-        if let Some(seconds) = table.ttl_secs(options, zone) {
-            _ = write!(with, " AND default_time_to_live = {seconds}");
-        }
-        if !table.with.is_empty() {
-            _ = write!(with, " AND {}", table.with);
-        }
         format!(
-            "CREATE TABLE IF NOT EXISTS {keyspace}.{} ({}) WITH {with}",
-            table.name, table.columns
+            "CREATE TABLE IF NOT EXISTS {keyspace}.{} ({}) WITH {}",
+            table.name,
+            table.columns,
+            table.options(options, dialect, zone)
         )
     });
     first.extend(tables);
@@ -158,8 +147,8 @@ fn keyspace(
     }
     let tablets = match (dialect, conditional) {
         (Dialect::Cassandra, _) => "",
-        (Dialect::Scylla, true) => " AND tablets = {'enabled': false}",
-        (Dialect::Scylla, false) => " AND tablets = {'enabled': true}",
+        (Dialect::Scylla { tablets_enforced: false }, true) => " AND tablets = {'enabled': false}",
+        (Dialect::Scylla { .. }, _) => " AND tablets = {'enabled': true}",
     };
     format!("CREATE KEYSPACE IF NOT EXISTS {name} WITH replication = {{{replication}}}{tablets}")
 }
@@ -183,6 +172,10 @@ impl Schema<'_> {
         {
             return Err(SchemaError::Datacenters(issue));
         }
+        let dialect = self.dialect().await?;
+        if let Some(issue) = self.check_keyspace_rules(dialect).await? {
+            return Err(SchemaError::Datacenters(issue));
+        }
         let mut plan = Vec::new();
         for (zone, _) in &self.options.zones {
             let versions = self.versions(*zone).await?;
@@ -190,7 +183,7 @@ impl Schema<'_> {
                 return Err(SchemaError::OtherFormat { zone: *zone, found });
             }
             plan.extend(
-                steps(self.options, self.dialect, *zone)
+                steps(self.options, dialect, *zone)
                     .into_iter()
                     .filter(|step| !versions.contains(&step.version)),
             );
@@ -233,49 +226,42 @@ impl Schema<'_> {
         // Cores must still start when a datacenter has permanently lost a server.
         let mut issues =
             datacenters::check_sizes(self.options, &actual, self.options.copies / 2 + 1);
+        let dialect = self.dialect().await?;
         for (zone, _) in &self.options.zones {
             let (ctl, z) = keyspaces(self.options, *zone);
             for keyspace in [&ctl, &z] {
-                issues.extend(self.check_replication(*zone, keyspace).await?);
+                issues.extend(self.check_replication(dialect, *zone, keyspace).await?);
             }
-            issues.extend(self.check_tables(*zone).await?);
+            issues.extend(self.check_tables(dialect, *zone).await?);
             issues.extend(self.check_founding(*zone).await?);
         }
-        issues.extend(self.check_servers().await?);
+        issues.extend(self.check_servers(dialect).await?);
         Ok(issues)
     }
 
-    async fn check_tables(&self, zone: ZoneId) -> Result<Vec<SchemaIssue>, SchemaError> {
+    async fn check_tables(
+        &self,
+        dialect: Dialect,
+        zone: ZoneId,
+    ) -> Result<Vec<SchemaIssue>, SchemaError> {
         let (ctl, z) = keyspaces(self.options, zone);
-        let mut existing: BTreeMap<(String, String), (String, u64)> = BTreeMap::new();
+        let mut existing = BTreeMap::new();
         for keyspace in [&ctl, &z] {
             let query = format!(
-                "SELECT table_name, speculative_retry, default_time_to_live FROM system_schema.tables \
-                 WHERE keyspace_name = '{keyspace}'"
+                "SELECT table_name, speculative_retry, default_time_to_live, gc_grace_seconds, \
+                 extensions FROM system_schema.tables WHERE keyspace_name = '{keyspace}'"
             );
-            let tables: Vec<(String, Option<String>, Option<i32>)> = self.read(&query).await?;
-            existing.extend(tables.into_iter().map(|(table, retry, ttl)| {
-                let ttl = ttl.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
-                ((keyspace.clone(), table), (retry.unwrap_or_default(), ttl))
-            }));
+            for table in self.read::<ExistingTable>(&query).await? {
+                existing.insert(format!("{keyspace}.{}", table.table_name), table);
+            }
         }
         let mut issues = Vec::new();
         for table in TABLES {
-            let keyspace = if table.conditional { &ctl } else { &z };
-            let name = format!("{keyspace}.{}", table.name);
-            match existing.get(&(keyspace.clone(), table.name.to_owned())) {
+            let name = format!("{}.{}", if table.conditional { &ctl } else { &z }, table.name);
+            match existing.get(&name) {
                 None => issues.push(missing(format!("table {name} does not exist"))),
-                // Servers format a fixed time differently: 15ms, 15.0ms, 15.00ms.
-                Some((retry, _)) if !retry.to_lowercase().ends_with("ms") => {
-                    issues.push(SchemaIssue {
-                        problem: format!("table {name} has speculative_retry = '{retry}'"),
-                        hint: format!(
-                            "ALTER TABLE {name} WITH speculative_retry = '{SPECULATIVE_RETRY}'"
-                        ),
-                    })
-                }
-                Some((_, ttl)) => {
-                    issues.extend(table.check_ttl(&name, *ttl, self.options, zone));
+                Some(actual) => {
+                    issues.extend(table.check(&name, actual, self.options, dialect, zone));
                 }
             }
         }
@@ -286,36 +272,10 @@ impl Schema<'_> {
                 hint: OTHER_FORMAT_FIX.into(),
             });
         }
-        let newest = steps(self.options, self.dialect, zone).last().map_or(0, |step| step.version);
+        let newest = steps(self.options, dialect, zone).last().map_or(0, |step| step.version);
         if !versions.contains(&newest) {
             issues
                 .push(missing(format!("zone {} is not at version {newest} of the schema", zone.0)));
-        }
-        Ok(issues)
-    }
-
-    /// Checks each server for settings that could lose acknowledged writes or slow them down.
-    async fn check_servers(&self) -> Result<Vec<SchemaIssue>, SchemaError> {
-        let state = self.session.get_cluster_state();
-        let mut issues = Vec::new();
-        for node in state.get_nodes_info().iter().filter(|node| node.is_connected()) {
-            let query = match self.dialect {
-                Dialect::Cassandra => "SELECT name, value FROM system_views.settings",
-                Dialect::Scylla => "SELECT name, value FROM system.config",
-            };
-            let mut statement = Statement::new(query);
-            let single_target =
-                SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None);
-            statement.set_load_balancing_policy(Some(single_target));
-            statement.set_consistency(scylla::statement::Consistency::One);
-            let settings: BTreeMap<String, Option<String>> = self
-                .read_with::<(String, Option<String>)>(statement, query)
-                .await?
-                .into_iter()
-                .collect();
-            let server =
-                format!("{} in {}", node.address, node.datacenter.as_deref().unwrap_or("?"));
-            issues.extend(check_settings(self.dialect, &server, &settings));
         }
         Ok(issues)
     }
@@ -333,12 +293,12 @@ impl Schema<'_> {
         Ok(versions.into_iter().map(|(version,)| version).collect())
     }
 
-    async fn execute(&self, statement: &str) -> Result<(), SchemaError> {
+    pub(super) async fn execute(&self, statement: &str) -> Result<(), SchemaError> {
         let result = self.session.query_unpaged(statement, ()).await;
         result.map(drop).map_err(|source| schema_error(statement, source))
     }
 
-    async fn read<R>(&self, query: &str) -> Result<Vec<R>, SchemaError>
+    pub(super) async fn read<R>(&self, query: &str) -> Result<Vec<R>, SchemaError>
     where
         R: for<'frame> DeserializeRow<'frame, 'frame>,
     {
@@ -361,36 +321,6 @@ impl Schema<'_> {
     }
 }
 
-fn check_settings(
-    dialect: Dialect,
-    server: &str,
-    settings: &BTreeMap<String, Option<String>>,
-) -> Vec<SchemaIssue> {
-    let value = |name: &str| {
-        settings.get(name).and_then(Option::as_deref).map(|value| value.trim_matches('"'))
-    };
-    let mut issues = Vec::new();
-    match value("commitlog_sync") {
-        None | Some("batch" | "group") => {}
-        Some(other) => issues.push(SchemaIssue {
-            problem: format!(
-                "server {server} has commitlog_sync: {other}: it confirms writes before they \
-             are on disk"
-            ),
-            hint: "set commitlog_sync: batch and restart the server".into(),
-        }),
-    }
-    if dialect == Dialect::Cassandra && value("paxos_variant") == Some("v1") {
-        issues.push(SchemaIssue {
-            problem: format!(
-                "server {server} has paxos_variant: v1: claims need twice the round trips"
-            ),
-            hint: "set paxos_variant: v2 on all servers".into(),
-        });
-    }
-    issues
-}
-
 /// Returns the oldest recorded version if it is older than this program can read.
 fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
     versions.first().copied().filter(|version| *version < FORMAT)
@@ -407,6 +337,10 @@ fn schema_error(statement: &str, source: ExecutionError) -> SchemaError {
             DbError::Unauthorized,
             reason,
         )) => SchemaError::Forbidden { statement, reason },
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(
+            DbError::ConfigError | DbError::Invalid | DbError::SyntaxError,
+            reason,
+        )) => SchemaError::Rejected { statement, reason },
         source => SchemaError::Cluster { statement, source: source.into() },
     }
 }
@@ -417,6 +351,8 @@ mod tests {
 
     use super::*;
 
+    const SCYLLA: Dialect = Dialect::Scylla { tablets_enforced: false };
+
     fn options() -> ScyllaOptions {
         let datacenters = (1..=3).map(|n| (RegionId(n), format!("dc{n}"))).collect();
         let zones = vec![(ZoneId(1), vec![RegionId(1), RegionId(3)])];
@@ -425,7 +361,7 @@ mod tests {
 
     #[test]
     fn a_zone_is_replicated_only_to_its_own_datacenters() {
-        for dialect in [Dialect::Cassandra, Dialect::Scylla] {
+        for dialect in [Dialect::Cassandra, SCYLLA] {
             let steps = steps(&options(), dialect, ZoneId(1));
             let keyspaces: Vec<_> =
                 steps[0].statements.iter().filter(|it| it.contains("KEYSPACE")).collect();
@@ -435,7 +371,7 @@ mod tests {
                     keyspace.contains("'dc1': 3, 'dc3': 3}") && !keyspace.contains("dc2"),
                     "{keyspace}"
                 );
-                assert_eq!(keyspace.contains("tablets"), dialect == Dialect::Scylla, "{keyspace}");
+                assert_eq!(keyspace.contains("tablets"), dialect == SCYLLA, "{keyspace}");
             }
         }
     }
@@ -481,16 +417,33 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_confirms_before_syncing_is_reported() {
-        let settings = |sync: &str| {
-            let pairs = [("commitlog_sync", sync), ("paxos_variant", "v1")];
-            pairs
-                .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
-                .into_iter()
-                .collect()
-        };
-        assert_eq!(check_settings(Dialect::Scylla, "a", &settings("\"batch\"")), vec![]);
-        assert_eq!(check_settings(Dialect::Scylla, "a", &settings("periodic")).len(), 1);
-        assert_eq!(check_settings(Dialect::Cassandra, "a", &settings("batch")).len(), 1, "paxos");
+    fn conditional_tables_use_tablets_only_where_the_cluster_enforces_them() {
+        let keyspace = |dialect| steps(&options(), dialect, ZoneId(1))[0].statements[0].clone();
+        assert!(keyspace(SCYLLA).ends_with("tablets = {'enabled': false}"));
+        let enforced = Dialect::Scylla { tablets_enforced: true };
+        assert!(keyspace(enforced).ends_with("tablets = {'enabled': true}"));
+    }
+
+    #[test]
+    fn expired_rows_are_dropped_without_waiting_for_a_repair() {
+        for (dialect, option) in [
+            (SCYLLA, "tombstone_gc = {'mode': 'immediate'}"),
+            (Dialect::Cassandra, "gc_grace_seconds = 10800"),
+        ] {
+            for statement in steps(&options(), dialect, ZoneId(1)).remove(0).statements {
+                let expires = statement.contains(" z_1.") && statement.contains("time_to_live");
+                assert_eq!(statement.contains(option), expires, "{statement}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_rejected_statement_is_reported_with_the_reason() {
+        for error in [DbError::ConfigError, DbError::Invalid, DbError::SyntaxError] {
+            let error = RequestAttemptError::DbError(error, "three racks are needed".into());
+            let error = schema_error("CREATE KEYSPACE k", ExecutionError::LastAttemptError(error));
+            assert!(matches!(error, SchemaError::Rejected { .. }), "{error}");
+            assert!(error.to_string().contains("three racks are needed"), "{error}");
+        }
     }
 }

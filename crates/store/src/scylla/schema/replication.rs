@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use wire::ZoneId;
 
-use super::{Schema, SchemaError, SchemaIssue, missing, zone_datacenters};
+use super::{Dialect, Schema, SchemaError, SchemaIssue, missing, zone_datacenters};
 
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
@@ -17,6 +17,7 @@ type Copies = BTreeMap<String, usize>;
 impl Schema<'_> {
     pub(super) async fn check_replication(
         &self,
+        dialect: Dialect,
         zone: ZoneId,
         keyspace: &str,
     ) -> Result<Option<SchemaIssue>, SchemaError> {
@@ -42,11 +43,16 @@ impl Schema<'_> {
         let configured = zone_datacenters(self.options, zone);
         let configured =
             configured.into_iter().map(|name| (name.to_owned(), self.options.copies)).collect();
-        Ok(difference(&keyspace, &actual, &configured))
+        Ok(difference(dialect, &keyspace, &actual, &configured))
     }
 }
 
-fn difference(keyspace: &str, actual: &Copies, configured: &Copies) -> Option<SchemaIssue> {
+fn difference(
+    dialect: Dialect,
+    keyspace: &str,
+    actual: &Copies,
+    configured: &Copies,
+) -> Option<SchemaIssue> {
     if actual == configured {
         return None;
     }
@@ -63,14 +69,44 @@ fn difference(keyspace: &str, actual: &Copies, configured: &Copies) -> Option<Sc
         format!("{match_existing}. To remove copies permanently, see docs/guides/database.md")
     } else {
         let name = keyspace.split(' ').nth(1).unwrap_or_default();
+        let statements: Vec<_> = replication_steps(dialect, actual, configured)
+            .iter()
+            .map(|copies| {
+                format!(
+                    "ALTER KEYSPACE {name} WITH replication = {{'class': \
+                     'NetworkTopologyStrategy', {}}}",
+                    format_copies(copies)
+                )
+            })
+            .collect();
+        let repair = match dialect {
+            Dialect::Cassandra => "nodetool repair --full on every server",
+            // `nodetool repair` skips keyspaces that use tablets.
+            Dialect::Scylla { .. } => "nodetool repair on every server and nodetool cluster repair",
+        };
         format!(
-            "{match_existing}. Or, to add copies: stop all cores, run ALTER KEYSPACE {name} WITH \
-             replication = {{'class': 'NetworkTopologyStrategy', {}}}, run a full repair, \
-             and restart the cores",
-            format_copies(configured)
+            "{match_existing}. Or, to add copies: stop all cores, run {}, run {repair}, and \
+             restart the cores",
+            statements.join(", then ")
         )
     };
     Some(SchemaIssue { problem, hint })
+}
+
+/// Returns the replication settings to apply in turn. With tablets, ScyllaDB accepts only a change
+/// of one replica in one datacenter per statement.
+fn replication_steps(dialect: Dialect, actual: &Copies, configured: &Copies) -> Vec<Copies> {
+    if dialect == Dialect::Cassandra {
+        return vec![configured.clone()];
+    }
+    let (mut current, mut steps) = (actual.clone(), Vec::new());
+    for (datacenter, &target) in configured {
+        for copies in actual.get(datacenter).map_or(1, |copies| copies + 1)..=target {
+            current.insert(datacenter.clone(), copies);
+            steps.push(current.clone());
+        }
+    }
+    steps
 }
 
 fn format_copies(copies: &Copies) -> String {
@@ -82,23 +118,41 @@ fn format_copies(copies: &Copies) -> String {
 mod tests {
     use super::*;
 
-    fn hint(actual: &[(&str, usize)], configured: &[(&str, usize)]) -> Option<String> {
+    fn hint(
+        dialect: Dialect,
+        actual: &[(&str, usize)],
+        configured: &[(&str, usize)],
+    ) -> Option<String> {
         let copies = |entries: &[(&str, usize)]| -> Copies {
             entries.iter().map(|(name, copies)| ((*name).to_owned(), *copies)).collect()
         };
-        difference("keyspace z_1 of zone 1", &copies(actual), &copies(configured))
+        difference(dialect, "keyspace z_1 of zone 1", &copies(actual), &copies(configured))
             .map(|issue| issue.hint)
     }
 
     #[test]
     fn a_suggested_fix_never_removes_a_replica() {
         let actual = [("dc1", 2), ("dc2", 2)];
-        assert_eq!(hint(&actual, &actual), None);
+        assert_eq!(hint(Dialect::Cassandra, &actual, &actual), None);
         for fewer in [&[("dc1", 2)][..], &[("dc1", 2), ("dc2", 1)], &[("dc1", 2), ("dc3", 2)]] {
-            let hint = hint(&actual, fewer).unwrap();
+            let hint = hint(Dialect::Cassandra, &actual, fewer).unwrap();
             assert!(hint.contains("was created with") && !hint.contains("ALTER"), "{hint}");
         }
-        let more = hint(&actual, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
+        let more =
+            hint(Dialect::Cassandra, &actual, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
         assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc3': 2"), "{more}");
+    }
+
+    #[test]
+    fn scylladb_is_given_one_replica_at_a_time_and_both_repair_commands() {
+        let scylla = Dialect::Scylla { tablets_enforced: false };
+        let hint = hint(scylla, &[("a", 1)], &[("a", 2), ("b", 2)]).unwrap();
+        let steps: Vec<_> = hint
+            .split("'NetworkTopologyStrategy', ")
+            .skip(1)
+            .map(|rest| rest.split('}').next().unwrap())
+            .collect();
+        assert_eq!(steps, ["'a': 2", "'a': 2, 'b': 1", "'a': 2, 'b': 2"]);
+        assert!(hint.contains("nodetool repair") && hint.contains("nodetool cluster repair"));
     }
 }

@@ -1,9 +1,20 @@
 //! The tables of a zone.
 
+use std::collections::BTreeMap;
+
+use scylla::DeserializeRow;
 use wire::ZoneId;
 
-use super::SchemaIssue;
+use super::{Dialect, SchemaIssue};
 use crate::scylla::ScyllaOptions;
+
+/// Reads query an additional replica after this time. It is fixed because a percentile would rise
+/// with the latency of a dead replica.
+const SPECULATIVE_RETRY: &str = "15ms";
+
+/// Cassandra discards hints that are older than `gc_grace_seconds`, so this equals its default
+/// hint window instead of zero.
+const GC_GRACE_SECS: i32 = 3 * 60 * 60;
 
 pub(super) struct Table {
     pub(super) conditional: bool,
@@ -11,31 +22,109 @@ pub(super) struct Table {
     pub(super) columns: &'static str,
     /// Default TTL of the rows, in days.
     ttl_days: Option<u32>,
-    pub(super) with: &'static str,
+    with: &'static str,
 }
 
 impl Table {
     /// Returns the table's TTL in seconds. The world file sets the TTL of the log
     /// ([`ScyllaOptions::log_retention`]).
-    pub(super) fn ttl_secs(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
+    fn ttl_secs(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
         let log = options.log_retention.iter().find(|(id, _)| self.name == LOG && *id == zone);
         log.map(|(_, retention)| retention.as_secs())
             .or(self.ttl_days.map(|days| u64::from(days) * 24 * 60 * 60))
     }
 
-    /// Checks `seconds`, the TTL of the existing table, against the expected TTL.
-    pub(super) fn check_ttl(
+    /// Returns the `WITH` clause that creates the table.
+    pub(super) fn options(
+        &self,
+        options: &ScyllaOptions,
+        dialect: Dialect,
+        zone: ZoneId,
+    ) -> String {
+        let mut with = vec![format!("speculative_retry = '{SPECULATIVE_RETRY}'")];
+        with.extend(
+            self.ttl_secs(options, zone).map(|ttl| format!("default_time_to_live = {ttl}")),
+        );
+        with.extend(self.only_expires().then(|| expiry_option(dialect)));
+        with.extend((!self.with.is_empty()).then(|| self.with.to_owned()));
+        with.join(" AND ")
+    }
+
+    /// Returns whether rows are removed only by their TTL. Every replica expires its own copy, so
+    /// dropping the tombstones early cannot resurrect a row.
+    fn only_expires(&self) -> bool {
+        self.ttl_days.is_some() && !self.conditional
+    }
+
+    /// Compares the options of the existing table with the expected ones.
+    pub(super) fn check(
         &self,
         name: &str,
-        seconds: u64,
+        actual: &ExistingTable,
         options: &ScyllaOptions,
+        dialect: Dialect,
         zone: ZoneId,
-    ) -> Option<SchemaIssue> {
+    ) -> Vec<SchemaIssue> {
+        let mut issues = Vec::new();
+        let mut report = |problem: String, option: String| {
+            issues.push(SchemaIssue {
+                problem: format!("table {name} {problem}"),
+                hint: format!("ALTER TABLE {name} WITH {option}"),
+            });
+        };
+        let retry = actual.speculative_retry.as_deref().unwrap_or_default();
+        // Servers format a fixed time differently: 15ms, 15.0ms, 15.00ms.
+        if !retry.to_lowercase().ends_with("ms") {
+            report(
+                format!("has speculative_retry = '{retry}'"),
+                format!("speculative_retry = '{SPECULATIVE_RETRY}'"),
+            );
+        }
+        let ttl = actual.default_time_to_live.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
         let expected = self.ttl_secs(options, zone).unwrap_or(0);
-        (seconds != expected).then(|| SchemaIssue {
-            problem: format!("table {name} has default_time_to_live = {seconds}, not {expected}"),
-            hint: format!("ALTER TABLE {name} WITH default_time_to_live = {expected}"),
-        })
+        if ttl != expected {
+            report(
+                format!("has default_time_to_live = {ttl}, not {expected}"),
+                format!("default_time_to_live = {expected}"),
+            );
+        }
+        if self.only_expires() && !actual.drops_expired_rows(dialect) {
+            report("keeps expired rows on disk".to_owned(), expiry_option(dialect));
+        }
+        issues
+    }
+}
+
+/// A row of `system_schema.tables`.
+#[derive(Default, DeserializeRow)]
+pub(super) struct ExistingTable {
+    pub(super) table_name: String,
+    speculative_retry: Option<String>,
+    default_time_to_live: Option<i32>,
+    gc_grace_seconds: Option<i32>,
+    extensions: Option<BTreeMap<String, Vec<u8>>>,
+}
+
+impl ExistingTable {
+    fn drops_expired_rows(&self, dialect: Dialect) -> bool {
+        match dialect {
+            Dialect::Cassandra => self.gc_grace_seconds.is_some_and(|it| it <= GC_GRACE_SECS),
+            // The extension is a serialized map of strings, in which only the mode is a word.
+            Dialect::Scylla { .. } => self
+                .extensions
+                .as_ref()
+                .and_then(|extensions| extensions.get("tombstone_gc"))
+                .is_some_and(|value| String::from_utf8_lossy(value).contains("immediate")),
+        }
+    }
+}
+
+/// Returns the table option that lets compaction drop expired rows promptly. By default, Cassandra
+/// keeps them for 10 more days, and ScyllaDB until the next repair.
+fn expiry_option(dialect: Dialect) -> String {
+    match dialect {
+        Dialect::Cassandra => format!("gc_grace_seconds = {GC_GRACE_SECS}"),
+        Dialect::Scylla { .. } => "tombstone_gc = {'mode': 'immediate'}".to_owned(),
     }
 }
 
@@ -118,3 +207,38 @@ pub(super) const TABLES: &[Table] = &[
         )
     },
 ];
+
+#[cfg(test)]
+mod tests {
+    use wire::RegionId;
+
+    use super::*;
+
+    fn hints(dialect: Dialect, gc_grace_seconds: i32, mode: Option<&str>) -> Vec<String> {
+        let extension = |mode| format!("\x02\0\0\0\x04\0\0\0mode\x06\0\0\0{mode}").into_bytes();
+        let actual = ExistingTable {
+            speculative_retry: Some("15.00ms".into()),
+            default_time_to_live: Some(14 * 86_400),
+            gc_grace_seconds: Some(gc_grace_seconds),
+            extensions: mode.map(|mode| [("tombstone_gc".to_owned(), extension(mode))].into()),
+            ..ExistingTable::default()
+        };
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let log = TABLES.iter().find(|table| table.name == LOG).unwrap();
+        let issues = log.check("log", &actual, &options, dialect, ZoneId(1));
+        issues.into_iter().map(|issue| issue.hint).collect()
+    }
+
+    #[test]
+    fn a_log_that_keeps_expired_rows_is_reported() {
+        let scylla = Dialect::Scylla { tablets_enforced: false };
+        assert!(hints(scylla, 864_000, Some("immediate")).is_empty());
+        for mode in [Some("repair"), Some("timeout"), None] {
+            let expected = "ALTER TABLE log WITH tombstone_gc = {'mode': 'immediate'}";
+            assert_eq!(hints(scylla, 864_000, mode), [expected]);
+        }
+        assert!(hints(Dialect::Cassandra, GC_GRACE_SECS, None).is_empty());
+        let expected = "ALTER TABLE log WITH gc_grace_seconds = 10800";
+        assert_eq!(hints(Dialect::Cassandra, 864_000, None), [expected]);
+    }
+}
