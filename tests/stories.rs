@@ -23,6 +23,8 @@ mod cut_short;
 mod deploy;
 #[path = "stories/direct.rs"]
 mod direct;
+#[path = "stories/direct_privacy.rs"]
+mod direct_privacy;
 #[path = "stories/disk.rs"]
 mod disk;
 #[path = "stories/faults.rs"]

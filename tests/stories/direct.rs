@@ -49,7 +49,7 @@ async fn a_direct_conversation_delivers_to_both_users_and_rejects_everyone_else(
 
     let path = format!("/v1/conversations/{conversation}/messages");
     let read_by_eve = http::get(&near, &path, &eve).await;
-    assert_eq!((read_by_eve.status, read_by_eve.code()), (403, "not_a_member"));
+    assert_eq!((read_by_eve.status, read_by_eve.code()), (404, "not_found"));
     let add_eve = json!({"add": ["eve"]});
     let added =
         http::post(&near, &format!("/v1/groups/{conversation}/members"), &ann, add_eve).await;

@@ -405,13 +405,15 @@ impl Conversation {
     ///
     /// # Errors
     /// Returns `not_found` if the conversation does not exist, belongs to another tenant, or is
-    /// another user's stream. Returns `not_a_member` if the user is not a member.
+    /// another user's stream or a direct conversation of other users. Returns `not_a_member` if
+    /// the user is not a member of a group or channel.
     pub fn readable_by(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
         if self.id.kind == ConversationKind::User {
             let is_own = self.id.unique == ConversationId::user_key(tenant, user);
             return if is_own { Ok(()) } else { Err(not_found()) };
         }
         self.facts_for(tenant)?;
+        self.check_not_third_party(user)?;
         if self.members.contains_key(user) { Ok(()) } else { Err(roles::not_a_member()) }
     }
 

@@ -77,6 +77,10 @@ impl Conversation {
         command: UserCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
+        // These two apply before the conversation exists, and check its id against the actor.
+        if !matches!(command, UserCommand::OpenDirect { .. } | UserCommand::Block { .. }) {
+            self.check_not_third_party(&actor.user)?;
+        }
         match command {
             UserCommand::Send(draft) => {
                 self.decide_send(context, (actor, self.member_role(actor)), draft, stored)

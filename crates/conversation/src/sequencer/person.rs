@@ -40,6 +40,15 @@ pub(super) fn load(profile: Option<ProfileRow>, blocks: Vec<BlockRow>) -> Person
 }
 
 impl Conversation {
+    /// Hides a direct conversation from everyone but its two users. Anyone can compute its id, so
+    /// the error must be the same as for a conversation that does not exist.
+    pub(super) fn check_not_third_party(&self, user: &UserId) -> Result<(), Refusal> {
+        if self.id.kind == ConversationKind::Direct && !self.members.contains_key(user) {
+            return Err(super::not_found());
+        }
+        Ok(())
+    }
+
     /// Returns whether this is a direct conversation in which `user` is blocked by the other
     /// member.
     pub(super) fn is_blocked(&self, user: &UserId) -> bool {

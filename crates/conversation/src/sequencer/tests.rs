@@ -183,7 +183,7 @@ fn both_sides_of_a_direct_conversation_open_the_same_one() {
         "its members never change"
     );
     assert_eq!(ack(&run(&mut direct, "ann", send("1", "hi"))).seq, 1);
-    assert_eq!(code(run(&mut direct, "cat", send("1", "hi"))), ErrorCode::NotAMember);
+    assert_eq!(code(run(&mut direct, "cat", send("1", "hi"))), ErrorCode::NotFound);
 }
 
 #[test]

@@ -60,6 +60,9 @@ impl Api {
         let (rights, is_current) =
             tokio::join!(Rights::load(&self.context, &actor), index.refresh());
         let rights = rights?;
+        if let Some(only) = only {
+            rights.check_direct(&self.context, &actor, only).await?;
+        }
         request.blocked = rights.blocked;
         for Readable { conversation, from_seq } in rights.conversations {
             if only.is_none_or(|only| only == conversation) {

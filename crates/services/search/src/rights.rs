@@ -7,7 +7,7 @@ use std::time::Duration;
 use service::ServiceContext;
 use tokio::time::timeout;
 use wire::command::{Actor, Answer, Query, Refusal};
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
 use crate::engine::Readable;
 use crate::index::search_unavailable;
@@ -44,6 +44,26 @@ impl Rights {
         let blocked =
             rows.blocks.into_iter().filter(|row| row.active).map(|row| row.user).collect();
         Ok(Self { conversations: conversations.collect(), blocked, are_current: false })
+    }
+
+    /// Rejects a search in a direct conversation of other users, as every other route does.
+    pub(crate) async fn check_direct(
+        &self,
+        context: &ServiceContext,
+        actor: &Actor,
+        id: ConversationId,
+    ) -> Result<(), Refusal> {
+        if id.kind != ConversationKind::Direct
+            || self.conversations.iter().any(|readable| readable.conversation == id)
+        {
+            return Ok(());
+        }
+        // The caller's stream may not list a new conversation yet.
+        let view = context.query(id, Some(actor.clone()), Query::View { members_after: None });
+        match timeout(OWNER_TIMEOUT, Box::pin(view)).await {
+            Ok(Err(refusal)) if refusal.code == ErrorCode::NotFound => Err(refusal),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 }
 
