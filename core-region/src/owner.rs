@@ -11,6 +11,8 @@
 //! 3. If there is no newer epoch and the lease is valid, acknowledge the frame, publish it to the
 //!    feed and project it. Otherwise stop and acknowledge nothing.
 //!
+//! Rejections and requests that change nothing write no frame, but their replies wait for step 2.
+//!
 //! The rules are implemented in [`conversation`]; these modules perform the I/O.
 //!
 //! | Module | Purpose |

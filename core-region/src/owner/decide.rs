@@ -101,9 +101,21 @@ impl Decider {
         self.reply(entry, to, Ok(Answer::Noted));
     }
 
-    /// Replies once all decided changes of the conversation are committed. A request that changed
-    /// nothing waits too, because its result may depend on unacknowledged changes.
+    /// Replies once all decided changes of the conversation are committed and the term has been
+    /// confirmed. A request that changed nothing waits too, because its result may depend on
+    /// unacknowledged changes, or may have been overtaken by the changes of a successor. Only a
+    /// retryable error needs no confirmation, because it makes no claim about the state.
     pub(super) fn reply(&mut self, entry: &Entry, to: ReplyTo, outcome: Outcome) {
+        if outcome.as_ref().is_err_and(|refusal| refusal.code.is_retryable()) {
+            return self.reply_unconfirmed(entry, to, outcome);
+        }
+        let ReplyTo { outbox, rid } = to;
+        self.pending.reply_confirmed(entry.last_slot, PendingReply { to: outbox, rid, outcome });
+    }
+
+    /// Replies once all decided changes of the conversation are committed, even if another owner
+    /// has taken over. Use this only for reads that may be stale.
+    pub(super) fn reply_unconfirmed(&mut self, entry: &Entry, to: ReplyTo, outcome: Outcome) {
         let ReplyTo { outbox, rid } = to;
         self.pending.reply_after(entry.last_slot, PendingReply { to: outbox, rid, outcome });
     }

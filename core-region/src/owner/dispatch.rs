@@ -130,12 +130,14 @@ impl Dispatch {
                 let is_own = actor.is_some_and(|actor| actor.user == user);
                 let person = Box::new(entry.conversation.person().view(is_own));
                 let to = ReplyTo { outbox: from, rid };
-                self.decider.reply(entry, to, Ok(Answer::Person(person)));
+                self.decider.reply_unconfirmed(entry, to, Ok(Answer::Person(person)));
             }
             OwnerRequest::Query { rid, query: Query::People { begins, limit }, .. } => {
                 let found = entry.conversation.directory().find(&begins, limit.into());
-                self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(Answer::People(found)));
+                let to = ReplyTo { outbox: from, rid };
+                self.decider.reply_unconfirmed(entry, to, Ok(Answer::People(found)));
             }
+            // Services accept and reject requests based on their tables, so these are never stale.
             OwnerRequest::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
@@ -145,7 +147,14 @@ impl Dispatch {
                 let is_receipts_query = matches!(query, Query::Receipts { .. });
                 let until = if is_receipts_query { self.commit_receipts() } else { committed };
                 let as_of = (until, self.decider.now_ms);
-                self.queries.serve(entry, to, (actor, conversation), query, as_of);
+                self.queries.serve(
+                    &mut self.decider,
+                    entry,
+                    to,
+                    (actor, conversation),
+                    query,
+                    as_of,
+                );
             }
             OwnerRequest::Watch { rid, users, relayed: true, .. } => {
                 watch::reply_watching(entry, ReplyTo { outbox: from, rid }, &users);

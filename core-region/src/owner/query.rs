@@ -8,7 +8,7 @@ use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};
 
-use super::decide::ReplyTo;
+use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
@@ -23,8 +23,12 @@ pub(super) struct Queries {
 impl Queries {
     /// Serves a query. All slots before `committed` are committed, and `now_ms` is the current
     /// time. `actor` is `None` if an edge queries on its own behalf.
+    ///
+    /// A result may be stale. A rejection that depends on the state is final for the client, so it
+    /// goes through `decider`, which confirms the term first.
     pub(super) fn serve(
         &self,
+        decider: &mut Decider,
         entry: &Entry,
         to: ReplyTo,
         (actor, conversation): (Option<Actor>, ConversationId),
@@ -32,7 +36,7 @@ impl Queries {
         (committed, now_ms): (Slot, u64),
     ) {
         if let Err(refusal) = check_readable(&entry.conversation, actor.as_ref()) {
-            return to.reply(Err(refusal));
+            return decider.reply(entry, to, Err(refusal));
         }
         let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
         let read = match query {
@@ -53,7 +57,7 @@ impl Queries {
                 });
                 let Some(page) = page else {
                     let refusal = Refusal::new(ErrorCode::NotFound, "no such message");
-                    return to.reply(Err(refusal));
+                    return decider.reply(entry, to, Err(refusal));
                 };
                 Read::Thread(Box::new(page))
             }

@@ -127,9 +127,12 @@ impl OwnerTask {
                 Ok(wake) => wake,
                 Err(stopped) => break TermEnd::Fenced(stopped),
             };
+            self.pipeline.on_answers(self.dispatch.decider.pending.answers());
             if let Err(stopped) = self.on_clock() {
                 break TermEnd::Fenced(stopped);
             }
+            // The clock check may have made room for requests in the backlog.
+            let more = more || (!draining && !self.backlog.is_empty() && self.has_capacity());
             if draining && self.dispatch.has_committed_all() {
                 break TermEnd::Drained(self.pipeline.release());
             }
@@ -182,12 +185,13 @@ impl OwnerTask {
         (ended, ShutdownNotice { streams, inputs: self.inputs })
     }
 
-    /// Returns whether more requests can be accepted: no full frame is waiting, and queued requests
-    /// and unprojected changes are below their limits.
+    /// Returns whether more requests can be accepted: no full frame is waiting, and queued
+    /// requests, unconfirmed answers and unprojected changes are below their limits.
     fn has_capacity(&self) -> bool {
         let pending = &self.dispatch.decider.pending;
         !pending.is_backed_up()
             && self.requests.waiting() < self.limits.gated_per_shard
+            && pending.unconfirmed() < self.limits.gated_per_shard
             && pending.changes() + self.committed.changes_unprojected()
                 < 2 * self.limits.changes_unprojected
     }
@@ -355,6 +359,8 @@ impl OwnerTask {
     }
 
     fn acknowledge(&mut self, slots: Range<u64>) {
+        // Answers go first, so that the replies for a conversation stay in decision order.
+        self.dispatch.decider.pending.confirm(self.pipeline.confirmed_answers());
         if slots.is_empty() {
             return;
         }

@@ -4,8 +4,8 @@
 //! calls [`Conversation::decide`], adds the changes to the open frame and immediately calls
 //! [`Conversation::apply`], so that the next command is decided on top of them. This state is
 //! speculative: **no response, not even a rejection or a duplicate acknowledgement, may be sent
-//! until everything decided before it is acknowledged.** All speculative state is discarded when
-//! the term ends.
+//! until everything decided before it is acknowledged and the term has been confirmed.** All
+//! speculative state is discarded when the term ends.
 
 mod amend;
 mod decide;

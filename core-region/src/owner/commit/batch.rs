@@ -1,5 +1,6 @@
 //! Holds all changes that are decided but not acknowledged: the open frame, the full frames, and
 //! the frames being appended to the log. Each frame carries the replies to send when it commits.
+//! Replies that no future commit vouches for are held until the term has been confirmed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -69,6 +70,11 @@ pub(crate) struct Pending {
     /// The total number of changes in all frames.
     changes: usize,
     last_ts_ms: u64,
+    /// The answers that wait for the term to be confirmed, in decision order, each with the last
+    /// slot that it depends on. The owner task stops deciding while there are too many.
+    unconfirmed: VecDeque<(Option<Slot>, PendingReply)>,
+    /// The number of answers that have left `unconfirmed` in this term.
+    released: u64,
 }
 
 impl Pending {
@@ -83,6 +89,8 @@ impl Pending {
             open: OpenFrame::default(),
             changes: 0,
             last_ts_ms,
+            unconfirmed: VecDeque::new(),
+            released: 0,
         }
     }
 
@@ -153,6 +161,37 @@ impl Pending {
         self.changes += 1;
     }
 
+    /// Sends a reply once the slot `after` is committed **and** a check that started after this
+    /// call has confirmed the term, so that the reply is linearizable.
+    pub(crate) fn reply_confirmed(&mut self, after: Option<Slot>, reply: PendingReply) {
+        // A frame that has not been launched yet is committed by such a check.
+        if after.is_some_and(|after| after >= self.next_launch()) || skips_confirmation() {
+            self.reply_after(after, reply);
+        } else {
+            self.unconfirmed.push_back((after, reply));
+        }
+    }
+
+    /// Returns the number of answers that wait for the term to be confirmed.
+    pub(crate) fn unconfirmed(&self) -> usize {
+        self.unconfirmed.len()
+    }
+
+    /// Returns the number of answers that have needed a confirmation since the start of the term.
+    pub(crate) fn answers(&self) -> u64 {
+        self.released + self.unconfirmed.len() as u64
+    }
+
+    /// Releases the first `confirmed` answers of the term. Each still waits for its slot.
+    pub(crate) fn confirm(&mut self, confirmed: u64) {
+        while self.released < confirmed
+            && let Some((after, reply)) = self.unconfirmed.pop_front()
+        {
+            self.released += 1;
+            self.reply_after(after, reply);
+        }
+    }
+
     /// Sends a reply once the slot `after` is committed. Sends it immediately if that slot is
     /// already committed or `after` is `None`.
     pub(crate) fn reply_after(&mut self, after: Option<Slot>, reply: PendingReply) {
@@ -179,6 +218,10 @@ impl Pending {
             for PendingReply { to, rid, .. } in on_commit.replies.drain(..) {
                 to.reply(rid, Err(refusal.clone()));
             }
+        }
+        self.released = self.answers();
+        for (_, PendingReply { to, rid, .. }) in self.unconfirmed.drain(..) {
+            to.reply(rid, Err(refusal.clone()));
         }
     }
 
@@ -220,6 +263,12 @@ impl Pending {
         self.changes -= committed.frame.changes.len();
         Some(committed)
     }
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn skips_confirmation() -> bool {
+    fail::fail_point!("answer-unfenced", |_| true);
+    false
 }
 
 #[cfg(test)]
@@ -315,6 +364,28 @@ mod tests {
         pending.reply_after(Some(first), reply(5));
         assert_eq!(outbox.queued(), 2, "a reply for a committed slot is sent immediately");
         assert_eq!((pending.committed(), pending.changes()), (Slot(1), 1));
+    }
+
+    #[test]
+    fn an_answer_waits_for_both_a_confirmation_and_its_slot() {
+        let outbox = Arc::new(Outbox::new("r1/edge/1".parse().unwrap(), 9, 9));
+        let reply = |rid| PendingReply { to: outbox.clone(), rid, outcome: Ok(Answer::Noted) };
+        let mut pending = Pending::new(Epoch(1), Slot(0), 0);
+        let slot = put(&mut pending, change(1, 10));
+        pending.reply_confirmed(Some(slot), reply(1));
+        assert_eq!(pending.answers(), 0, "the commit of an open frame confirms the term");
+        launch(&mut pending, 1);
+        pending.reply_confirmed(Some(slot), reply(2));
+        pending.reply_confirmed(None, reply(3));
+        pending.reply_confirmed(Some(slot), reply(4));
+        assert_eq!((pending.answers(), outbox.queued()), (3, 0));
+        pending.confirm(2);
+        assert_eq!(outbox.queued(), 1, "only the answer that depends on no slot");
+        let replies = pending.commit().unwrap().on_commit.replies;
+        assert_eq!(replies.iter().map(|reply| reply.rid).collect::<Vec<_>>(), [1, 2]);
+        assert_eq!(pending.unconfirmed(), 1, "the commit's check may predate the last answer");
+        pending.confirm(3);
+        assert_eq!((pending.unconfirmed(), outbox.queued()), (0, 2));
     }
 
     #[test]

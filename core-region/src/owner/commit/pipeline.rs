@@ -185,6 +185,17 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Starts confirming the term for the answers decided so far, of which there are `decided`.
+    pub(in crate::owner) fn on_answers(&mut self, decided: u64) {
+        self.owner.on_answers(decided);
+        self.read_fence();
+    }
+
+    /// See [`Owner::confirmed_answers`].
+    pub(in crate::owner) fn confirmed_answers(&self) -> u64 {
+        self.owner.confirmed_answers()
+    }
+
     /// Starts a fence read if the state machine needs one.
     fn read_fence(&mut self) {
         if let Some(ticket) = self.owner.start_fence_read() {

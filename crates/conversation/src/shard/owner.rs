@@ -12,6 +12,12 @@
 //! [`Owner::on_fence`]. Whenever [`Owner::start_clock_read`] returns a ticket, it reads the clock
 //! and calls [`Owner::on_clock`]. It acknowledges the slots that these return, in order. If the
 //! lease has expired, the driver renews it and requests another ticket.
+//!
+//! An *answer* is a response that the owner derives from its state without committing anything,
+//! such as a rejection. A replaced owner's state is stale, so an answer needs the same check, made
+//! after it was decided (the read-only queries of Raft, section 6.4 of
+//! <https://github.com/ongardie/dissertation>). The driver reports answers to
+//! [`Owner::on_answers`] and holds them until [`Owner::confirmed_answers`] includes them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -32,6 +38,8 @@ use crate::log::LogRow;
 pub struct FenceRead {
     /// Everything before this slot was durable when the read was started.
     covers: Slot,
+    /// The number of answers that were decided when the read was started.
+    answers: u64,
 }
 
 /// A ticket for a clock read. Only an [`Owner`] can create one, so a reading never covers more than
@@ -42,6 +50,9 @@ pub struct ClockRead {
     /// Everything before this slot was durable and, if the term requires it, confirmed by the
     /// fence.
     covers: Slot,
+    /// The number of answers that were decided and, if the term requires it, confirmed by the
+    /// fence.
+    answers: u64,
 }
 
 /// The outcome of an append.
@@ -77,7 +88,19 @@ pub struct Owner {
     in_flight: VecDeque<InFlight>,
     /// The highest slot covered by a fence read in progress, or `fenced` if there is none.
     reading: Slot,
+    answers: Answers,
     stopped: Option<Stopped>,
+}
+
+/// The number of this term's answers that have reached each stage. Answers pass the stages in the
+/// order in which they were decided.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Answers {
+    decided: u64,
+    /// Covered by a fence read that is in progress or has succeeded.
+    reading: u64,
+    fenced: u64,
+    confirmed: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -98,6 +121,7 @@ impl Owner {
             fenced: term.start,
             in_flight: VecDeque::new(),
             reading: term.start,
+            answers: Answers::default(),
             stopped: None,
         }
     }
@@ -200,19 +224,37 @@ impl Owner {
         }
     }
 
+    /// Records that `decided` answers have been decided since the start of the term.
+    pub fn on_answers(&mut self, decided: u64) {
+        self.answers.decided = self.answers.decided.max(decided);
+    }
+
+    /// Returns how many of the term's answers were decided while no successor could have
+    /// acknowledged anything. Each may be sent once the changes that it depends on are
+    /// acknowledged.
+    #[must_use]
+    pub fn confirmed_answers(&self) -> u64 {
+        self.answers.confirmed
+    }
+
     /// Returns a ticket for a fence read to start **now**, if it would cover more slots than the
-    /// reads in progress. Several reads may be in progress at once.
+    /// reads in progress. Several reads may be in progress at once. Answers start a read of their
+    /// own only if no read in progress covers other answers, so any number of them costs one read
+    /// per round trip.
     #[must_use]
     pub fn start_fence_read(&mut self) -> Option<FenceRead> {
         if self.stopped.is_some() {
             return None;
         }
         let covers = self.durable();
-        if covers <= self.reading {
+        let Answers { decided, reading, fenced, .. } = self.answers;
+        let answers_wait = self.ack_by != AckBy::Lease && decided > reading && reading == fenced;
+        if covers <= self.reading && !answers_wait {
             return None;
         }
-        self.reading = covers;
-        Some(FenceRead { covers })
+        self.reading = self.reading.max(covers);
+        self.answers.reading = decided;
+        Some(FenceRead { covers, answers: decided })
     }
 
     /// Handles the result of a fence read. `fence` is `None` if the read failed, in which case the
@@ -231,11 +273,15 @@ impl Owner {
         if fence.is_none() {
             // Other reads in progress remain valid. At worst, this starts one unnecessary read.
             self.reading = self.fenced;
+            self.answers.reading = self.answers.fenced;
         } else {
             self.fenced = self.fenced.max(read.covers);
             self.reading = self.reading.max(self.fenced);
+            self.answers.fenced = self.answers.fenced.max(read.answers);
+            self.answers.reading = self.answers.reading.max(self.answers.fenced);
         }
         Ok(if self.ack_by == AckBy::Fence {
+            self.answers.confirmed = self.answers.fenced;
             self.acknowledge(self.fenced)
         } else {
             self.acknowledge(self.acked)
@@ -243,15 +289,16 @@ impl Owner {
     }
 
     /// Returns a ticket for a clock read to perform **now**, if the term acknowledges under a timed
-    /// lease and there are slots to acknowledge.
+    /// lease and there are slots to acknowledge or answers to confirm.
     #[must_use]
     pub fn start_clock_read(&self) -> Option<ClockRead> {
-        let covers = match self.ack_by {
+        let (covers, answers) = match self.ack_by {
             AckBy::Fence => return None,
-            AckBy::Lease => self.durable(),
-            AckBy::FenceAndLease => self.fenced,
+            AckBy::Lease => (self.durable(), self.answers.decided),
+            AckBy::FenceAndLease => (self.fenced, self.answers.fenced),
         };
-        (self.stopped.is_none() && covers > self.acked).then_some(ClockRead { covers })
+        let is_needed = covers > self.acked || answers > self.answers.confirmed;
+        (self.stopped.is_none() && is_needed).then_some(ClockRead { covers, answers })
     }
 
     /// Handles a clock reading, given the process's lease grant at that time. Returns the slots
@@ -269,6 +316,9 @@ impl Owner {
         self.check()?;
         let is_valid = grant
             .is_some_and(|grant| Some(grant.incarnation) == self.incarnation && now < grant.until);
+        if is_valid {
+            self.answers.confirmed = self.answers.confirmed.max(read.answers);
+        }
         Ok(self.acknowledge(if is_valid { read.covers } else { self.acked }))
     }
 
@@ -309,264 +359,4 @@ impl Owner {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::shard::{Nonce, Starts};
-
-    const INCARNATION: Nonce = Nonce(8);
-
-    fn owner(start: u64) -> Owner {
-        owner_by(AckBy::Fence, start)
-    }
-
-    fn owner_by(ack_by: AckBy, start: u64) -> Owner {
-        let starts = Starts::from_iter([(Epoch(3), Slot(start))]);
-        Owner::new(&Term {
-            epoch: Epoch(3),
-            nonce: Nonce(1),
-            start: Slot(start),
-            starts,
-            checkpoint: Slot(0),
-            tail: vec![],
-            ack_by,
-            incarnation: Some(INCARNATION),
-            loss: None,
-            forks: vec![],
-        })
-    }
-
-    fn at(ms: u64) -> Uptime {
-        Uptime(Duration::from_millis(ms))
-    }
-
-    fn grant(until_ms: u64) -> Option<LeaseGrant> {
-        Some(LeaseGrant { incarnation: INCARNATION, until: at(until_ms) })
-    }
-
-    fn append(owner: &mut Owner, frame: &'static str) -> Slot {
-        owner.append(Bytes::from_static(frame.as_bytes())).unwrap().at.slot
-    }
-
-    fn durable(owner: &mut Owner, slot: Slot) {
-        assert_eq!(owner.on_append(slot, Appended::Durable), Ok(None));
-    }
-
-    #[test]
-    fn frames_take_consecutive_slots_from_the_start_of_the_term() {
-        let mut owner = owner(7);
-        assert_eq!(owner.next_slot(), Slot(7));
-        let row = owner.append(Bytes::from_static(b"a")).unwrap();
-        assert_eq!(row.at, Position { epoch: Epoch(3), slot: Slot(7) });
-        assert_eq!(append(&mut owner, "b"), Slot(8));
-        assert_eq!(owner.next_slot(), Slot(9));
-        assert_eq!(owner.in_flight(), 2);
-    }
-
-    #[test]
-    fn nothing_is_acknowledged_without_a_fence_read_started_after_it_was_durable() {
-        let mut owner = owner(0);
-        let first = append(&mut owner, "a");
-        assert_eq!(owner.start_fence_read(), None, "nothing is durable");
-        durable(&mut owner, first);
-        let read = owner.start_fence_read().unwrap();
-        let second = append(&mut owner, "b");
-        durable(&mut owner, second);
-        assert_eq!(
-            owner.on_fence(read, Some(Epoch(3))),
-            Ok(0..1),
-            "the second was durable only after the read started"
-        );
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, Some(Epoch(2))), Ok(1..2));
-        assert_eq!(owner.committed(), Position { epoch: Epoch(3), slot: Slot(2) });
-        assert_eq!(owner.start_fence_read(), None, "nothing is left to cover");
-    }
-
-    #[test]
-    fn a_gap_delays_the_acknowledgement_of_later_slots() {
-        let mut owner = owner(0);
-        for frame in ["a", "b", "c"] {
-            append(&mut owner, frame);
-        }
-        durable(&mut owner, Slot(1));
-        durable(&mut owner, Slot(2));
-        assert_eq!(owner.start_fence_read(), None);
-        durable(&mut owner, Slot(0));
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..3), "one read covers them all");
-    }
-
-    #[test]
-    fn concurrent_fence_reads_may_complete_in_any_order() {
-        let mut owner = owner(0);
-        let first = append(&mut owner, "a");
-        let second = append(&mut owner, "b");
-        durable(&mut owner, first);
-        let early = owner.start_fence_read().unwrap();
-        assert_eq!(owner.start_fence_read(), None, "a read in progress already covers these slots");
-        durable(&mut owner, second);
-        let late = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(late, Some(Epoch(3))), Ok(0..2));
-        assert_eq!(
-            owner.on_fence(early, Some(Epoch(3))),
-            Ok(2..2),
-            "each slot is acknowledged once"
-        );
-    }
-
-    #[test]
-    fn a_failed_fence_read_is_retried() {
-        let mut owner = owner(0);
-        let slot = append(&mut owner, "a");
-        durable(&mut owner, slot);
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, None), Ok(0..0));
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..1));
-    }
-
-    #[test]
-    fn an_append_with_unknown_outcome_is_retried_with_the_same_frame_and_slot() {
-        let mut owner = owner(0);
-        let row = owner.append(Bytes::from_static(b"a")).unwrap();
-        append(&mut owner, "b");
-        assert_eq!(owner.on_append(row.at.slot, Appended::Unknown), Ok(Some(row.clone())));
-        assert_eq!(
-            owner.on_append(row.at.slot, Appended::Unknown),
-            Ok(Some(row.clone())),
-            "every retry uses the same row"
-        );
-        durable(&mut owner, row.at.slot);
-        assert_eq!(
-            owner.on_append(row.at.slot, Appended::Unknown),
-            Ok(None),
-            "the late result of an earlier attempt is ignored"
-        );
-        assert_eq!(
-            owner.on_append(Slot(99), Appended::Durable),
-            Ok(None),
-            "an unassigned slot is ignored"
-        );
-    }
-
-    #[test]
-    fn a_newer_epoch_in_the_fence_ends_the_term_permanently() {
-        let mut owner = owner(0);
-        let first = append(&mut owner, "a");
-        let second = append(&mut owner, "b");
-        durable(&mut owner, first);
-        let good = owner.start_fence_read().unwrap();
-        durable(&mut owner, second);
-        let bad = owner.start_fence_read().unwrap();
-        let stopped = Stopped { fence: Some(Epoch(4)) };
-        assert_eq!(owner.on_fence(bad, Some(Epoch(4))), Err(stopped));
-        assert_eq!(
-            owner.on_fence(good, Some(Epoch(3))),
-            Err(stopped),
-            "an earlier successful read no longer acknowledges anything"
-        );
-        assert_eq!(owner.append(Bytes::new()), Err(stopped));
-        assert_eq!(owner.on_append(first, Appended::Unknown), Err(stopped));
-        assert_eq!(owner.start_fence_read(), None);
-        assert_eq!(owner.committed().slot, Slot(0));
-        owner.stop();
-        assert_eq!(owner.stopped(), Some(stopped), "the first reason stays");
-    }
-
-    #[test]
-    fn an_idle_owner_detects_the_end_of_its_term() {
-        let mut owner = owner(0);
-        assert_eq!(owner.on_idle_fence(Some(Epoch(3))), Ok(()));
-        assert_eq!(owner.on_idle_fence(None), Ok(()), "a failed read does not end the term");
-        let stopped = Stopped { fence: Some(Epoch(5)) };
-        assert_eq!(owner.on_idle_fence(Some(Epoch(5))), Err(stopped));
-        assert_eq!(owner.append(Bytes::new()), Err(stopped));
-    }
-
-    #[test]
-    fn a_stopped_owner_acknowledges_nothing_more() {
-        let mut owner = owner(0);
-        let slot = append(&mut owner, "a");
-        durable(&mut owner, slot);
-        let read = owner.start_fence_read().unwrap();
-        owner.stop();
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Err(Stopped { fence: None }));
-    }
-
-    #[test]
-    fn in_lease_mode_slots_durable_before_the_clock_read_are_acknowledged_until_expiry() {
-        let mut owner = owner_by(AckBy::Lease, 0);
-        assert_eq!(owner.start_clock_read(), None);
-        for frame in ["a", "b", "c"] {
-            append(&mut owner, frame);
-        }
-        durable(&mut owner, Slot(0));
-        durable(&mut owner, Slot(2));
-        let read = owner.start_clock_read().unwrap();
-        durable(&mut owner, Slot(1));
-        assert_eq!(
-            owner.on_clock(read.clone(), at(99), grant(100)),
-            Ok(0..1),
-            "the rest became durable after the reading"
-        );
-        assert_eq!(owner.on_clock(read, at(99), grant(100)), Ok(1..1), "each slot once");
-        let read = owner.start_clock_read().unwrap();
-        for late in [grant(100), None, Some(LeaseGrant { incarnation: Nonce(9), until: at(500) })] {
-            assert_eq!(owner.on_clock(read.clone(), at(100), late), Ok(1..1));
-        }
-        let again = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(again, at(100), grant(200)), Ok(1..3), "renewed");
-    }
-
-    #[test]
-    fn in_lease_mode_the_fence_acknowledges_nothing_but_still_ends_the_term() {
-        let mut owner = owner_by(AckBy::Lease, 0);
-        let slot = append(&mut owner, "a");
-        durable(&mut owner, slot);
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..0));
-        let clock = owner.start_clock_read().unwrap();
-        assert!(owner.on_idle_fence(Some(Epoch(4))).is_err());
-        assert!(owner.on_clock(clock, at(1), grant(100)).is_err());
-        assert_eq!(owner.start_clock_read(), None);
-    }
-
-    #[test]
-    fn a_single_region_owner_checks_the_lease_for_slots_confirmed_by_the_fence() {
-        let mut owner = owner_by(AckBy::FenceAndLease, 0);
-        let first = append(&mut owner, "a");
-        let second = append(&mut owner, "b");
-        durable(&mut owner, first);
-        assert_eq!(owner.start_clock_read(), None, "the fence was not read");
-        let read = owner.start_fence_read().unwrap();
-        durable(&mut owner, second);
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..0), "the fence alone is not enough");
-        let clock = owner.start_clock_read().unwrap();
-        assert_eq!(
-            owner.on_clock(clock, at(1), grant(100)),
-            Ok(0..1),
-            "the fence has not confirmed the second slot"
-        );
-        let read = owner.start_fence_read().unwrap();
-        assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(1..1));
-        let clock = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(clock, at(2), grant(100)), Ok(1..2));
-    }
-
-    #[test]
-    fn a_release_requires_all_slots_to_be_acknowledged_and_ends_the_term() {
-        let mut owner = owner_by(AckBy::Lease, 4);
-        let slot = append(&mut owner, "a");
-        assert_eq!(owner.release(), None, "a frame is still in flight");
-        durable(&mut owner, slot);
-        let read = owner.start_clock_read().unwrap();
-        assert_eq!(owner.on_clock(read.clone(), at(1), grant(100)), Ok(4..5));
-        assert_eq!(owner.release(), Some(Slot(5)));
-        assert!(
-            owner.append(Bytes::new()).is_err() && owner.on_clock(read, at(2), grant(100)).is_err()
-        );
-        assert_eq!(owner.release(), None, "once");
-    }
-}
+mod tests;

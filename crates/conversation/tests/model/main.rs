@@ -5,12 +5,13 @@
 //!
 //! | race | in this model | other tests |
 //! |---|---|---|
-//! | a zombie owner acknowledges after a takeover; a pause between check and write | every owner state combined with a newer claimant; mutants `NoFenceRead`, `FenceNotMax` | `shard/owner.rs` |
+//! | a zombie owner acknowledges after a takeover; a pause between check and write | every owner state combined with a newer claimant; mutants `NoFenceRead`, `FenceNotMax` | `shard/owner/tests.rs` |
 //! | a write lands after the tail was read | writes arrive when a replica is read; mutant `TailReadBeforeFence` | |
 //! | a tail row is on a minority of replicas | a tail read queries any two replicas; mutant `NoRewrite` | |
 //! | a conditional write has an unknown outcome | `ClaimUnknown` and `SealUnknown`, which may land at any time | `shard/takeover/tests.rs` |
 //! | two claimants; a second takeover during the first | up to four claimants, starting at any step; mutants `SealNotConditional`, `StartsReadBeforeClaim` | `shard/takeover/tests.rs` |
-//! | a hole in the pipeline | appends become durable in any order; mutant `AcksOutOfOrder` | `shard/owner.rs` |
+//! | a hole in the pipeline | appends become durable in any order; mutant `AcksOutOfOrder` | `shard/owner/tests.rs` |
+//! | a zombie owner rejects a request from stale state | `Bounds::answers`; mutants `AnswerWithoutCheck`, `AnswerJoinsEarlierRead` | `shard/owner/tests.rs` |
 //! | a send is retried across a takeover | | `sequencer/tests.rs`, `tests/properties.rs` |
 //! | a zombie projects late | | `tests/properties.rs` |
 //!
@@ -42,7 +43,7 @@ fn world(bounds: Bounds, mutant: Option<Mutant>) -> World {
 }
 
 fn bounds(slots: u64, epochs: u64, claimants: usize) -> Bounds {
-    Bounds { slots, epochs, claimants, checkpoints: false, timed: None, reduced: true }
+    Bounds { slots, epochs, claimants, answers: 0, checkpoints: false, timed: None, reduced: true }
 }
 
 /// Asserts that an exhaustive search finds no violation.
@@ -178,4 +179,30 @@ fn acknowledging_out_of_slot_order_loses_rows_after_a_hole() {
 #[test]
 fn reading_the_epoch_starts_before_the_claim_misses_a_concurrent_seal() {
     assert_caught(Mutant::StartsReadBeforeClaim, bounds(1, 2, 2));
+}
+
+#[test]
+fn answers_without_a_commit_are_never_stale() {
+    assert_safe(Bounds { answers: 2, ..bounds(1, 2, 2) });
+    if is_full_run() {
+        assert_safe(Bounds { answers: 2, reduced: false, ..bounds(1, 2, 2) });
+    }
+}
+
+#[test]
+fn answers_under_a_timed_lease_are_never_stale() {
+    for mixed in [false, true] {
+        let timed = Some(world::Timed { ticks: 3, beats: 2, mixed, releases: false });
+        assert_safe(Bounds { answers: 1, timed, ..bounds(1, 2, 2) });
+    }
+}
+
+#[test]
+fn without_a_check_a_zombie_answers_from_stale_state() {
+    assert_caught(Mutant::AnswerWithoutCheck, Bounds { answers: 1, ..bounds(1, 2, 2) });
+}
+
+#[test]
+fn a_fence_read_that_started_before_the_decision_confirms_a_stale_answer() {
+    assert_caught(Mutant::AnswerJoinsEarlierRead, Bounds { answers: 1, ..bounds(1, 2, 2) });
 }

@@ -15,8 +15,9 @@
 //!
 //! **Invariant.** A row that was acknowledged, or served as committed at the start of a term,
 //! remains the valid row for its slot, both in the tail of every later takeover and according to
-//! the epoch starts in the lease row.
+//! the epoch starts in the lease row. Responses that commit nothing are checked in [`answers`].
 
+mod answers;
 mod claimant;
 mod owner;
 mod state;
@@ -33,6 +34,7 @@ use wire::{Durability, Epoch, NodeId, Position, RegionId, Slot};
 pub(crate) use timed::Timed;
 
 use crate::search::{Model, Step};
+use answers::Answers;
 use timed::IncarnationState;
 
 /// Limits on the size of the state space.
@@ -42,6 +44,8 @@ pub(crate) struct Bounds {
     pub(crate) epochs: u64,
     /// Number of processes that each make one attempt to claim the shard.
     pub(crate) claimants: usize,
+    /// Number of answers without a commit that each owner may decide.
+    pub(crate) answers: u64,
     /// Whether owners may advance the checkpoint at any time.
     pub(crate) checkpoints: bool,
     /// Bounds for `fence = "lease"`. If `None`, no process holds a timed lease.
@@ -74,6 +78,10 @@ pub(crate) enum Mutant {
     AcksOutOfOrder,
     /// A claimant keeps using the epoch starts that it read before its claim.
     StartsReadBeforeClaim,
+    /// The owner sends a rejection as soon as it is decided.
+    AnswerWithoutCheck,
+    /// The owner confirms a rejection with a fence read that was already in progress.
+    AnswerJoinsEarlierRead,
     // Mutants of the timed lease.
     /// The owner checks its lease against a clock reading taken before the append.
     StaleClockAtAck,
@@ -133,6 +141,8 @@ pub(crate) struct State {
     /// Number of ticks since the start.
     now: u8,
     incarnations: Vec<IncarnationState>,
+    /// One entry per actor, or none if the bounds allow no answers.
+    answers: Vec<Answers>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -216,6 +226,8 @@ pub(crate) enum Action {
     Append(usize),
     /// An owner's write for the given slot reaches a quorum.
     AppendDurable(usize, u64),
+    /// An owner decides a rejection, or a request that changes nothing.
+    DecideAnswer(usize),
     /// An owner starts the fence read that must precede an acknowledgement.
     StartFenceRead(usize),
     /// An owner reads the fence from one replica. After the second, it acknowledges or stops.
@@ -309,6 +321,7 @@ impl Model for World {
             checkpoint: None,
             now: 0,
             incarnations: self.initial_incarnations(),
+            answers: self.initial_answers(),
         }
     }
 
@@ -332,6 +345,7 @@ impl Model for World {
                 }
                 Actor::Owner { owner, reads, durable } => {
                     self.owner_steps(state, actor, owner, reads, *durable, found);
+                    self.answer_steps(state, actor, found);
                 }
                 Actor::Gone => {}
             }
@@ -340,6 +354,7 @@ impl Model for World {
         let reducible =
             !matches!(self.mutant, Some(Mutant::FenceNotMax | Mutant::SealNotConditional));
         for step in found.iter_mut() {
+            self.check_answers(state, step);
             if let Ok(state) = &mut step.to {
                 if self.bounds.reduced && reducible {
                     state.reduce(self.bounds);
@@ -354,10 +369,13 @@ impl Model for World {
         }
     }
 
-    /// Every slot is committed, and the last allowed epoch has started serving.
+    /// Every slot is committed, and the last allowed epoch has started serving. If the bounds
+    /// allow answers, one has been sent.
     fn is_goal(&self, state: &State) -> bool {
         let last = Epoch(self.bounds.epochs);
-        state.committed.iter().all(Option::is_some) && state.lease.starts.get(last).is_some()
+        state.committed.iter().all(Option::is_some)
+            && state.lease.starts.get(last).is_some()
+            && (self.bounds.answers == 0 || state.has_confirmed_answer())
     }
 }
 

@@ -216,6 +216,7 @@ impl State {
                 Actor::Owner { owner, reads, .. }
                     if owner.committed().slot.0 == slots
                         && reads.is_empty()
+                        && bounds.answers == 0
                         && !bounds.releases() =>
                 {
                     *actor = Actor::Gone;
