@@ -33,6 +33,8 @@ mod faults;
 mod garbage;
 #[path = "stories/groups.rs"]
 mod groups;
+#[path = "stories/identity.rs"]
+mod identity;
 #[path = "stories/life.rs"]
 mod life;
 #[path = "stories/moves.rs"]

@@ -96,7 +96,7 @@ InboxResponse:
 InviteResponse:
   - {code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, url: 'http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6', expires_at_ms: 1767312000000}
 IssuerEntry:
-  - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example'}
+  - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
 LastEntry:

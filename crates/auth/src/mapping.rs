@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wire::UserId;
+use wire::service::TENANT_ROLES;
 
 use crate::AUDIENCE;
 use crate::error::AuthError;
@@ -31,6 +32,10 @@ pub struct ClaimMapping {
     pub user_claim: String,
     /// Prefix added to the value of `user_claim` to form the user ID.
     pub user_prefix: String,
+    /// The claim that lists the user's roles. If `None`, tokens carry no role.
+    pub roles_claim: Option<String>,
+    /// The roles that the provider may grant. Other values of `roles_claim` are ignored.
+    pub roles: Vec<String>,
 }
 
 impl Default for ClaimMapping {
@@ -46,7 +51,22 @@ impl ClaimMapping {
             require: ClaimValues::new(),
             user_claim: "sub".to_owned(),
             user_prefix: String::new(),
+            roles_claim: None,
+            roles: Vec::new(),
         }
+    }
+
+    /// Returns the rules for the development key, which may grant every role.
+    pub(crate) fn for_development() -> Self {
+        let roles = TENANT_ROLES.map(str::to_owned).to_vec();
+        Self { roles_claim: Some("/roles".to_owned()), roles, ..Self::default() }
+    }
+
+    /// Returns the roles that a token claims and that its provider may grant.
+    pub(crate) fn granted_roles(&self, claims: &Value) -> Vec<String> {
+        let Some(name) = &self.roles_claim else { return Vec::new() };
+        let is_claimed = |role: &&String| has_one_of(claims, name, std::slice::from_ref(*role));
+        self.roles.iter().filter(is_claimed).cloned().collect()
     }
 
     /// Returns whether a token with these claims belongs to the tenant.
@@ -86,12 +106,6 @@ impl ClaimMapping {
         !clients.any(|(_, clients)| has_one_of(claims, "aud", clients))
             && ID_TOKEN_CLAIMS.iter().all(|name| claims[name].is_null())
     }
-}
-
-/// Returns the strings in the `roles` array. A `roles` claim of any other type grants no roles.
-pub(crate) fn roles(claims: &Value) -> Vec<String> {
-    let listed = claims["roles"].as_array().into_iter().flatten();
-    listed.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {

@@ -20,7 +20,7 @@ use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::mapping::{self, ClaimMapping};
+use crate::mapping::ClaimMapping;
 use crate::signatures::SignatureCache;
 use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
@@ -33,7 +33,7 @@ const IDENTITY_TYPES: [&str; 4] = ["jwt", "at+jwt", "application/jwt", "applicat
 const TIME_MAX_S: f64 = 253_402_300_799.0;
 const MALFORMED_CLAIM: AuthError = AuthError::Claim("(one of exp, iat, nbf, device, jti)");
 
-static DEV_MAPPING: LazyLock<ClaimMapping> = LazyLock::new(ClaimMapping::default);
+static DEV_MAPPING: LazyLock<ClaimMapping> = LazyLock::new(ClaimMapping::for_development);
 static STREAM_MAPPING: LazyLock<ClaimMapping> =
     LazyLock::new(|| ClaimMapping::for_audience(STREAM_AUDIENCE));
 
@@ -395,7 +395,7 @@ impl Verifier {
         if user.is_hook() || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
             return Err(AuthError::Claim("sub"));
         }
-        let roles = if user.is_bot() { Vec::new() } else { mapping::roles(claims) };
+        let roles = if user.is_bot() { Vec::new() } else { mapping.granted_roles(claims) };
         let payload = Payload::deserialize(claims).map_err(|_| MALFORMED_CLAIM)?;
         let device = payload
             .device

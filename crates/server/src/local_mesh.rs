@@ -82,6 +82,10 @@ pub struct Options {
     /// Disable push, search, media, hooks and moderation
     #[arg(long, conflicts_with = "services")]
     no_services: bool,
+    /// Disable the development login, which gives local clients a token for any user. `hearth
+    /// token` still works
+    #[arg(long)]
+    no_dev_login: bool,
     /// Print one line of JSON when the mesh is ready, and nothing else to stdout
     #[arg(long)]
     json: bool,
@@ -129,6 +133,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         world_dir: &world_dir,
         wan: *wan,
         tls: *tls,
+        dev_login: !options.no_dev_login,
         accept_loss,
         redis,
     };

@@ -10,6 +10,9 @@ use crate::ids::{RegionId, TenantId};
 /// The services that handle calls. Append only: the index is the service's number on the wire.
 pub const NAMES: [&str; 5] = ["push", "search", "media", "hooks", "moderation"];
 
+/// The roles that an identity token can grant in its tenant.
+pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
+
 /// The metadata of a call, without its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]

@@ -1,12 +1,14 @@
 //! The unauthenticated endpoints: `GET /v1/config` and, in a local mesh, `POST /v1/dev/token`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::Json as JsonResponse;
 use axum::extract::{FromRequest as _, Request, State};
-use http::header::ORIGIN;
-use http::{HeaderValue, Uri};
+use http::header::{HOST, ORIGIN};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use shard_client::calls::is_offered;
 use tasks::clock::unix_ms;
 use topology::world::PublicClient;
@@ -24,6 +26,11 @@ use crate::shared::Shared;
 /// The lifetime of a development token, in seconds.
 const DEV_TOKEN_S: u64 = 3_600;
 
+/// Headers with which proxies and tunnels identify themselves or their client, in addition to
+/// those that [`is_forwarding_header`] recognizes by a part of their name.
+const FORWARDING_HEADERS: [&str; 5] =
+    ["via", "cdn-loop", "x-real-ip", "x-original-host", "x-envoy-external-address"];
+
 /// The client features that are advertised once every node supports the protocol feature.
 const FEATURES: [(Feature, &[&str]); 6] = [
     (Feature::Amendments, &["edits", "reactions"]),
@@ -37,15 +44,17 @@ const FEATURES: [(Feature, &[&str]); 6] = [
 /// `GET /v1/config`. The list of edges is public, because each edge checks tokens itself.
 pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
+    local: Option<Extension<FromLoopback>>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<JsonResponse<ConfigResponse>, Refused> {
     Parameters::<NoParams>::from_uri(&uri)?;
     let edges = (shared.env.edges)().into_iter();
     let edges =
         edges.map(|(region, url)| EdgeEntry { region: shared.env.world.region_name(region), url });
     let issuers = shared.env.world.sign_ins().into_iter().map(|(issuer, client)| {
-        let PublicClient { name, client_id, scopes, resource } = client;
-        IssuerEntry { name, issuer, client_id, scopes, resource }
+        let PublicClient { name, client_id, scopes, resource, signup_url } = client;
+        IssuerEntry { name, issuer, client_id, scopes, resource, signup_url }
     });
     let features =
         FEATURES.iter().filter(|(needs, _)| shared.env.mesh.node_without(*needs).is_none());
@@ -53,7 +62,7 @@ pub(super) async fn config(
     Ok(JsonResponse(ConfigResponse {
         region: shared.env.region_name.clone(),
         edges: edges.collect(),
-        dev_login: shared.auth.dev_login.is_some(),
+        dev_login: shared.auth.dev_login.is_some() && local.is_some() && is_direct(&uri, &headers),
         issuers: issuers.collect(),
         features: features
             .flat_map(|(_, names)| *names)
@@ -72,6 +81,12 @@ pub(super) async fn dev_token(
     let (Some(issuer), Some(_)) = (&shared.auth.dev_login, local) else {
         return Err(Refused::new(ErrorCode::NotFound, "no such path"));
     };
+    if !is_direct(request.uri(), request.headers()) {
+        return Err(Refused::new(
+            ErrorCode::Forbidden,
+            "the development login needs a local Host and is not available through a proxy",
+        ));
+    }
     // Requests from any web page open in a local browser also arrive over loopback.
     if !request.headers().get(ORIGIN).is_none_or(is_local_origin) {
         return Err(Refused::new(
@@ -82,6 +97,10 @@ pub(super) async fn dev_token(
     Parameters::<NoParams>::from_uri(request.uri())?;
     let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
+    if !roles.iter().all(|role| service::TENANT_ROLES.contains(&role.as_str())) {
+        let known = service::TENANT_ROLES.join(", ");
+        return Err(Refused::bad_request(format!("roles: each must be one of {known}")));
+    }
     let tenant = match tenant {
         Some(name) => TenantId::new(name).ok(),
         None => shared.env.world.tenants.first().map(|tenant| tenant.id.clone()),
@@ -93,7 +112,31 @@ pub(super) async fn dev_token(
     Ok(JsonResponse(DevTokenResponse { token, expires_at_ms: now + DEV_TOKEN_S * 1_000 }))
 }
 
+/// Returns whether a request from loopback was addressed to this machine and not forwarded. Local
+/// proxies and pages that use DNS rebinding connect over loopback too.
+fn is_direct(uri: &Uri, headers: &HeaderMap) -> bool {
+    let is_local = |host: &HeaderValue| {
+        Authority::try_from(host.as_bytes()).is_ok_and(|host| is_local_host(host.host()))
+    };
+    // HTTP/2 has the host in the URI. A request may have both.
+    (uri.host().is_some() || headers.contains_key(HOST))
+        && uri.host().is_none_or(is_local_host)
+        && headers.get_all(HOST).iter().all(is_local)
+        && !headers.keys().any(is_forwarding_header)
+}
+
+fn is_forwarding_header(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    FORWARDING_HEADERS.contains(&name)
+        || ["forwarded", "client-ip", "connecting-ip"].into_iter().any(|part| name.contains(part))
+}
+
+fn is_local_host(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 fn is_local_origin(origin: &HeaderValue) -> bool {
     let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
-    origin.is_some_and(|origin| matches!(origin.host(), Some("localhost" | "127.0.0.1" | "[::1]")))
+    origin.is_some_and(|origin| origin.host().is_some_and(is_local_host))
 }

@@ -182,7 +182,7 @@ pub(crate) async fn http(
         token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let length = body.len();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nhost: x\r\n{authorization}content-length: {length}\r\nconnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nhost: localhost\r\n{authorization}content-length: {length}\r\nconnection: close\r\n\r\n"
     );
     raw(edge, format!("{head}{body}").as_bytes()).await
 }

@@ -134,6 +134,11 @@ section! {
         /// Prefix for user IDs, so that one provider of a tenant cannot impersonate the users of
         /// another.
         user_prefix: String = default(r#""""#),
+        /// JSON pointer to the claim that lists the user's roles. Tokens carry no role unless both
+        /// this and `roles` are set.
+        roles_claim: Option<Text> = optional(r#""/realm_access/roles""#),
+        /// Roles that this issuer may grant: `tenant_admin`, `moderator` or `compliance`.
+        roles: Option<Vec<Text>> = optional(r#"["moderator"]"#),
         /// Label of the sign-in button. Defaults to the tenant's name.
         name: Option<String> = optional(r#""Acme""#),
         client: PublicClient = inline(),
@@ -160,6 +165,8 @@ section! {
         scopes: Option<Text> = optional(r#""openid offline_access""#),
         /// Resource indicator that the web client sends (RFC 8707).
         resource: Option<Text> = optional(r#""https://chat.example.org""#),
+        /// Page at which new users register. The sign-in page links to it.
+        signup_url: Option<Text> = optional(r#""https://id.example.org/register""#),
     }
 }
 

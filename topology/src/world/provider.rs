@@ -22,6 +22,10 @@ pub struct IdentityProvider {
     pub user_claim: String,
     /// Prefix that is added to that name to form the user ID.
     pub user_prefix: String,
+    /// JSON pointer to the claim that lists the user's roles. If `None`, tokens carry no role.
+    pub roles_claim: Option<String>,
+    /// The roles that the provider may grant.
+    pub roles: Vec<String>,
     /// The OAuth client that web pages sign in with. If `None`, the provider is not advertised to
     /// them.
     pub client: Option<PublicClient>,
@@ -38,6 +42,8 @@ pub struct PublicClient {
     /// Resource indicator (RFC 8707). Many providers need it to issue a token for Hearth's
     /// audience.
     pub resource: Option<String>,
+    /// The page at which new users register.
+    pub signup_url: Option<String>,
 }
 
 /// A JSON Web Key Set of public keys (RFC 7517).

@@ -147,6 +147,7 @@ mod tests {
             client_id: "web".into(),
             scopes: vec!["openid".into()],
             resource: None,
+            signup_url: None,
         };
         assert_eq!(world.sign_ins(), [("https://id.example".to_owned(), client)]);
         assert!(

@@ -5,10 +5,13 @@ use hearth_auth::{AuthError, BOT_ISSUER};
 use serde_json::json;
 
 #[test]
-fn roles_are_only_read_from_an_array() {
-    let roles = |claim| mesh().check(&acme(&claims_with("roles", claim))).unwrap().roles;
-    assert_eq!(roles(json!(["moderator", 7])), ["moderator"]);
-    assert!(roles(json!({"moderator": false})).is_empty());
+fn only_the_development_key_grants_roles_without_configuration() {
+    let mesh = mesh();
+    let claimed = acme(&claims_with("roles", json!(["tenant_admin", "moderator"])));
+    assert!(mesh.check(&claimed).unwrap().roles.is_empty());
+    let roles = ["moderator".to_owned()];
+    let dev = mesh.dev.issue_with_roles(&tenant("acme"), &user("ann"), None, &roles, 60, NOW_MS);
+    assert_eq!(mesh.check(&dev).unwrap().roles, roles);
 }
 
 #[test]

@@ -75,6 +75,21 @@ fn the_user_claim_is_configurable() {
 }
 
 #[test]
+fn an_issuer_grants_only_its_configured_roles_from_its_configured_claim() {
+    let (roles_claim, roles) = (Some("/realm/roles".to_owned()), vec!["moderator".to_owned()]);
+    let mut verifier =
+        verifier(&[("acme", ClaimMapping { roles_claim, roles, ..ClaimMapping::default() })]);
+    verifier.set_fetched(ACME, Some(keys()));
+    let granted = |name: &str, value: Value| {
+        verifier.verify_identity(&acme(&claims_with(name, value)), NOW_MS).unwrap().roles
+    };
+    assert_eq!(granted("realm", json!({"roles": ["tenant_admin", 7, "moderator"]})), ["moderator"]);
+    assert_eq!(granted("realm", json!({"roles": "moderator"})), ["moderator"]);
+    assert!(granted("realm", json!({"roles": {"moderator": false}})).is_empty());
+    assert!(granted("roles", json!(["moderator"])).is_empty());
+}
+
+#[test]
 fn the_client_id_can_replace_the_audience() {
     let mapping = ClaimMapping { recipient: values("azp", "web"), ..ClaimMapping::default() };
     let identify_with =

@@ -22,8 +22,8 @@ pub(crate) struct Options {
     /// Device ID to include in the token
     #[arg(long, value_name = "DEVICE")]
     device: Option<wire::DeviceId>,
-    /// Grant a tenant role: tenant_admin or moderator. Can be repeated
-    #[arg(long = "role", value_name = "ROLE")]
+    /// Grant a tenant role. Can be repeated
+    #[arg(long = "role", value_name = "ROLE", value_parser = wire::service::TENANT_ROLES)]
     roles: Vec<String>,
     /// Print the token and its expiry time as JSON
     #[arg(long)]

@@ -30,7 +30,15 @@ pub(crate) fn verifier(
     for tenant in &world.tenants {
         for provider in tenant.providers.iter().cloned() {
             let IdentityProvider {
-                issuer, jwks, recipient, require, user_claim, user_prefix, ..
+                issuer,
+                jwks,
+                recipient,
+                require,
+                user_claim,
+                user_prefix,
+                roles_claim,
+                roles,
+                ..
             } = provider;
             let jwks = jwks.map(|jwks| read(jwks, world_dir)).transpose();
             issuers.push(TenantIssuer {
@@ -39,7 +47,14 @@ pub(crate) fn verifier(
                 jwks: jwks.with_context(|| {
                     format!("cannot load the identity provider keys of tenant {}", tenant.id)
                 })?,
-                mapping: ClaimMapping { recipient, require, user_claim, user_prefix },
+                mapping: ClaimMapping {
+                    recipient,
+                    require,
+                    user_claim,
+                    user_prefix,
+                    roles_claim,
+                    roles,
+                },
             });
         }
     }

@@ -147,7 +147,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
                 origins: Arc::new(|_| true),
                 fetch: Some(crate::assembly::fetch),
                 web: crate::pages::chat(),
-                dev_login: Some(resources.dev.clone()),
+                dev_login: resources.dev_login.clone(),
             };
             ComponentPlan::Edge(EdgePlan {
                 bind: resources.ports.edge(id),

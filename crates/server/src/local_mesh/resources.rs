@@ -28,8 +28,8 @@ pub(super) struct Resources {
     pub(super) world: Arc<World>,
     pub(super) ports: Ports,
     pub(super) verifier: Arc<Verifier>,
-    /// Signs development tokens for clients on this machine.
-    pub(super) dev: DevIssuer,
+    /// Signs development tokens for clients on this machine, unless that is disabled.
+    pub(super) dev_login: Option<DevIssuer>,
     pub(super) store: Arc<Embedded>,
     pub(super) conditions: Conditions,
     /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
@@ -57,6 +57,8 @@ pub(super) struct ResourceOptions<'a> {
     pub(super) wan: bool,
     /// Whether edges serve clients over TLS.
     pub(super) tls: bool,
+    /// Whether edges issue development tokens to local clients.
+    pub(super) dev_login: bool,
     /// Regions that may start even though their replica has lost acknowledged records.
     pub(super) accept_loss: &'a [String],
     pub(super) limits: UpLimits,
@@ -113,7 +115,7 @@ impl Resources {
             world,
             ports,
             verifier,
-            dev: keys.dev,
+            dev_login: settings.dev_login.then_some(keys.dev),
             store,
             conditions,
             open_edges,

@@ -377,7 +377,7 @@ pub struct ConfigResponse {
     /// The edges that currently accept clients. An edge that cannot serve a tenant responds with
     /// `wrong_zone`.
     pub edges: Vec<EdgeEntry>,
-    /// Whether `POST /v1/dev/token` is available. True only in a local mesh.
+    /// Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client.
     pub dev_login: bool,
     /// The identity providers at which users can sign in.
     #[serde(default)]
@@ -401,6 +401,9 @@ pub struct IssuerEntry {
     pub scopes: Vec<String>,
     /// The resource indicator (RFC 8707), or null if none should be sent.
     pub resource: Option<String>,
+    /// The page at which new users register, if the provider has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signup_url: Option<String>,
 }
 
 /// An edge that accepts clients.
@@ -424,7 +427,11 @@ pub struct DevTokenRequest {
     /// The user's tenant. Defaults to the first tenant in the world file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// The user's roles in the tenant, such as `tenant_admin` and `moderator`.
+    /// The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`.
+    #[cfg_attr(
+        feature = "schema",
+        schemars(inner(regex(pattern = "^(tenant_admin|moderator|compliance)$")))
+    )]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<String>,
 }

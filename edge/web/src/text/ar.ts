@@ -8,6 +8,7 @@ export const ar = {
   devLoginHint: "تعمل هذه الشبكة على جهازك. يكفي أي اسم، ولا حاجة إلى كلمة مرور.",
   signIn: "تسجيل الدخول",
   signInWith: (name) => `تسجيل الدخول عبر ${name}`,
+  signUpWith: (name) => `إنشاء حساب عبر ${name}`,
   signInToJoin: "سجّل الدخول لقبول الدعوة.",
   signInFailed: "تعذّر تسجيل الدخول:",
   signInAgain: "سجّل الدخول مجددًا",

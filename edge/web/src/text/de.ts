@@ -9,6 +9,7 @@ export const de = {
     "Dieses Mesh läuft auf deinem Rechner. Jeder Name geht, ein Passwort gibt es nicht.",
   signIn: "Anmelden",
   signInWith: (name) => `Mit ${name} anmelden`,
+  signUpWith: (name) => `Konto bei ${name} erstellen`,
   signInToJoin: "Melde dich an, um die Einladung anzunehmen.",
   signInFailed: "Die Anmeldung ist fehlgeschlagen:",
   signInAgain: "Erneut anmelden",

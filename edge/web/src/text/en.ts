@@ -7,6 +7,7 @@ export const en = {
   devLoginHint: "This mesh runs on your machine. Any name will do, and there is no password.",
   signIn: "Sign in",
   signInWith: (name: string) => `Sign in with ${name}`,
+  signUpWith: (name: string) => `Create an account with ${name}`,
   signInToJoin: "Sign in to accept your invitation.",
   signInFailed: "The sign-in failed:",
   signInAgain: "Sign in again",

@@ -62,6 +62,14 @@ function Methods({ onDone }: Props) {
           onSubmit={() => signInAt(issuer)}
         />
       ))}
+      {issuers.map(
+        ({ name, signup_url }) =>
+          signup_url && (
+            <p key={name} class="hint">
+              <a href={signup_url}>{t.signUpWith(name)}</a>
+            </p>
+          ),
+      )}
       {dev_login && (
         <Form
           action={t.signIn}

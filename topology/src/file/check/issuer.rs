@@ -1,6 +1,7 @@
 //! Validates identity providers: `[[issuer]]` sections and their short form inside `[[tenant]]`.
 
 use config::{Diagnostics, Located};
+use wire::service::TENANT_ROLES;
 
 use super::super::sections::{self, Text};
 use super::unknown_name;
@@ -29,6 +30,8 @@ pub(super) fn from_tenant(
                 require: claim("tenant", tenant),
                 user_claim: "sub".to_owned(),
                 user_prefix: String::new(),
+                roles_claim: None,
+                roles: Vec::new(),
                 client,
             });
         }
@@ -58,6 +61,8 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
         require: raw.require,
         user_claim: raw.user_claim,
         user_prefix: raw.user_prefix,
+        roles_claim: raw.roles_claim.map(|claim| roles_claim(claim, errors)),
+        roles: raw.roles.into_iter().flatten().map(|name| role(name, errors)).collect(),
         client: public_client(raw.client, raw.name.as_ref().unwrap_or(tenant), true, errors),
     };
     for other in &*tenants {
@@ -79,6 +84,30 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
         }
         None => unknown_name("tenant", tenant, names.iter(), errors),
     }
+}
+
+fn roles_claim(claim: Text, errors: &Diagnostics) -> String {
+    if !claim.value.starts_with('/') {
+        let hint = format!("write \"/{}\"", claim.value);
+        errors.add(claim.line, "roles_claim is not a JSON pointer", hint);
+    }
+    claim.value
+}
+
+fn role(name: Text, errors: &Diagnostics) -> String {
+    if !TENANT_ROLES.contains(&name.value.as_str()) {
+        let hint = format!("use one of {}", TENANT_ROLES.join(", "));
+        errors.add(name.line, format!("unknown role \"{}\"", name.value), hint);
+    }
+    name.value
+}
+
+/// Accepts only web URLs, because the sign-in page uses the value as a link.
+fn signup_link(url: Text, errors: &Diagnostics) -> String {
+    if !url.value.starts_with("https://") && !url.value.starts_with("http://") {
+        errors.add(url.line, "signup_url is not a web URL", "start it with https://");
+    }
+    url.value
 }
 
 /// Rejects overlapping user prefixes. Providers with equal prefixes share their users on purpose,
@@ -168,8 +197,9 @@ fn public_client(
     has_issuer: bool,
     errors: &Diagnostics,
 ) -> Option<PublicClient> {
-    let sections::PublicClient { client_id, scopes, resource } = section;
-    let line = client_id.as_ref().or(scopes.as_ref()).or(resource.as_ref())?.line;
+    let sections::PublicClient { client_id, scopes, resource, signup_url } = section;
+    let line =
+        client_id.as_ref().or(scopes.as_ref()).or(resource.as_ref()).or(signup_url.as_ref())?.line;
     let Some(client_id) = client_id.filter(|_| has_issuer) else {
         errors.add(line, "incomplete sign-in settings", "set both issuer and client_id");
         return None;
@@ -180,6 +210,7 @@ fn public_client(
         client_id: client_id.value,
         scopes: scopes.split_whitespace().map(str::to_owned).collect(),
         resource: resource.map(|resource| resource.value),
+        signup_url: signup_url.map(|url| signup_link(url, errors)),
     })
 }
 
@@ -213,6 +244,9 @@ mod tests {
             ("[\"https://chat.example.org\"]", "[]", "accepted aud values is empty"),
             ("\"entra:\"", "\"\"", "of one tenant overlap"),
             ("clients = ", "client_claim = 'azp' #", "client_claim requires clients"),
+            ("\"/realm_access/roles\"", "\"roles\"", "not a JSON pointer"),
+            ("\"tenant_admin\"", "\"admin\"", "unknown role \"admin\""),
+            ("signup_url = \"https", "signup_url = \"javascript", "not a web URL"),
             ("tenant = \"acme\"", "tenant = \"acne\"", "did you mean \"acme\""),
         ] {
             let error = World::parse(&PROVIDERS.replacen(good, bad, 1)).unwrap_err().to_string();
