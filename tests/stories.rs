@@ -27,6 +27,8 @@ mod direct;
 mod direct_privacy;
 #[path = "stories/disk.rs"]
 mod disk;
+#[path = "stories/drills.rs"]
+mod drills;
 #[path = "stories/faults.rs"]
 mod faults;
 #[path = "stories/garbage.rs"]

@@ -77,6 +77,8 @@ pub struct Mesh {
     args: Vec<String>,
     /// Temporary configuration files for this mesh.
     files: Vec<tempfile::NamedTempFile>,
+    /// The file that receives the mesh's log, instead of the test's stderr.
+    log: Option<PathBuf>,
     /// The JSON line that `hearth up` prints when it is ready.
     pub ready: Value,
 }
@@ -121,17 +123,24 @@ impl Mesh {
     #[must_use]
     pub fn up_with(args: &[&str]) -> Self {
         let args = args.iter().map(ToString::to_string).collect();
-        Self::started(tempfile::tempdir().expect("a directory"), args)
+        Self::started(tempfile::tempdir().expect("a directory"), args, None)
     }
 
     /// Starts the default world in `dir`.
     #[must_use]
     pub fn up_on(dir: TempDir) -> Self {
-        Self::started(dir, Vec::new())
+        Self::started(dir, Vec::new(), None)
     }
 
-    fn started(dir: TempDir, args: Vec<String>) -> Self {
-        let mut mesh = Self { process: None, dir, args, files: Vec::new(), ready: Value::Null };
+    /// Like [`Mesh::up_on`], and writes the mesh's log to `log`.
+    #[must_use]
+    pub fn up_logging_to(dir: TempDir, log: &Path) -> Self {
+        Self::started(dir, Vec::new(), Some(log.to_owned()))
+    }
+
+    fn started(dir: TempDir, args: Vec<String>, log: Option<PathBuf>) -> Self {
+        let mut mesh =
+            Self { process: None, dir, args, files: Vec::new(), log, ready: Value::Null };
         mesh.start();
         mesh
     }
@@ -139,12 +148,14 @@ impl Mesh {
     /// Starts the mesh on its existing data directory.
     pub fn start(&mut self) {
         assert!(self.process.is_none(), "the mesh is already running");
+        let log = self.log.as_ref().map(|path| std::fs::File::create(path).expect("a log file"));
         let mut process = Command::new(hearth())
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
             .args(&self.args)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
+            .stderr(log.map_or_else(Stdio::inherit, Stdio::from))
             .spawn()
             .expect("hearth up starts");
         let mut line = String::new();

@@ -68,7 +68,9 @@ fn is_private(dir: &Path) -> bool {
 async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_freed() {
     // The store reserves 5 % of the disk, which is 12 MiB.
     let Some((disk, dir)) = SmallDisk::mount(240) else { return };
-    let mesh = Mesh::up_on(dir);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mesh = Mesh::up_logging_to(dir, log.path());
+    let log_lines = |text: &str| fs::read_to_string(log.path()).unwrap().matches(text).count();
     assert!(is_private(&mesh.dir().join(&mesh.regions()[0])));
     let region = mesh.regions()[0].clone();
     let (base, admin) = (mesh.edge(&region), mesh.admin(&region));
@@ -120,6 +122,11 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
         async { Some(response.await).filter(|response| [200, 201].contains(&response.status)) }
     })
     .await;
+    eventually("each replica to log the recovery", || async {
+        (log_lines("disk space was freed") == 3).then_some(())
+    })
+    .await;
+    assert_eq!(log_lines("free disk space is below the reserve"), 3, "once for each replica");
     let bodies = http::history(&base, &group, &token).await;
     assert_eq!(bodies.len(), sends + 1, "each message is stored exactly once");
     eventually("the index to catch up", || async {

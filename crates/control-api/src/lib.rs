@@ -61,6 +61,9 @@ pub struct RegionStatus {
     pub zones: Vec<String>,
     /// Its running nodes. Empty while the region is killed.
     pub nodes: Vec<NodeStatus>,
+    /// The IDs of its nodes that were killed individually.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub killed_nodes: Vec<String>,
     /// The shards that its cores currently own.
     pub shards: Vec<ShardStatus>,
     /// Its replica of the store.

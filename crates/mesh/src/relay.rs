@@ -61,6 +61,8 @@ pub(crate) async fn open(
     let connector = TlsConnector::from(Arc::new(ctx.tls().relayed_client(target)?));
     let name = ServerName::try_from(tls::SERVER_NAME).expect("the constant is a valid server name");
     let tunnel = connector.connect(name, raw.into_pipe()).await?;
+    let peer_chain = tunnel.get_ref().1.peer_certificates();
+    ctx.admission().check(target, peer_chain.and_then(|chain| chain.first()))?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
     channel.halves().0.send(open_header(ctx, purpose)).await?;
     let link = ctx.peers.link(target);

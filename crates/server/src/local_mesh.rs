@@ -27,6 +27,7 @@ use anyhow::{Context as _, bail};
 use cli_io::out;
 use control_api::discovery::{DataDir, LocalMesh, LocalRegion, LocalTenant, Ready};
 use net::Net as _;
+use serde_json::Value;
 use store::embedded::{Finding, OpenReport};
 use tasks::{Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
@@ -299,23 +300,26 @@ impl LocalWorld {
         found.cloned().with_context(|| format!("no node {node}; this mesh has: {}", known()))
     }
 
-    /// Returns a running core, preferring regions that satisfy `is_best`.
-    fn running_core(&self, is_best: impl Fn(&Region) -> bool) -> anyhow::Result<Node> {
-        let (best, others): (Vec<_>, Vec<_>) =
-            self.regions.iter().partition(|region| is_best(region));
-        best.into_iter()
-            .chain(others)
-            .find_map(|region| region.running_core())
-            .context("no core is running")
+    /// Runs `work` on a running core, preferring regions that satisfy `is_best`.
+    async fn on_core<F>(
+        &self,
+        is_best: impl Fn(&Region) -> bool,
+        work: impl Fn(Node) -> F,
+    ) -> anyhow::Result<Value>
+    where
+        F: Future<Output = anyhow::Result<Value>> + Send + 'static,
+    {
+        let mut regions: Vec<_> = self.regions.iter().collect();
+        regions.sort_by_key(|region| !is_best(region));
+        let task =
+            regions.iter().find_map(|region| region.with_running_core(|core| core.run(&work)));
+        task.context("no core is running")?.await
     }
 
-    /// Returns a running core, preferring another region that shares a zone with `region`, which
-    /// may be down.
-    fn core_in_peer_region(&self, region: RegionId) -> anyhow::Result<Node> {
-        let zones = || self.resources.world.zones_of(region);
-        self.running_core(|other| {
-            other.id != region && zones().any(|zone| zone.regions.contains(&other.id))
-        })
+    /// Returns whether `other` is a different region that shares a zone with `region`.
+    fn are_peers(&self, region: RegionId, other: RegionId) -> bool {
+        let mut zones = self.resources.world.zones_of(region);
+        other != region && zones.any(|zone| zone.regions.contains(&other))
     }
 
     fn tenants(&self) -> Vec<LocalTenant> {

@@ -320,6 +320,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
             right += &format!("; {} up", out::pluralize(node.peers_up, "peer"));
             lines.push(format!("{left:<42}{:<14}{right}", node.node));
         }
+        lines.extend(region.killed_nodes.iter().map(|node| format!("{:<42}{node:<14}killed", "")));
         if let Some(problem) = region.store.as_ref().and_then(|replica| replica.trouble.as_ref()) {
             lines.push(format!("{:<14}store: {problem}", ""));
         }
@@ -355,6 +356,7 @@ mod tests {
                 node("r1/core/1", None),
                 node("r1/core/2", None),
             ],
+            killed_nodes: Vec::new(),
             shards: vec![shard(0, 4), shard(1, 7)],
             store: None,
             cut_from: vec!["ap-south".into()],

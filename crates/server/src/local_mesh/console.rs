@@ -14,6 +14,7 @@ use wire::{NodeId, RegionId};
 
 use super::LocalWorld;
 use super::region::Region;
+use crate::assembly::Node;
 use crate::pages;
 
 const WHOLE_REGIONS: &str = "`hearth up` drains only whole regions: specify a region";
@@ -41,13 +42,19 @@ impl LocalWorld {
         {
             bail!(WHOLE_REGIONS);
         }
-        let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
-        let (core, world) = (self.core_in_peer_region(*region)?, &self.resources.world);
-        Ok(Some(core.preview_failover(world, *region).await?))
+        let AdminCommand::Failover { region, .. } = *command else { return Ok(None) };
+        let preview = |core: Node| {
+            let world = Arc::clone(&self.resources.world);
+            async move { core.preview_failover(&world, region).await }
+        };
+        self.on_core(|other| self.are_peers(region, other.id), preview).await.map(Some)
     }
 
     async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
-        let world = &self.resources.world;
+        let execute = |core: Node| {
+            let (world, command) = (Arc::clone(&self.resources.world), command.clone());
+            async move { core.execute(&world, &command).await }
+        };
         match command {
             AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill().await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
@@ -66,7 +73,7 @@ impl LocalWorld {
             AdminCommand::Cut(a, b) => self.resources.conditions.cut(a.0, b.0),
             AdminCommand::Heal(a, b) => self.resources.conditions.heal(a.0, b.0),
             AdminCommand::Failover { region, .. } | AdminCommand::Failback(region) => {
-                return self.core_in_peer_region(*region)?.execute(world, command).await;
+                return self.on_core(|other| self.are_peers(*region, other.id), execute).await;
             }
             AdminCommand::EndSessions { tenant, user } => {
                 let mut ended = EndedSessions::default();
@@ -76,7 +83,7 @@ impl LocalWorld {
                 return Ok(json!(ended));
             }
             AdminCommand::Move { to, .. } => {
-                return self.running_core(|region| region.id == *to)?.execute(world, command).await;
+                return self.on_core(|region| region.id == *to, execute).await;
             }
         }
         Ok(json!({}))

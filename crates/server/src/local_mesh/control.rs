@@ -95,7 +95,10 @@ async fn change_node(
     State(mesh): State<Arc<LocalWorld>>,
     Path((region, role, name, verb)): Path<(String, String, String, String)>,
 ) -> Result<Json<RegionStatus>, Problem> {
-    let id: NodeId = format!("{region}/{role}/{name}").parse().map_err(not_found)?;
+    // Both `r1/core/1` and `eu-west/core/1` name a node.
+    let name = format!("{region}/{role}/{name}");
+    let id = name.parse::<NodeId>().or_else(|_| mesh.resources.world.parse_node_name(&name));
+    let id = id.map_err(not_found)?;
     let region = mesh.region_of(&id).map_err(not_found)?;
     let command = match verb.as_str() {
         "kill" => AdminCommand::Kill(Target::Node(id)),

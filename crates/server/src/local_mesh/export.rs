@@ -34,12 +34,12 @@ pub(super) async fn lines(mesh: &LocalWorld, request: ExportRequest) -> anyhow::
         resources.services.exportable_zone(&resources.world, &request.zone, &request.hosts)?;
     let Some(from) = request.from else { return Ok(Body::empty()) };
     let mut in_zone = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
-    let region = in_zone.find(|region| region.running_core().is_some());
+    let region = in_zone.find(|region| region.has_running_core());
     let region = Arc::clone(region.context("no region of the zone is up")?);
     let (world, store) = (Arc::clone(&resources.world), resources.store.store(region.id));
     let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
     let lost = async move {
-        while region.running_core().is_some() {
+        while region.has_running_core() {
             tokio::time::sleep(REGION_POLL_INTERVAL).await;
         }
     };

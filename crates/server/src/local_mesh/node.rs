@@ -8,9 +8,10 @@ use std::time::Duration;
 use admin::Readiness;
 use admin::console::{Meters, Recorder, State};
 use anyhow::Context as _;
+use futures_util::future::BoxFuture;
 use mesh::MeshOptions;
 use tasks::clock;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use wire::{NodeId, NodeRole};
 
 use super::replica;
@@ -30,6 +31,7 @@ pub(super) struct RunningNode {
     pub(super) node: Node,
     pub(super) recorder: Arc<Recorder>,
     runtime: Option<Runtime>,
+    handle: Handle,
     resources: Arc<Resources>,
 }
 
@@ -53,11 +55,29 @@ impl RunningNode {
         let plan = plan(resources, &id)?;
         let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {id}"))?;
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
-        if id.role == NodeRole::Edge {
-            let url = resources.edge_url(&id);
-            resources.open_edges.lock().insert(id, url);
-        }
-        Ok(Self { node, recorder, runtime: Some(runtime), resources: Arc::clone(resources) })
+        let (handle, resources) = (runtime.handle().clone(), Arc::clone(resources));
+        let running = Self { node, recorder, runtime: Some(runtime), handle, resources };
+        running.start_redirects();
+        Ok(running)
+    }
+
+    /// Runs `work` on the node's own runtime. Work on any other runtime would survive a kill,
+    /// together with the tasks that it spawns, and keep the node's socket bound.
+    ///
+    /// The work continues if the returned future is dropped. The future fails if the node stops
+    /// first.
+    pub(super) fn run<T, F>(
+        &self,
+        work: impl FnOnce(Node) -> F,
+    ) -> BoxFuture<'static, anyhow::Result<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = anyhow::Result<T>> + Send + 'static,
+    {
+        let (id, task) = (self.node.id.clone(), self.handle.spawn(work(self.node.clone())));
+        Box::pin(async move {
+            task.await.with_context(|| format!("node {id} stopped before the command completed"))?
+        })
     }
 
     /// Drops the node's tasks and sockets abruptly, like a process crash. Blocks, like `start`.
@@ -82,6 +102,19 @@ impl RunningNode {
                 self.node.stop(STOP_WAIT).await;
             });
             runtime.shutdown_timeout(KILL_WAIT);
+        }
+    }
+
+    /// Cancels a drain.
+    pub(super) fn undrain(&self) {
+        self.node.undrain();
+        self.start_redirects();
+    }
+
+    fn start_redirects(&self) {
+        let id = &self.node.id;
+        if id.role == NodeRole::Edge {
+            self.resources.open_edges.lock().insert(id.clone(), self.resources.edge_url(id));
         }
     }
 

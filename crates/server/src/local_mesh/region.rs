@@ -10,6 +10,7 @@ use control_api::discovery::LocalRegion;
 use control_api::{NodeStatus, RegionState, RegionStatus};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
+use tokio::time::error::Elapsed;
 use wire::{NodeId, NodeRole, RegionId};
 
 use super::node::{RunningNode, state};
@@ -29,8 +30,11 @@ pub(super) struct Region {
     pub(super) id: RegionId,
     pub(super) info: LocalRegion,
     resources: Arc<Resources>,
-    /// Serializes state changes. Reading the status does not take this lock.
+    /// Serializes drains and restores. Reading the status does not take this lock.
     changing: tokio::sync::Mutex<()>,
+    /// Held while nodes start or are killed, so that a node never starts before its predecessor has
+    /// released its ports. Taken after `changing`.
+    ports: tokio::sync::Mutex<()>,
     inner: Mutex<Inner>,
 }
 
@@ -47,6 +51,7 @@ impl Region {
             info,
             resources: Arc::clone(resources),
             changing: tokio::sync::Mutex::default(),
+            ports: tokio::sync::Mutex::default(),
             inner,
         }
     }
@@ -73,11 +78,16 @@ impl Region {
     /// Fails if the region is already killed.
     pub(super) async fn kill(self: &Arc<Self>) -> anyhow::Result<()> {
         // Do not lock `changing`: a crash does not wait for a drain to finish.
+        let _ports = self.ports.lock().await;
+        if self.inner().state == RegionState::Killed {
+            bail!("region {} is already killed; restore it first", self.info.name);
+        }
+        self.kill_all().await
+    }
+
+    async fn kill_all(&self) -> anyhow::Result<()> {
         let nodes = {
             let mut inner = self.inner();
-            if inner.state == RegionState::Killed {
-                bail!("region {} is already killed; restore it first", self.info.name);
-            }
             inner.state = RegionState::Killed;
             std::mem::take(&mut inner.nodes)
         };
@@ -95,6 +105,7 @@ impl Region {
     /// Fails if the region is up or draining, or if its replica or a node cannot start.
     pub(super) async fn restore(self: &Arc<Self>) -> anyhow::Result<()> {
         let _guard = self.changing.lock().await;
+        let _ports = self.ports.lock().await;
         let state = self.inner().state;
         match state {
             RegionState::Up | RegionState::Draining => {
@@ -110,7 +121,12 @@ impl Region {
             RegionState::Drained => self.stop().await?,
         }
         let this = Arc::clone(self);
-        blocking(move || this.start()).await
+        let started = blocking(move || this.start()).await;
+        if started.is_err() {
+            // Release the ports of the nodes that did start, so that the command can be repeated.
+            self.kill_all().await?;
+        }
+        started
     }
 
     /// Hands the region's shards over to other regions and closes its sessions. The nodes keep
@@ -132,34 +148,41 @@ impl Region {
             inner.state = RegionState::Draining;
             inner.nodes.iter().for_each(RunningNode::stop_redirects);
         }
-        let drained = tokio::time::timeout(DRAIN_WAIT, self.drain_nodes()).await;
+        let is_drained = self.drain_nodes().await;
         let mut inner = self.inner();
         if inner.state == RegionState::Killed {
             bail!("region {} was killed while draining", self.info.name);
         }
-        match drained {
-            Ok(()) => {
-                inner.state = RegionState::Drained;
-                Ok(())
-            }
-            Err(_) => {
-                inner.state = RegionState::Up;
-                bail!(
-                    "region {} did not finish draining within {} s",
-                    self.info.name,
-                    DRAIN_WAIT.as_secs()
-                )
-            }
+        if !is_drained {
+            inner.state = RegionState::Up;
+            inner.nodes.iter().for_each(RunningNode::undrain);
+            bail!(
+                "region {} did not finish draining within {} s, and is serving again",
+                self.info.name,
+                DRAIN_WAIT.as_secs()
+            );
         }
+        inner.state = RegionState::Drained;
+        Ok(())
     }
 
-    async fn drain_nodes(&self) {
-        let nodes: Vec<_> = self.inner().nodes.iter().map(|running| running.node.clone()).collect();
-        // Mark all nodes first, so that none hands its work to another node of this region.
-        for node in &nodes {
-            node.mesh.set_draining(true);
-        }
-        futures_util::future::join_all(nodes.iter().map(|node| node.drain(DRAIN_WINDOW))).await;
+    /// Returns whether all nodes finished in time.
+    async fn drain_nodes(&self) -> bool {
+        let drains: Vec<_> = {
+            let inner = self.inner();
+            // Mark all nodes first, so that none hands its work to another node of this region.
+            for running in &inner.nodes {
+                running.node.mesh.set_draining(true);
+            }
+            let drain = |node: Node| async move {
+                tokio::time::timeout(DRAIN_WAIT, node.drain(DRAIN_WINDOW)).await?;
+                Ok(())
+            };
+            inner.nodes.iter().map(|running| running.run(drain)).collect()
+        };
+        let results = futures_util::future::join_all(drains).await;
+        // A node that was killed meanwhile has nothing left to drain.
+        !results.iter().any(|result| result.as_ref().is_err_and(anyhow::Error::is::<Elapsed>))
     }
 
     /// Stops all nodes gracefully. Edges stop first, so that cores can still respond to them.
@@ -202,6 +225,7 @@ impl Region {
     /// # Errors
     /// Fails if the node is not running.
     pub(super) async fn kill_node(&self, id: &NodeId) -> anyhow::Result<()> {
+        let _ports = self.ports.lock().await;
         let node = {
             let mut inner = self.inner();
             let index = inner.nodes.iter().position(|running| running.node.id == *id);
@@ -220,6 +244,7 @@ impl Region {
     /// Fails if the node is already running, the region is not up, or the node cannot start.
     pub(super) async fn restore_node(&self, id: &NodeId) -> anyhow::Result<()> {
         let _guard = self.changing.lock().await;
+        let _ports = self.ports.lock().await;
         {
             let inner = self.inner();
             if inner.state != RegionState::Up {
@@ -235,14 +260,16 @@ impl Region {
         Ok(())
     }
 
-    /// Returns a running core, if the region is up.
-    pub(super) fn running_core(&self) -> Option<Node> {
+    /// Returns whether the region is up and has a running core.
+    pub(super) fn has_running_core(&self) -> bool {
+        self.with_running_core(|_| ()).is_some()
+    }
+
+    /// Calls `action` with a running core, if the region is up and has one.
+    pub(super) fn with_running_core<T>(&self, action: impl FnOnce(&RunningNode) -> T) -> Option<T> {
         let inner = self.inner();
-        let mut nodes = inner.nodes.iter().map(|running| &running.node);
-        nodes
-            .find(|node| node.id.role == NodeRole::Core)
-            .filter(|_| inner.state == RegionState::Up)
-            .cloned()
+        let core = inner.nodes.iter().find(|running| running.node.id.role == NodeRole::Core);
+        core.filter(|_| inner.state == RegionState::Up).map(action)
     }
 
     /// Returns the running edges.
@@ -302,12 +329,18 @@ impl Region {
             nodes: Vec::new(),
             shards: Vec::new(),
             store: replica::status(&self.resources.store, self.id),
+            killed_nodes: Vec::new(),
             cut_from: cut.map(|other| other.name.to_string()).collect(),
         };
         for RunningNode { node, .. } in &inner.nodes {
             status.shards.extend(node.served_shards());
             let (sessions, peers_up) = (node.sessions(), node.peers_up());
             status.nodes.push(NodeStatus { node: node.id.to_string(), sessions, peers_up });
+        }
+        if inner.state != RegionState::Killed {
+            let all = self.resources.world.nodes().into_iter().filter(|id| id.region == self.id);
+            let killed = all.filter(|id| inner.nodes.iter().all(|running| running.node.id != *id));
+            status.killed_nodes = killed.map(|id| id.to_string()).collect();
         }
         status
     }

@@ -272,7 +272,8 @@ impl Common {
         let Self { who: identity, mesh, admin, .. } = self;
         let own =
             [&mut identity.world, &mut identity.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
-        for path in own.into_iter().chain(&mut admin.token_file).chain(others) {
+        let optional = admin.token_file.iter_mut().chain(&mut mesh.revoked);
+        for path in own.into_iter().chain(optional).chain(others) {
             *path = config::resolve_path(file, path);
         }
     }

@@ -156,6 +156,29 @@ impl RegionReplica {
         })
     }
 
+    /// Measures the free space, and logs when it crosses the reserve in either direction.
+    fn measure_disk(&self, reserve: Reserve) {
+        let was_low = self.disk.is_low();
+        self.disk.measure(&self.dir, reserve);
+        let (region, free_bytes, reserve_bytes) =
+            (self.region.0, self.disk.free(), self.disk.reserve());
+        match (was_low, self.disk.is_low()) {
+            (false, true) => tracing::error!(
+                region,
+                free_bytes,
+                reserve_bytes,
+                "free disk space is below the reserve, rejecting new writes"
+            ),
+            (true, false) => tracing::warn!(
+                region,
+                free_bytes,
+                reserve_bytes,
+                "disk space was freed, accepting writes again"
+            ),
+            (false, false) | (true, true) => {}
+        }
+    }
+
     pub(super) fn health(&self) -> Health {
         Health {
             state: self.state(),
@@ -190,7 +213,7 @@ impl Shared {
     /// Checks every replica once.
     pub(super) fn check_health(&self) {
         for replica in self.replicas() {
-            replica.disk.measure(&replica.dir, self.reserve());
+            replica.measure_disk(self.reserve());
             match replica.state() {
                 RegionState::Open | RegionState::Failed(_) if replica.is_unmounted() => {
                     let why = "its disk is not mounted".to_owned();
