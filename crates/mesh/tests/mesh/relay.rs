@@ -6,6 +6,7 @@ use crate::support::{
     DEADLINE, Rig, assert_echo, echo, node, open, until, wait_linked, wait_members,
 };
 use bytes::Bytes;
+use hearth_mesh::{Admission, Identity, serial_of_pem};
 use tokio::time::timeout;
 
 const ALL: [&str; 3] = ["r1/edge/1", "r2/core/1", "r3/core/1"];
@@ -129,6 +130,23 @@ async fn the_faster_of_two_relays_is_used_and_the_other_is_the_fallback() {
     .await;
     let channel = assert_echo(open(&nodes[0], nodes[2].node()).await, "the long way").await;
     assert_eq!(channel.relay(), Some(&other));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_channel_is_relayed_to_a_node_with_a_revoked_certificate() {
+    let rig = Rig::new();
+    let nodes = rig.start_all(&ALL).await;
+    echo(&nodes[2]);
+    let target = nodes[2].node();
+    rig.conditions.cut(1, 3);
+    relayed_via(&rig, &nodes).await;
+    // The direct link was authenticated with the previous certificate, so it is not closed.
+    let pem = rig.ca.issue_pem(target, 1).unwrap();
+    nodes[2].renew(Identity::from_pem(&pem.cert, &pem.key, rig.ca.cert_pem()).unwrap()).unwrap();
+    assert_echo(open(&nodes[0], target).await, "before the revocation").await;
+    let revoked = [serial_of_pem(&pem.cert).unwrap()].into();
+    nodes[0].set_admission(Admission { allowlist: None, revoked });
+    assert!(nodes[0].open(target, wire::stream::Purpose::Control).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

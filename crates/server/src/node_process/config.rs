@@ -41,8 +41,7 @@ section! {
         /// Private key for `cert` (PEM). The file must be readable only by its owner.
         key: PathBuf = default(r#""node.key.pem""#),
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
-        /// written by `hearth admin ca revoke`. A reload closes the links that use them. This path
-        /// is relative to the working directory.
+        /// written by `hearth admin ca revoke`. A reload closes the links that use them.
         revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
         /// Protocol features, such as "moves", that this node neither advertises nor uses. While
         /// all nodes withhold the features of a new version, you can roll back to the previous one.

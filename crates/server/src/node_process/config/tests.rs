@@ -57,11 +57,12 @@ fn store_defaults_match_the_scylla_options() {
 #[test]
 fn datacenters_can_be_a_subtable_and_paths_are_relative_to_the_file() {
     let text = "node = \"a/core/1\"\nworld = \"../w.toml\"\n[store]\ncontact_points = [\"c\"]\nuser = \"u\"\npassword_file = \"p\"\n\
-                [store.datacenters]\neu-west = \"dc1\"\n[admin]\ntoken_file = \"/run/token\"\n";
+                [store.datacenters]\neu-west = \"dc1\"\n[admin]\ntoken_file = \"/run/token\"\n[mesh]\nrevoked = \"r\"\n";
     let config = core(text).unwrap();
     assert_eq!(config.store.datacenters["eu-west"], "dc1");
     assert_eq!(config.store.password_file.unwrap(), config.common.file.with_file_name("p"));
     assert_eq!(config.common.who.world, config.common.file.with_file_name("../w.toml"));
+    assert_eq!(config.common.mesh.revoked.unwrap(), config.common.file.with_file_name("r"));
     assert_eq!(config.common.admin.token_file.unwrap(), Path::new("/run/token"));
 }
 
