@@ -326,9 +326,17 @@ paths:
       operationId: readHistory
       tags: [messages]
       summary: Get a page of messages
-      description: Returns messages oldest first. Specify at most one of `before` and `after`; both are exclusive. With neither, the newest page is returned.
+      description: Returns messages oldest first. Specify at most one of `before`, `after`, `around` and `at_ms`. `before` and `after` are exclusive. With none, the newest page is returned.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - name: around
+          in: query
+          description: Returns the page that is centred on this `seq`.
+          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+        - name: at_ms
+          in: query
+          description: Returns the page that is centred on the first message at or after this time, in Unix milliseconds.
+          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - name: before
           in: query
           description: Returns the page that ends before this `seq`.
@@ -364,6 +372,39 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ReceiptsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: sendReceipt
+      tags: [messages]
+      summary: Send a read or delivery receipt
+      description: The HTTP form of `receipt.send`. A read receipt also clears `marked_unread`.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostReceipt" }
+      responses:
+        "204":
+          description: Accepted.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/typing:
+    post:
+      operationId: sendTyping
+      tags: [messages]
+      summary: Send a typing signal
+      description: The HTTP form of `typing.send`.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostTyping" }
+      responses:
+        "204":
+          description: Accepted.
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/messages/{seq}:
     patch:
@@ -460,6 +501,18 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/InboxResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/unread:
+    get:
+      operationId: readUnread
+      tags: [messages]
+      summary: Get the unread totals of the caller's unmuted conversations
+      responses:
+        "200":
+          description: The totals.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/UnreadResponse" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/settings:
     patch:

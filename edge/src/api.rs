@@ -2,6 +2,7 @@
 //! frames. Bodies are defined in `wire::client::http`, and every error is a [problem
 //! document](crate::problem).
 
+mod around;
 mod bots;
 mod browsers;
 mod changes;
@@ -18,7 +19,9 @@ mod page;
 mod people;
 mod receipts;
 mod services;
+mod signals;
 mod token;
+mod unread;
 mod web;
 
 use std::sync::Arc;
@@ -49,7 +52,8 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         )
         .route("/v1/devices", get(devices::list))
         .route("/v1/devices/{device_id}", delete(devices::remove))
-        .route("/v1/conversations/{id}/receipts", get(receipts::receipts))
+        .route("/v1/conversations/{id}/receipts", get(receipts::receipts).post(signals::receipt))
+        .route("/v1/conversations/{id}/typing", post(signals::typing))
         .route("/v1/groups", post(conversations::create_group))
         .route("/v1/groups/{id}", get(conversations::view).patch(groups::change_settings))
         .route("/v1/groups/{id}/leave", post(groups::leave))
@@ -61,6 +65,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/groups/{id}/members", post(conversations::change_members))
         .route("/v1/messages", post(messages::send))
         .route("/v1/inbox", get(inbox::inbox))
+        .route("/v1/unread", get(unread::unread))
         .route("/v1/conversations/{id}/settings", patch(people::configure))
         .route("/v1/users/me", get(people::me).patch(people::change_me))
         .route("/v1/users/{user}", get(people::user))

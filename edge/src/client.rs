@@ -4,7 +4,7 @@ pub(crate) mod backfill_queue;
 pub(crate) mod receipts;
 pub(crate) mod registry;
 mod send_queues;
-mod typing;
+pub(crate) mod typing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -24,7 +24,7 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::memory::Account;
 use crate::outbox::{Close, Outbox};
 use backfill_queue::BackfillQueue;
-use receipts::SentReceipts;
+use receipts::{ReadGate, SentReceipts};
 use send_queues::SendQueues;
 use typing::Typing;
 
@@ -63,6 +63,7 @@ pub(crate) struct Session {
     pub(crate) send_queues: SendQueues,
     typing: Mutex<Typing>,
     sent_receipts: Mutex<SentReceipts>,
+    pub(crate) read_gate: Mutex<ReadGate>,
     /// `None` until they have been read from the user's own stream.
     privacy_settings: Mutex<Option<Arc<PrivacySettings>>>,
 }
@@ -106,6 +107,7 @@ impl Session {
             send_queues: SendQueues::default(),
             typing: Mutex::default(),
             sent_receipts: Mutex::default(),
+            read_gate: Mutex::default(),
             privacy_settings: Mutex::default(),
         }
     }

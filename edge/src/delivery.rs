@@ -13,6 +13,7 @@ pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
 mod reads;
+pub(crate) mod receipts;
 pub(crate) mod recipient;
 mod relayed;
 mod seen;

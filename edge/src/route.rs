@@ -218,10 +218,10 @@ impl<F: Feed> Route<F> {
         link.wake();
     }
 
-    /// Like [`Route::signal`], for a receipt of the session with the given number.
+    /// Like [`Route::signal`], for a receipt of the session with the given number, or of an HTTP request.
     pub(crate) fn receipt(
         self: &Arc<Self>,
-        (session, actor): (u64, &Actor),
+        (session, actor): (Option<u64>, &Actor),
         conversation: ConversationId,
         signal: Signal,
     ) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::admission::Admission;
 use crate::auth::Auth;
+use crate::client::typing::HttpTyping;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::env::Env;
 use crate::presence::Presences;
@@ -24,6 +25,7 @@ pub(crate) struct Shared {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) route: Arc<Route<Dispatcher>>,
     pub(crate) region: Arc<Region>,
+    pub(crate) typing: HttpTyping,
     /// The files of the web client.
     pub(crate) web: static_files::Bundle,
     pub(crate) origins: Origins,

@@ -15,6 +15,7 @@ use crate::admission::shedding::Shedding;
 use crate::auth::Auth;
 use crate::auth::issuers::Fetch;
 use crate::client::registry::Registry;
+use crate::client::typing::HttpTyping;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::env::{EdgeUrls, Env};
 use crate::listener::proxies::Proxies;
@@ -117,6 +118,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         dispatcher,
         route,
         region,
+        typing: HttpTyping::default(),
         web,
         origins,
     });

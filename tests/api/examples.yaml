@@ -34,7 +34,7 @@ ConfigResponse:
 ConversationId:
   - cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
 ConversationSettingsPayload:
-  - {muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true}
+  - {muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true, marked_unread: false}
 CreateGroup:
   - {name: lighthouse keepers, members: [bob, carol], kind: group, home_region: us-east, durability: multi-region}
 CreateInvite:
@@ -90,7 +90,7 @@ Hook:
 HookList:
   - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}]}
 InboxEntry:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true}}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
 InboxResponse:
   - {conversations: [], next: null}
 InviteResponse:
@@ -135,6 +135,10 @@ PongPayload:
   - {server_time_ms: 1767225600123}
 PostMessage:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, client_msg_id: a-1, body: The lamp is lit., mentions: [bob], meta: {mood: calm}}
+PostReceipt:
+  - {kind: read, seq: 42}
+PostTyping:
+  - {state: start}
 PresencePayload:
   - {user_id: bob, state: away}
   - {user_id: bob, state: offline, last_seen_ms: 1767225640000}
@@ -212,6 +216,8 @@ TypingPayload:
   - {user_id: bob, state: start, expires_ms: 6000}
 TypingSendPayload:
   - {state: start}
+UnreadResponse:
+  - {unread: 12, mentions: 1, conversations: 3}
 UpdatedPayload:
   - {ver: 46, epoch: 3, by: alice, name: lamp keepers, post_policy: admins}
   - {ver: 44, epoch: 3, by: alice, added: [{user_id: dave, role: member}], removed: [bob], roles: {carol: admin}, member_count: 3}

@@ -100,7 +100,7 @@ async fn pinned_conversations_come_first_and_other_devices_are_notified() {
     let patch = json!({"pinned": true, "muted_until_ms": 4_000_000_000_000_u64});
     let set = call("PATCH", &near, &path, &ann, patch).await;
     let expected = json!({"muted_until_ms": 4_000_000_000_000_u64, "notify": "all",
-                          "archived": false, "pinned": true});
+                          "archived": false, "pinned": true, "marked_unread": false});
     assert_eq!((set.status, &set.body), (200, &expected), "{}", set.body);
     let event = tablet.next_of("conversation.settings").await;
     assert_eq!((&event["conversation_id"], &event["payload"]), (&json!(groups[0]), &expected));

@@ -128,7 +128,7 @@ impl Dispatch {
             // named user's stream.
             OwnerRequest::Query { rid, actor, query: Query::Person { user }, .. } => {
                 let is_own = actor.is_some_and(|actor| actor.user == user);
-                let person = Box::new(entry.conversation.person().view(is_own));
+                let person = Box::new(entry.conversation.person_view(is_own));
                 let to = ReplyTo { outbox: from, rid };
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::Person(person)));
             }

@@ -174,7 +174,12 @@ impl Inbox {
         self.configured.get(id).map(|(settings, _)| *settings).unwrap_or_default()
     }
 
-    /// Returns the position in the user stream at which those settings were last changed.
+    /// Returns the conversations that the user has marked as unread.
+    pub fn marked_unread(&self) -> impl Iterator<Item = ConversationId> {
+        self.configured.iter().filter(|(_, (it, _))| it.marked_unread).map(|(id, _)| *id)
+    }
+
+    /// Returns the position in the user stream at which a conversation's settings last changed.
     pub(crate) fn configured_since(&self, id: &ConversationId) -> Option<StreamPosition> {
         self.configured.get(id).map(|(_, since)| *since)
     }

@@ -124,6 +124,7 @@ impl Person {
                 .values()
                 .map(|block| block.since)
                 .fold(self.since, StreamPosition::max),
+            marked_unread: Vec::new(),
         };
         PersonView { profile: self.profile.clone(), private: is_own.then(private) }
     }
@@ -139,8 +140,12 @@ mod tests {
         let (ann, bob, cem) = (user("ann"), user("bob"), user("cem"));
         let settings = UserSettings { show_last_seen: false, ..UserSettings::default() };
         let blocked = vec![bob.clone(), user("dan")];
-        let ann_privacy =
-            privacy(&PrivateData { settings, blocked, since: StreamPosition::default() });
+        let ann_privacy = privacy(&PrivateData {
+            settings,
+            blocked,
+            since: StreamPosition::default(),
+            marked_unread: Vec::new(),
+        });
         let open = Privacy::default();
         let offline = Presence::Offline { last_seen_ms: 7 };
         let ann_to =

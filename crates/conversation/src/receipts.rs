@@ -129,11 +129,16 @@ pub fn member_receipts<'a>(
         members.into_iter().map(|user| (user.clone(), empty(user))).collect();
     for Receipt { user, read, device, seq, private, .. } in receipts {
         let Some(member) = found.get_mut(&user) else { continue };
+        if private && user != *reader {
+            // A hidden read must not move `delivered_seq` either. If the delivery is visible, it
+            // has a receipt of its own.
+            member.read_seq = None;
+            continue;
+        }
         member.delivered_seq = seq.max(member.delivered_seq);
         match device {
             Some(device) => member.devices.push((device, seq)),
             None if !read => {}
-            None if private && user != *reader => member.read_seq = None,
             None => member.read_seq = member.read_seq.map(|read| read.max(seq)),
         }
     }

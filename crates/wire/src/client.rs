@@ -17,6 +17,7 @@ mod message;
 pub mod person;
 mod presence;
 mod print;
+pub mod read_state;
 pub mod request;
 
 pub use content::{AttachmentPayload, MessageContent, Meta};

@@ -53,6 +53,8 @@ pub const MEDIA_ID_CHARS: usize = 64;
 pub const BLOCKS: usize = 5_000;
 /// Maximum number of pinned conversations per user.
 pub const PINNED_CONVERSATIONS: usize = 100;
+/// Maximum number of conversations marked as unread that an edge tracks for a session.
+pub const MARKS_LISTED: usize = 256;
 /// Maximum number of members in a group.
 pub const GROUP_MEMBERS: usize = 10_000;
 /// Maximum number of members in a channel.

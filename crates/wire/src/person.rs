@@ -77,6 +77,10 @@ pub struct ConversationSettings {
     pub archived: bool,
     /// Whether the conversation is listed before unpinned ones.
     pub pinned: bool,
+    /// Whether the user has marked the conversation as unread. Their next read receipt clears it.
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub marked_unread: bool,
 }
 
 /// The messages that trigger a notification.
@@ -105,6 +109,10 @@ pub struct ConversationSettingsChange {
     pub archived: Option<bool>,
     /// See [`ConversationSettings::pinned`].
     pub pinned: Option<bool>,
+    /// See [`ConversationSettings::marked_unread`].
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_unread: Option<bool>,
 }
 
 crate::record!(
@@ -140,6 +148,14 @@ impl ProfileChange {
     }
 }
 
+impl ConversationSettings {
+    /// Returns whether no message of the conversation triggers a notification at this time.
+    #[must_use]
+    pub fn is_muted(&self, now_ms: u64) -> bool {
+        now_ms < self.muted_until_ms || self.notify == Notify::None
+    }
+}
+
 impl ConversationSettingsChange {
     /// Returns the settings with this update applied.
     #[must_use]
@@ -149,6 +165,7 @@ impl ConversationSettingsChange {
             notify: self.notify.unwrap_or(settings.notify),
             archived: self.archived.unwrap_or(settings.archived),
             pinned: self.pinned.unwrap_or(settings.pinned),
+            marked_unread: self.marked_unread.unwrap_or(settings.marked_unread),
         }
     }
 }

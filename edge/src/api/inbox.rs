@@ -111,7 +111,8 @@ impl FromStr for Cursor {
 }
 
 fn entry(item: InboxItem) -> InboxEntry {
-    let InboxItem { conversation, name, joined_seq, head_seq, read_seq, last_ts_ms, .. } = item;
+    let unread = item.unread();
+    let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
     let InboxPreview { last, mentions, counterpart } = item.preview;
     let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
         seq,
@@ -125,7 +126,7 @@ fn entry(item: InboxItem) -> InboxEntry {
         name: name.map(Into::into),
         head_seq,
         read_seq,
-        unread: head_seq.saturating_sub(read_seq.max(joined_seq.saturating_sub(1))),
+        unread,
         last_ts_ms,
         mentions,
         last,

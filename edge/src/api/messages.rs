@@ -13,6 +13,7 @@ use wire::client::http::{EditMessage, HistoryResponse, PostMessage};
 use wire::command::{Amendment, Answer, MessageAnnotations, Query, UserCommand};
 use wire::{ClientMsgId, ConversationId, MessageId, limits};
 
+use super::around::{Centre, History};
 use super::page;
 use crate::admission::rates::RequestKind;
 use crate::attachments;
@@ -29,6 +30,8 @@ pub(super) const PAGE_BYTES: usize = limits::MESH_FRAME_BYTES * 2;
 pub(crate) struct PageParams {
     before: Option<u64>,
     after: Option<u64>,
+    around: Option<u64>,
+    at_ms: Option<u64>,
     limit: Option<u16>,
     /// The minimum conversation version that the response must reflect.
     #[serde(default)]
@@ -54,6 +57,9 @@ pub(crate) async fn thread(
     PathParams([id, seq]): PathParams<2>,
 ) -> Result<Response, Refused> {
     let (id, root) = (conversation(&shared, &user, &id)?, extract::seq(&seq)?);
+    if page.around.or(page.at_ms).is_some() {
+        return Err(Refused::bad_request("around and at_ms are not supported for threads"));
+    }
     let PageParams { before, after, .. } = page;
     let query = |limit| Query::Thread { root, before, after, limit };
     read(&shared, user, id, page, query).await
@@ -63,17 +69,22 @@ async fn read(
     shared: &Shared,
     user: User,
     id: ConversationId,
-    PageParams { before, after, limit, at_least_ver }: PageParams,
+    PageParams { before, after, around, at_ms, limit, at_least_ver }: PageParams,
     query: impl FnOnce(u16) -> Query,
 ) -> Result<Response, Refused> {
-    if before.is_some() && after.is_some() {
-        return Err(Refused::bad_request("before and after are mutually exclusive"));
+    if [before, after, around, at_ms].into_iter().flatten().count() > 1 {
+        return Err(Refused::bad_request("before, after, around and at_ms are mutually exclusive"));
     }
     let limit = extract::limit(limit, limits::HISTORY_PAGE_DEFAULT, limits::HISTORY_PAGE_MAX)?;
     let reservation = page::reserve(shared, &user.actor, PAGE_BYTES).await?;
-    let Answer::History { messages, head_seq, head_ver: ver, has_more, notes } =
-        shared.dispatcher.read(id, user.actor, query(limit), at_least_ver).await?
-    else {
+    let answer = match around.map(Centre::Seq).or(at_ms.map(Centre::Time)) {
+        Some(centre) => {
+            let history = History { shared, actor: &user.actor, id, at_least_ver };
+            Box::pin(history.around(centre, limit)).await?
+        }
+        None => shared.dispatcher.read(id, user.actor, query(limit), at_least_ver).await?,
+    };
+    let Answer::History { messages, head_seq, head_ver: ver, has_more, notes } = answer else {
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;

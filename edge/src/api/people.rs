@@ -33,7 +33,7 @@ const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
 const JOIN_BACKOFF: Duration = Duration::from_millis(100);
 const JOIN_RETRIES: usize = 50;
 
-fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationId, Refused> {
+pub(super) fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationId, Refused> {
     user_stream_id(shared, actor, &actor.user)
 }
 

@@ -1,5 +1,39 @@
+use std::num::NonZeroUsize;
+
+use lru::LruCache;
+use parking_lot::Mutex;
 use wire::ConversationId;
+use wire::command::Actor;
 use wire::limits::TYPING_INTERVAL_MS;
+
+/// Maximum number of devices in [`HttpTyping`]. The least recently active one is evicted.
+const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
+
+/// The [`Typing`] state of the devices that send typing signals over HTTP.
+pub(crate) struct HttpTyping(Mutex<LruCache<Actor, Typing>>);
+
+impl Default for HttpTyping {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(DEVICES_MAX)))
+    }
+}
+
+impl HttpTyping {
+    /// See [`Typing::should_forward`]. The first signal of a device is always forwarded, because a
+    /// stop may follow a start that went to another edge.
+    pub(crate) fn should_forward(
+        &self,
+        actor: &Actor,
+        conversation: ConversationId,
+        active: bool,
+        now_ms: u64,
+    ) -> bool {
+        let mut devices = self.0.lock();
+        let is_first = !devices.contains(actor);
+        let typing = devices.get_or_insert_mut(actor.clone(), Typing::default);
+        typing.should_forward(conversation, active, now_ms) || is_first
+    }
+}
 
 /// The conversation and time of a session's last forwarded typing signal.
 #[derive(Clone, Copy, Debug, Default)]

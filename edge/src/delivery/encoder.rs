@@ -149,7 +149,7 @@ impl EncodedEvent {
             effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
         }
         if conversation.kind == ConversationKind::User
-            && matches!(event, Event::ProfileChanged(_) | Event::Blocked(_))
+            && matches!(event, Event::ProfileChanged(_) | Event::Blocked(_) | Event::Configured(_))
         {
             effects.settings.push(session.clone());
         }

@@ -5,32 +5,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::people;
+use wire::client::event::ReceiptKind;
 use wire::command::{Answer, PersonView, PrivateData, Query};
 
 use super::dispatcher::Dispatcher;
 use super::recipient::AttachGuard;
+use crate::client::receipts::Marks;
 use crate::client::{PrivacySettings, Session};
 
 /// Delay before a failed read is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Maximum number of attempts after a session has ended with read receipts still held.
+const ATTEMPTS_AFTER_END: usize = 20;
 
 impl Dispatcher {
     /// Loads the settings, retrying until the session ends. Until then the user appears offline and
-    /// their read receipts are hidden. `guard` is dropped when the settings are loaded.
+    /// their read receipts are held. `guard` is dropped when the settings are loaded.
     pub(crate) fn read_settings(
         self: &Arc<Self>,
         session: &Arc<Session>,
         guard: Option<AttachGuard>,
     ) {
         let (dispatcher, session) = (self.clone(), session.clone());
+        let load = session.read_gate.lock().begin_load();
         self.route.env.tasks.spawn_until_stop("settings", async move {
-            while !session.outbox.is_closed() {
+            let mut late_attempts = 0..ATTEMPTS_AFTER_END;
+            let is_holding = || session.read_gate.lock().is_holding();
+            while !session.outbox.is_closed() || (is_holding() && late_attempts.next().is_some()) {
                 if let Some(private) = dispatcher.query_settings(&session).await {
                     session.set_privacy_settings(PrivacySettings {
                         read_receipts: private.settings.read_receipts,
                         privacy: Arc::new(people::privacy(&private)),
                     });
                     dispatcher.notify(|observer| observer.on_settings_loaded(&session));
+                    let marks = Marks(private.marked_unread);
+                    let held = session.read_gate.lock().end_load(load, marks);
+                    for (conversation, seq) in held {
+                        dispatcher.send_receipt(&session, conversation, (ReceiptKind::Read, seq));
+                    }
                     break;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;

@@ -32,10 +32,10 @@ impl Outgoing {
         self.transient.push_back(ToOwner::Signal { actor, conversation, signal });
     }
 
-    /// Queues a receipt of the session with the given number.
+    /// Queues a receipt of the session with the given number, or of an HTTP request.
     pub(crate) fn push_receipt(
         &mut self,
-        (session, actor): (u64, &Actor),
+        (session, actor): (Option<u64>, &Actor),
         conversation: ConversationId,
         signal: Signal,
     ) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conversation::delivery::Settling;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
-use wire::client::event::{AckPayload, PongPayload, ReceiptKind, TokenRenewedPayload};
+use wire::client::event::{AckPayload, PongPayload, TokenRenewedPayload};
 use wire::client::request::RequestBody;
 use wire::client::{Request, RequestError};
 use wire::command::{Answer, Draft, Query, Refusal, UserCommand};
@@ -18,7 +18,6 @@ use super::resume;
 use crate::admission::rates::{self, RequestKind};
 use crate::attachments;
 use crate::backfill;
-use crate::client::receipts;
 use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
@@ -71,7 +70,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         }
         RequestBody::Receipt { conversation, kind, seq } => {
             if check_signal(sessions, session, id, conversation) {
-                handle_receipt(sessions, session, conversation, (kind, seq));
+                sessions.dispatcher.send_receipt(session, conversation, (kind, seq));
             }
         }
         RequestBody::SetPresence(choice) => sessions.presences.set(session, choice.into()),
@@ -160,18 +159,6 @@ fn watch_presence(
         sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)?;
     }
     sessions.presences.watch(session, users)
-}
-
-fn handle_receipt(
-    sessions: &Sessions,
-    session: &Session,
-    conversation: ConversationId,
-    (kind, seq): (ReceiptKind, u64),
-) {
-    session.sent_receipts().record(conversation, kind, seq);
-    for signal in receipts::receipts(session, kind, seq) {
-        sessions.route.receipt((session.number, &session.stable_actor()), conversation, signal);
-    }
 }
 
 fn handle_typing(

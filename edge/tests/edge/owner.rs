@@ -355,7 +355,7 @@ impl Homes {
         let home = self.home(id);
         if let Query::Person { user } = &query {
             let is_own = actor.is_some_and(|actor| actor.user == *user);
-            return Ok(Answer::Person(Box::new(home.state.person().view(is_own))));
+            return Ok(Answer::Person(Box::new(home.state.person_view(is_own))));
         }
         if let Query::People { begins, limit } = &query {
             return Ok(Answer::People(home.state.directory().find(begins, (*limit).into())));

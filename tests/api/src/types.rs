@@ -5,7 +5,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use wire::client::{Envelope, Request, content, event, http, media, person, request};
+use wire::client::{Envelope, Request, content, event, http, media, person, read_state, request};
 
 use crate::documents::{LOCAL_REF_PREFIX, Schemas};
 use crate::normalize::normalize;
@@ -37,6 +37,7 @@ fn requests() -> Vec<Type> {
             OpenConversation PostMessage StreamTokenRequest;
         media: CreateMedia;
         person: PatchConversationSettings PatchMe PatchUserSettings;
+        read_state: PostReceipt PostTyping;
         request: DeletePayload EditPayload PresenceSetPayload PresenceWatchPayload ReactPayload
             ReceiptSendPayload RenewTokenPayload ResumePayload SyncPayload TypingSendPayload;
     }
@@ -57,6 +58,7 @@ fn responses() -> Vec<Type> {
         media: MediaPayload Upload UploadPart UploadResponse;
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
+        read_state: UnreadResponse;
     };
     types.push(api_type::<Envelope<Value>>());
     types

@@ -75,6 +75,12 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         self.cursor.as_ref().map(EdgeCursor::last)
     }
 
+    /// Returns the seq of the last delivered message, if known.
+    #[must_use]
+    pub fn last_seq(&self) -> Option<u64> {
+        self.position.map(|position| position.seq)
+    }
+
     /// Returns the epoch of the last delivered change, if known.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {

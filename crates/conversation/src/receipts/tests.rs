@@ -128,7 +128,7 @@ fn members_show_their_highest_cursors_and_private_reads_are_hidden_from_others()
     let seen = member_receipts(&members, receipts(), &user("ann"));
     let cursors: Vec<_> =
         seen.iter().map(|member| (member.read_seq, member.delivered_seq)).collect();
-    assert_eq!(cursors, [(Some(6), 8), (None, 3), (Some(0), 0)]);
+    assert_eq!(cursors, [(Some(6), 8), (None, 0), (Some(0), 0)]);
     assert_eq!(seen[0].devices, [(DeviceId::new("phone").unwrap(), 8)]);
     assert_eq!(member_receipts(&members, receipts(), &user("bob"))[1].read_seq, Some(3));
 }

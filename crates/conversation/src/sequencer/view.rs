@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use wire::command::{Answer, InboxItem, InboxPreview, MemberView, View};
-use wire::limits::MEMBERS_PER_PAGE;
+use wire::command::{Answer, InboxItem, InboxPreview, MemberView, PersonView, View};
+use wire::limits::{MARKS_LISTED, MEMBERS_PER_PAGE};
 use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
 
 use super::{Conversation, Member, Outcome};
@@ -61,6 +61,16 @@ impl Conversation {
         }
     }
 
+    /// Returns the profile in a user stream, with the private data if `is_own` is true.
+    #[must_use]
+    pub fn person_view(&self, is_own: bool) -> PersonView {
+        let mut view = self.person.view(is_own);
+        if let Some(private) = &mut view.private {
+            private.marked_unread = self.inbox.marked_unread().take(MARKS_LISTED).collect();
+        }
+        view
+    }
+
     /// Builds the response to a user or node from the current state.
     #[must_use]
     pub fn answer(&self, outcome: Outcome, acting: RegionId, to: Option<&UserId>) -> Answer {
@@ -71,7 +81,7 @@ impl Conversation {
             }
             Outcome::Noted => Answer::Noted,
             Outcome::Invited { expires_at_ms } => Answer::Invited { expires_at_ms },
-            Outcome::Person => Answer::Person(Box::new(self.person.view(true))),
+            Outcome::Person => Answer::Person(Box::new(self.person_view(true))),
             Outcome::Blocked(since) => Answer::Blocked { since },
             Outcome::Configured(conversation) => {
                 Answer::Configured(self.inbox.settings(&conversation))

@@ -28,7 +28,7 @@ pub(crate) fn choose<'a>(
 
 /// Counts the unread messages that the user's notification settings include.
 pub(crate) fn unread(item: &InboxItem, now_ms: u64) -> u64 {
-    let all = item.head_seq.saturating_sub(item.read_seq);
+    let all = item.unread();
     match level(item.settings, now_ms) {
         Notify::All => all,
         Notify::Mentions => all.min(item.preview.mentions.into()),

@@ -140,6 +140,9 @@ pub struct ConversationSettingsPayload {
     pub archived: bool,
     /// Whether the conversation is listed before unpinned ones.
     pub pinned: bool,
+    /// True if the user has marked the conversation as unread. Their next read receipt clears it.
+    #[serde(default)]
+    pub marked_unread: bool,
 }
 
 /// Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
@@ -159,6 +162,9 @@ pub struct PatchConversationSettings {
     /// Whether the conversation is listed before unpinned ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<bool>,
+    /// Marks the conversation as unread until the user's next read receipt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_unread: Option<bool>,
 }
 
 /// Distinguishes an explicit null (`Some(None)`) from a missing field (`None`).
@@ -232,17 +238,19 @@ impl From<PatchMe> for ProfileChange {
 
 impl From<ConversationSettings> for ConversationSettingsPayload {
     fn from(settings: ConversationSettings) -> Self {
-        let ConversationSettings { muted_until_ms, notify, archived, pinned } = settings;
+        let ConversationSettings { muted_until_ms, notify, archived, pinned, marked_unread } =
+            settings;
         let muted_until_ms = Some(muted_until_ms).filter(|until_ms| *until_ms > 0);
-        Self { muted_until_ms, notify, archived, pinned }
+        Self { muted_until_ms, notify, archived, pinned, marked_unread }
     }
 }
 
 impl From<PatchConversationSettings> for ConversationSettingsChange {
     fn from(patch: PatchConversationSettings) -> Self {
-        let PatchConversationSettings { muted_until_ms, notify, archived, pinned } = patch;
+        let PatchConversationSettings { muted_until_ms, notify, archived, pinned, marked_unread } =
+            patch;
         let muted_until_ms = muted_until_ms.map(Option::unwrap_or_default);
-        Self { muted_until_ms, notify, archived, pinned }
+        Self { muted_until_ms, notify, archived, pinned, marked_unread }
     }
 }
 

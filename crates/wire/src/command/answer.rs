@@ -108,6 +108,15 @@ pub struct InboxItem {
     pub settings: ConversationSettings,
 }
 
+impl InboxItem {
+    /// Returns the number of unread messages.
+    #[must_use]
+    pub fn unread(&self) -> u64 {
+        let after_seq = self.read_seq.max(self.joined_seq.saturating_sub(1));
+        self.head_seq.saturating_sub(after_seq)
+    }
+}
+
 /// The preview data that an inbox shows for a conversation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -181,6 +190,11 @@ pub struct PrivateData {
     /// Position of the latest change to this data in the user stream.
     #[serde(default)]
     pub since: StreamPosition,
+    /// The conversations that the user has marked as unread. A list of
+    /// [`MARKS_LISTED`](crate::limits::MARKS_LISTED) entries may be incomplete.
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub marked_unread: Vec<ConversationId>,
 }
 
 /// The successful result of a command or query.

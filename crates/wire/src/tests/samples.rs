@@ -232,7 +232,13 @@ fn since() -> StreamPosition {
 
 pub(super) fn conversation_settings() -> ConversationSettings {
     let notify = Notify::Mentions;
-    ConversationSettings { muted_until_ms: 900, notify, archived: false, pinned: true }
+    ConversationSettings {
+        muted_until_ms: 900,
+        notify,
+        archived: false,
+        pinned: true,
+        marked_unread: false,
+    }
 }
 
 pub(super) fn settings_change() -> ConversationSettingsChange {
@@ -247,7 +253,12 @@ pub(super) fn person() -> PersonView {
     let display_name = "Ann".into();
     let profile = Profile { display_name, avatar_media_id: "m-1".into(), status_text: "".into() };
     let settings = UserSettings { push_preview: PushPreview::Sender, ..Default::default() };
-    let private = PrivateData { settings, blocked: vec![user("bob")], since: since() };
+    let private = PrivateData {
+        settings,
+        blocked: vec![user("bob")],
+        since: since(),
+        marked_unread: Vec::new(),
+    };
     PersonView { profile, private: Some(private) }
 }
 

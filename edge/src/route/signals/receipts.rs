@@ -20,29 +20,36 @@ const RETENTION: Duration = Duration::from_secs(10);
 const ENTRIES_MAX: usize = 16_384;
 
 #[derive(Default)]
-pub(crate) struct Receipts(HashMap<(ConversationId, u64), Cursors>);
+pub(crate) struct Receipts(HashMap<(ConversationId, Option<u64>, Actor), Cursors>);
 
-/// The receipts of one session in one conversation.
+/// The receipts of one session, or of one device's HTTP requests, in one conversation.
+#[derive(Default)]
 struct Cursors {
-    actor: Actor,
     read: Cursor,
     delivered: Cursor,
-    private: bool,
     sent_at: Option<Instant>,
 }
 
+/// A reported `seq`, and whether it is hidden from other members.
+type Report = (u64, bool);
+
+/// A report is never compared with one that was already sent. That one may have been beyond the
+/// head, in which case the owner has lowered it.
 #[derive(Clone, Copy, Default)]
 struct Cursor {
-    highest: u64,
-    sent: u64,
+    unsent: Option<Report>,
+    sent: Option<Report>,
 }
 
 impl Cursor {
-    /// Returns the position if it has not been sent yet.
-    fn take(&mut self) -> Option<u64> {
-        let unsent = (self.highest > self.sent).then_some(self.highest);
-        self.sent = self.highest;
-        unsent
+    /// Returns the highest report since the last call.
+    fn take(&mut self) -> Option<Report> {
+        self.sent = self.unsent.or(self.sent);
+        self.unsent.take()
+    }
+
+    fn resend(&mut self) {
+        self.unsent = self.unsent.or(self.sent);
     }
 }
 
@@ -50,33 +57,26 @@ impl Receipts {
     /// Records a receipt. Returns false if the table is full.
     pub(super) fn push(
         &mut self,
-        session: u64,
+        session: Option<u64>,
         actor: &Actor,
         conversation: ConversationId,
         signal: Signal,
     ) -> bool {
         let Signal::Receipt { read, seq, private } = signal else { return false };
-        let key = (conversation, session);
+        let key = (conversation, session, actor.clone());
         if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(&key) {
             return false;
         }
-        let cursors = self.0.entry(key).or_insert_with(|| Cursors {
-            actor: actor.clone(),
-            read: Cursor::default(),
-            delivered: Cursor::default(),
-            private,
-            sent_at: None,
-        });
+        let cursors = self.0.entry(key).or_default();
         let cursor = if read { &mut cursors.read } else { &mut cursors.delivered };
-        cursor.highest = cursor.highest.max(seq);
-        cursors.private = private;
+        cursor.unsent = cursor.unsent.max(Some((seq, private)));
         true
     }
 
     /// Takes the receipts that are due, and evicts those past their retention.
     pub(super) fn take(&mut self, now: Instant) -> Vec<ToOwner> {
         let mut frames = Vec::new();
-        self.0.retain(|(conversation, _), cursors| {
+        self.0.retain(|(conversation, _, actor), cursors| {
             let elapsed = cursors.sent_at.map(|at| now.saturating_duration_since(at));
             if elapsed.is_some_and(|elapsed| elapsed < SEND_INTERVAL) {
                 return true;
@@ -84,15 +84,15 @@ impl Receipts {
             // A read receipt implies delivery, so it goes first and makes the other redundant. A
             // hidden read receipt goes last, so that the delivery is still announced.
             let mut updates = [(true, cursors.read.take()), (false, cursors.delivered.take())];
-            if cursors.private {
+            if matches!(updates[0], (_, Some((_, true)))) {
                 updates.reverse();
             }
-            let updates = updates.into_iter().filter_map(|(read, seq)| Some((read, seq?)));
+            let updates = updates.into_iter().filter_map(|(read, report)| Some((read, report?)));
             let before = frames.len();
-            frames.extend(updates.map(|(read, seq)| ToOwner::Signal {
-                actor: cursors.actor.clone(),
+            frames.extend(updates.map(|(read, (seq, private))| ToOwner::Signal {
+                actor: actor.clone(),
                 conversation: *conversation,
-                signal: Signal::Receipt { read, seq, private: cursors.private },
+                signal: Signal::Receipt { read, seq, private },
             }));
             if frames.len() > before {
                 cursors.sent_at = Some(now);
@@ -105,13 +105,15 @@ impl Receipts {
     /// Marks all receipts for resending, because a new owner may not have them.
     pub(super) fn begin_stream(&mut self) {
         for cursors in self.0.values_mut() {
-            (cursors.read.sent, cursors.delivered.sent, cursors.sent_at) = (0, 0, None);
+            cursors.read.resend();
+            cursors.delivered.resend();
+            cursors.sent_at = None;
         }
     }
 
     /// Removes the receipts of a conversation that has moved to another shard.
     pub(super) fn take_conversation(&mut self, conversation: &ConversationId) -> Self {
-        let mut taken = Self(self.0.extract_if(|(id, _), _| id == conversation).collect());
+        let mut taken = Self(self.0.extract_if(|(id, ..), _| id == conversation).collect());
         taken.begin_stream();
         taken
     }
@@ -141,7 +143,7 @@ mod tests {
         let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("ann").unwrap());
         let actor = Actor { tenant, user, device: None };
         let signal = Signal::Receipt { read, seq, private: false };
-        assert!(receipts.push(session, &actor, conversation(n), signal));
+        assert!(receipts.push(Some(session), &actor, conversation(n), signal));
     }
 
     fn take_sorted(receipts: &mut Receipts, now: Instant) -> Vec<(u8, bool, u64)> {
@@ -171,12 +173,21 @@ mod tests {
         push(&mut receipts, 2, 1, false, 3);
         assert_eq!(take_sorted(&mut receipts, at(999)), [(1, false, 3)], "another session");
         assert_eq!(take_sorted(&mut receipts, at(1_000)), [(1, true, 9)]);
-        push(&mut receipts, 1, 1, true, 9);
         assert!(take_sorted(&mut receipts, at(2_000)).is_empty());
         receipts.begin_stream();
         assert_eq!(take_sorted(&mut receipts, at(2_100)), [(1, false, 3), (1, true, 9)]);
         assert!(take_sorted(&mut receipts, at(12_099)).is_empty() && !receipts.is_empty());
         assert!(take_sorted(&mut receipts, at(12_100)).is_empty() && receipts.is_empty());
+    }
+
+    #[test]
+    fn a_receipt_beyond_the_head_does_not_suppress_later_ones() {
+        let (mut receipts, start) = (Receipts::default(), Instant::now());
+        for (second, seq) in [(0, 999), (1, 4), (2, 999)] {
+            push(&mut receipts, 1, 1, true, seq);
+            let now = start + Duration::from_secs(second);
+            assert_eq!(take_sorted(&mut receipts, now), [(1, true, seq)]);
+        }
     }
 
     #[test]

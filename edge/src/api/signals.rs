@@ -1,0 +1,86 @@
+//! The HTTP forms of `receipt.send` and `typing.send`, for clients without a WebSocket. They need no
+//! session, so each request checks the membership and reads the user's settings itself.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use http::StatusCode;
+use limits::overload::Work;
+use wire::client::event::{ReceiptKind, TypingState};
+use wire::client::read_state::{PostReceipt, PostTyping};
+use wire::command::{Actor, Answer, Query};
+use wire::signal::Signal;
+use wire::{ConversationId, ErrorCode};
+
+use super::people;
+use crate::admission::rates::RequestKind;
+use crate::client::receipts::{self, Marks};
+use crate::delivery::receipts::clear_mark;
+use crate::extract::{Json, PathParam, User};
+use crate::problem::{Refused, internal};
+use crate::shared::Shared;
+
+/// `POST /v1/conversations/{id}/receipts`
+pub(crate) async fn receipt(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    path: PathParam,
+    Json(PostReceipt { kind, seq }): Json<PostReceipt>,
+) -> Result<StatusCode, Refused> {
+    let (id, actor) = (path.conversation(&shared, &user)?, &user.actor);
+    shared.admission.rates.acquire(actor, RequestKind::Frame)?;
+    let settings = async {
+        if kind != ReceiptKind::Read {
+            return Ok(None);
+        }
+        let person = people::person(&shared, actor, actor.user.clone()).await?;
+        Ok::<_, Refused>(Some(person.private.ok_or_else(internal)?))
+    };
+    let (head_seq, private) = tokio::try_join!(read_head(&shared, actor, id), settings)?;
+    let is_shared = private.as_ref().is_some_and(|private| private.settings.read_receipts);
+    for signal in receipts::signals(kind, seq.min(head_seq), is_shared) {
+        shared.route.receipt((None, actor), id, signal);
+    }
+    if private.is_some_and(|private| Marks(private.marked_unread).take(id)) {
+        let stream = people::own_stream(&shared, actor)?;
+        match shared.route.command(stream, actor.clone(), clear_mark(id)).await {
+            // The user's stream learns of a join shortly after it happens.
+            Err(refusal) if refusal.code != ErrorCode::NotAMember => return Err(refusal.into()),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /v1/conversations/{id}/typing`
+pub(crate) async fn typing(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    path: PathParam,
+    Json(PostTyping { state }): Json<PostTyping>,
+) -> Result<StatusCode, Refused> {
+    let (id, actor) = (path.conversation(&shared, &user)?, user.actor);
+    shared.admission.rates.acquire(&actor, RequestKind::Frame)?;
+    if shared.admission.shedding.sheds(Work::Typing) {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    read_head(&shared, &actor, id).await?;
+    let active = state == TypingState::Start;
+    if shared.typing.should_forward(&actor, id, active, shared.env.now_ms()) {
+        shared.route.signal(actor, id, Signal::Typing { active });
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns the head of a conversation, or an error if the user is not a member. The query also
+/// opens the stream to the owner and loads the conversation, which a signal alone does not.
+async fn read_head(
+    shared: &Arc<Shared>,
+    actor: &Actor,
+    id: ConversationId,
+) -> Result<u64, Refused> {
+    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+    let answer = shared.route.query(id, Some(actor.clone()), empty_page).await?;
+    let Answer::History { head_seq, .. } = answer else { return Err(internal().into()) };
+    Ok(head_seq)
+}
