@@ -4,6 +4,7 @@
 
 mod bots;
 pub(crate) mod issuers;
+mod roles;
 mod spent_tokens;
 mod suspension_poll;
 mod suspensions;
@@ -19,6 +20,7 @@ use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::env::Env;
 use bots::Bots;
 use issuers::{Fetch, Issuers};
+use roles::RoleReports;
 use spent_tokens::SpentTokens;
 use suspensions::Suspensions;
 use used_tickets::UsedTickets;
@@ -32,6 +34,7 @@ pub(crate) struct Auth {
     pub(crate) spent_tokens: SpentTokens,
     pub(crate) used_tickets: UsedTickets,
     bots: Arc<Bots>,
+    roles: Arc<RoleReports>,
     suspensions: Suspensions,
 }
 
@@ -52,6 +55,7 @@ impl Auth {
             spent_tokens: SpentTokens::default(),
             used_tickets: UsedTickets::default(),
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
+            roles: RoleReports::new(),
             suspensions: Suspensions::default(),
         })
     }
@@ -66,6 +70,11 @@ impl Auth {
             Box::pin(self.bots.check(actor)).await?;
         }
         suspension_poll::check(self, &actor.tenant, &actor.user).await
+    }
+
+    /// Reports the token's roles to the service that acts on them while the user is away.
+    pub(crate) fn report_roles(&self, claims: &Claims) {
+        self.roles.observe(&self.env, claims);
     }
 
     /// If the session belongs to a bot, closes it when the bot is deleted.

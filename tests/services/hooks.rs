@@ -3,6 +3,8 @@
 
 #[path = "hooks/bots.rs"]
 mod bots;
+#[path = "hooks/creators.rs"]
+mod creators;
 #[path = "hooks/incoming.rs"]
 mod incoming;
 #[path = "hooks/outages.rs"]

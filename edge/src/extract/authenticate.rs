@@ -62,6 +62,7 @@ pub(crate) async fn authenticate(
     let actor = actor_of(&claims);
     shared.admission.admit(&actor, endpoint)?;
     shared.auth.check_account(&actor).await?;
+    shared.auth.report_roles(&claims);
     Ok(claims)
 }
 

@@ -16,7 +16,7 @@ use super::receiver::Receiver;
 use super::{User, text};
 
 /// Creates a bot, and returns its id and a client for it.
-async fn bot(admin: &User) -> (String, User) {
+pub(super) async fn bot(admin: &User) -> (String, User) {
     let created = admin.request_ok("POST", "/v1/bots", json!({"name": "Echo"})).await;
     (text(&created["user_id"]), User { edge: admin.edge.clone(), token: text(&created["token"]) })
 }

@@ -1,19 +1,22 @@
 //! The list of a tenant's bots. Edges sign a bot's token and accept it only while the bot is
-//! listed.
+//! listed and its creator is not suspended.
 //!
 //! Ids are never reused, so the token of a deleted bot never becomes valid again.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::{Call, Reply, ServiceContext, Table};
+use service::{Call, Reply, ServiceContext};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
 use wire::{ErrorCode, TenantId, UserId};
 
+use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{ADMIN, audit, not_found};
+use crate::{ADMIN, audit, bot_table, not_found};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -57,7 +60,7 @@ pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<R
     let actor = Actor { tenant: admin.tenant.clone(), user: user_id.clone(), device: None };
     context.command(stream.ok_or_else(|| not_found("tenant"))?, actor, command).await?;
     let bot = Bot { user_id, name, created_by: admin.user.clone(), created_ms: unix_ms() };
-    table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await?;
+    bot_table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await?;
     audit(context, &admin, "bot.create", json!({"user_id": bot.user_id})).await;
     Ok(Reply::json(201, &bot))
 }
@@ -65,7 +68,7 @@ pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<R
 /// `GET /v1/bots`
 pub(crate) async fn list(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
-    let bots = table(context, &call.head.tenant).list::<Bot>("").await?;
+    let bots = bot_table(context, &call.head.tenant).list::<Bot>("").await?;
     let bots: Vec<Bot> = bots.into_iter().map(|(_, bot)| bot).collect();
     Ok(Reply::json(200, &BotList { bots }))
 }
@@ -82,7 +85,7 @@ pub(crate) async fn delete(
     let bot = bot.ok_or_else(|| not_found("bot"))?;
     let was_listed = is_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
-        table(context, &admin.tenant).delete(bot.as_str()).await?;
+        bot_table(context, &admin.tenant).delete(bot.as_str()).await?;
         audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
     }
     // Do this even if the bot was not listed: an earlier request may have failed between the two
@@ -91,11 +94,16 @@ pub(crate) async fn delete(
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
-/// Confirms to an edge that the bot in the path still exists. This operation has no public route.
-pub(crate) async fn confirm(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
-    let user = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
-    let bot = Actor { tenant: call.head.tenant, user, device: None };
-    check(context, &bot).await.map(|()| Reply::empty())
+/// Confirms to an edge that the bot in the path exists and that its creator is not suspended. This
+/// operation has no public route.
+pub(crate) async fn confirm(accounts: &Accounts, call: Call) -> Result<Reply, Refusal> {
+    let bot = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
+    match accounts.bot_state(&call.head.tenant, &bot, Duration::ZERO).await? {
+        Account::Active => Ok(Reply::empty()),
+        Account::Suspended | Account::Deleted => {
+            Err(Refusal::new(ErrorCode::Unauthenticated, "this bot's token is no longer valid"))
+        }
+    }
 }
 
 /// Returns `unauthenticated` if the actor is a deleted bot.
@@ -111,9 +119,5 @@ async fn is_listed(
     tenant: &TenantId,
     bot: &UserId,
 ) -> Result<bool, Refusal> {
-    Ok(table(context, tenant).get::<Bot>(bot.as_str()).await?.is_some())
-}
-
-fn table(context: &ServiceContext, tenant: &TenantId) -> Table {
-    context.table(tenant, "hooks/bots")
+    Ok(bot_table(context, tenant).get::<Bot>(bot.as_str()).await?.is_some())
 }

@@ -1,13 +1,16 @@
 //! Incoming webhooks: a POST to a secret URL becomes a message in a group or channel.
 //!
 //! The URL is shown only once, and only its hash is stored. Each post reads the hook from its
-//! table, so deleting a hook takes effect immediately on all nodes.
+//! table, and its creator's role from the conversation, so a deletion or demotion takes effect
+//! immediately on all nodes.
 
 mod body;
 mod rate;
 mod slack;
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -21,8 +24,8 @@ use wire::command::{Actor, Answer, Draft, MeshCommand, Query, Refusal};
 use wire::service::{locator, parse_locator};
 use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
+use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
-use crate::suspended::Suspended;
 use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
 use body::Post;
 use rate::RateLimiter;
@@ -31,7 +34,7 @@ const HOOKS_PER_CONVERSATION: usize = 20;
 
 pub(crate) struct Incoming {
     context: ServiceContext,
-    suspended: Suspended,
+    accounts: Arc<Accounts>,
     rates: Mutex<RateLimiter>,
 }
 
@@ -88,9 +91,12 @@ impl Hook {
 }
 
 impl Incoming {
-    pub(crate) fn new(context: ServiceContext, posts_per_minute: NonZeroU32) -> Self {
-        let suspended = Suspended::new(context.clone());
-        Self { context, suspended, rates: Mutex::new(RateLimiter::new(posts_per_minute.get())) }
+    pub(crate) fn new(
+        context: ServiceContext,
+        accounts: Arc<Accounts>,
+        posts_per_minute: NonZeroU32,
+    ) -> Self {
+        Self { context, accounts, rates: Mutex::new(RateLimiter::new(posts_per_minute.get())) }
     }
 
     /// `POST /v1/conversations/{id}/hooks`
@@ -189,11 +195,35 @@ impl Incoming {
         let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
         let hook = hook.ok_or_else(|| not_found("hook"))?;
         self.rates.lock().acquire(&hash, Instant::now())?;
-        let suspended = self.suspended.users(tenant).await?;
-        if suspended.contains(&hook.user()) || suspended.contains(&hook.created_by) {
-            return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its creator is suspended"));
-        }
+        self.check_creator(tenant, id, &hook).await?;
         Ok((conversation, hook))
+    }
+
+    /// Returns `forbidden` unless the hook's creator could create it now.
+    async fn check_creator(
+        &self,
+        tenant: &TenantId,
+        conversation: &str,
+        hook: &Hook,
+    ) -> Result<(), Refusal> {
+        let forbidden = |message: &str| Err(Refusal::new(ErrorCode::Forbidden, message));
+        if self.accounts.is_suspended(tenant, &hook.user()).await? {
+            return forbidden("the hook is suspended");
+        }
+        match self.accounts.state(tenant, &hook.created_by, Duration::ZERO).await? {
+            Account::Active => {}
+            Account::Suspended => return forbidden("the hook's creator is suspended"),
+            Account::Deleted => return forbidden("the hook's creator was deleted"),
+        }
+        let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
+        match self.require_admin(&creator, conversation).await {
+            Err(refusal)
+                if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code) =>
+            {
+                forbidden("the hook's creator is no longer an admin of the conversation")
+            }
+            checked => checked.map(drop),
+        }
     }
 
     /// Returns the group or channel with this id if the actor is one of its admins or its owner.

@@ -6,23 +6,25 @@
 //! | `incoming` | turns a POST to a secret URL into a message |
 //! | `outgoing` | turns a committed change into a signed POST to a subscriber |
 //! | `bots` | users whose tokens are signed by the mesh itself |
+//! | `accounts` | stops all three when their creator is suspended or deleted |
 //!
 //! A webhook receiver never blocks a shard's cursor. URLs, secrets and bodies are never logged.
 
+mod accounts;
 mod bots;
 mod incoming;
 mod names;
 mod outgoing;
-mod suspended;
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use service::{Call, Handler, Reply, Service, ServiceContext, StartError, bad_request};
-use wire::ErrorCode;
+use service::{Call, Handler, Reply, Service, ServiceContext, StartError, Table, bad_request};
 use wire::command::{Actor, Refusal};
+use wire::{ErrorCode, TenantId};
 
+use accounts::Accounts;
 use incoming::Incoming;
 use outgoing::{Dispatcher, Outgoing};
 
@@ -62,14 +64,16 @@ pub fn add_schemas(
 /// # Errors
 /// Never fails, because every configuration that parses is valid.
 pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
-    let incoming = Incoming::new(context.clone(), config.posts_per_minute);
-    let outgoing = Arc::new(Outgoing::new(context.clone(), &config));
-    let hooks = Hooks { context, incoming, outgoing: outgoing.clone() };
+    let accounts = Arc::new(Accounts::new(context.clone()));
+    let incoming = Incoming::new(context.clone(), accounts.clone(), config.posts_per_minute);
+    let outgoing = Arc::new(Outgoing::new(context.clone(), accounts.clone(), &config));
+    let hooks = Hooks { context, accounts, incoming, outgoing: outgoing.clone() };
     Ok(Service::new().consumer(move || Dispatcher::new(outgoing.clone())).handler(hooks))
 }
 
 struct Hooks {
     context: ServiceContext,
+    accounts: Arc<Accounts>,
     incoming: Incoming,
     outgoing: Arc<Outgoing>,
 }
@@ -90,7 +94,8 @@ impl Handler for Hooks {
             "create_bot" => bots::create(&self.context, call).await,
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
-            "check_bot" => bots::confirm(&self.context, call).await,
+            "check_bot" => bots::confirm(&self.accounts, call).await,
+            "note_roles" => self.outgoing.note_roles(call).await,
             _ => Err(call.unsupported()),
         }
     }
@@ -102,6 +107,10 @@ async fn audit(context: &ServiceContext, by: &Actor, action: &str, detail: serde
     if let Err(refusal) = service::audit::record(context, by, action, detail).await {
         tracing::error!(tenant = %by.tenant, action, %refusal, "failed to write the audit entry, the action was applied");
     }
+}
+
+fn bot_table(context: &ServiceContext, tenant: &TenantId) -> Table {
+    context.table(tenant, "hooks/bots")
 }
 
 fn not_found(resource: &str) -> Refusal {

@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
-use crate::suspended::Suspended;
+use crate::accounts::Accounts;
 use crate::{Config, not_found};
 pub(crate) use dispatcher::Dispatcher;
 use retry::{Attempt, Policy};
@@ -43,16 +43,16 @@ const MESH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration:
 pub(crate) struct Outgoing {
     context: ServiceContext,
     policy: Policy,
-    suspended: Suspended,
+    accounts: Arc<Accounts>,
     subscriptions: Subscriptions,
     originals: Arc<Semaphore>,
 }
 
 impl Outgoing {
-    pub(crate) fn new(context: ServiceContext, config: &Config) -> Self {
+    pub(crate) fn new(context: ServiceContext, accounts: Arc<Accounts>, config: &Config) -> Self {
         Self {
             policy: Policy::new(config),
-            suspended: Suspended::new(context.clone()),
+            accounts,
             subscriptions: Subscriptions::new(context.clone()),
             originals: Arc::new(Semaphore::new(ORIGINALS_MAX)),
             context,

@@ -1,7 +1,7 @@
 //! `/v1/subscriptions`. Users manage their own subscriptions, and a tenant admin manages all of
 //! them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -144,6 +144,32 @@ impl Outgoing {
         let detail = json!({"subscription_id": subscription.id});
         self.remove(&tenant, &[subscription]).await?;
         audit(&self.context, &actor, "subscription.delete", detail).await;
+        Ok(Reply::empty())
+    }
+
+    /// Pauses or resumes tenant-wide subscriptions according to an edge's report of which users'
+    /// tokens have the admin role. This operation has no public route.
+    pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let reported: BTreeMap<UserId, bool> = call.json().await?;
+        let tenant = &call.head.tenant;
+        let Some(active) = self.subscriptions.active(tenant, unix_ms()).await? else {
+            return Ok(Reply::empty());
+        };
+        for (user, &is_admin) in &reported {
+            let is_stale =
+                |it: &Subscription| it.owner == *user && it.state_for_role(is_admin).is_some();
+            if !active.tenant_wide().any(is_stale) {
+                continue;
+            }
+            let apply = |list: &mut Vec<Subscription>| {
+                for subscription in list {
+                    subscription.state =
+                        subscription.state_for_role(is_admin).unwrap_or(subscription.state);
+                }
+                Ok(())
+            };
+            self.subscriptions.update(tenant, user, apply).await?;
+        }
         Ok(Reply::empty())
     }
 

@@ -22,7 +22,8 @@ use super::dead_letters::{DeadLetter, DeadLetters};
 use super::retry::{Attempt, Verdict};
 use super::subscriptions::{Receiver, State, Subscription};
 use super::{MESH_BACKOFF, Outgoing, event, retry_until_final};
-use crate::{suspended, unexpected_answer};
+use crate::accounts::{self, Account};
+use crate::unexpected_answer;
 
 const PAGE_CHANGES: u16 = 50;
 /// A delivery ends after this long without an event.
@@ -223,9 +224,8 @@ impl Delivery {
         self.mailbox.state.lock().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
         let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
-        if self.outgoing.suspended.users(&self.tenant).await?.contains(&subscription.owner) {
-            self.mailbox.set_retrying(true);
-            return Ok(Next::Retry(suspended::LAG));
+        if let Some(next) = self.check_owner(subscription).await? {
+            return Ok(next);
         }
         let (changes, head_ver) = match self.read(subscription).await {
             Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
@@ -243,8 +243,9 @@ impl Delivery {
             let original = self.mailbox.original(&recorded.change);
             let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) {
-                if self.receiver().await?.is_none() {
-                    return Ok(Next::End);
+                let Some(current) = self.receiver().await? else { return Ok(Next::End) };
+                if let Some(next) = self.check_owner(&current.subscription).await? {
+                    return Ok(next);
                 }
                 match self.post(subscription, change).await {
                     Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
@@ -255,6 +256,20 @@ impl Delivery {
             self.cursor.ver = change.ver;
         }
         Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
+    }
+
+    /// Returns the next step if the subscription's owner may not receive events now.
+    async fn check_owner(&self, subscription: &Subscription) -> Result<Option<Next>, Refusal> {
+        let account =
+            self.outgoing.accounts.state(&self.tenant, &subscription.owner, accounts::LAG);
+        match account.await? {
+            Account::Active if subscription.state != State::Demoted => Ok(None),
+            Account::Active | Account::Suspended => {
+                self.mailbox.set_retrying(true);
+                Ok(Some(Next::Retry(accounts::LAG)))
+            }
+            Account::Deleted => self.disable(subscription, State::Left).await.map(Some),
+        }
     }
 
     /// Returns the subscription's receiver, or `None` if the subscription was deleted or disabled.

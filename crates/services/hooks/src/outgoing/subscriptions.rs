@@ -58,9 +58,21 @@ pub(super) enum State {
     Gone,
     /// The creator can no longer read the conversation.
     Left,
+    /// The subscription covers the whole tenant, and its creator's latest token lacks the
+    /// `tenant_admin` role. Events are held back until a token has the role again.
+    Demoted,
 }
 
 impl Subscription {
+    /// Returns the new state if it must change because the owner is, or is not, a tenant admin.
+    pub(super) fn state_for_role(&self, is_admin: bool) -> Option<State> {
+        match self.state {
+            State::Active if self.conversation.is_none() && !is_admin => Some(State::Demoted),
+            State::Demoted if is_admin => Some(State::Active),
+            State::Active | State::Gone | State::Left | State::Demoted => None,
+        }
+    }
+
     /// Returns whether the subscription includes changes of this type.
     pub(super) fn wants(&self, change: &Change) -> bool {
         EventType::from_change(change).is_some_and(|kind| self.events.contains(&kind))
@@ -78,6 +90,10 @@ pub(super) struct Receiver {
 pub(super) struct Active(HashMap<Option<ConversationId>, Vec<Arc<Receiver>>>);
 
 impl Active {
+    pub(super) fn tenant_wide(&self) -> impl Iterator<Item = &Subscription> {
+        self.0.get(&None).into_iter().flatten().map(|receiver| &receiver.subscription)
+    }
+
     pub(super) fn receivers(
         &self,
         conversation: ConversationId,
@@ -124,7 +140,7 @@ impl Subscriptions {
     async fn load(&self, tenant: &TenantId) -> Result<Arc<Active>, Refusal> {
         let mut active = Active::default();
         for subscription in self.all(tenant).await? {
-            if subscription.state == State::Active {
+            if matches!(subscription.state, State::Active | State::Demoted) {
                 let receivers = active.0.entry(subscription.conversation).or_default();
                 let requests = Semaphore::new(IN_FLIGHT_MAX);
                 receivers.push(Arc::new(Receiver { subscription, requests }));

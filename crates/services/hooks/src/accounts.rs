@@ -1,0 +1,97 @@
+//! Checks the account of the user who created a hook, a subscription or a bot. These work without
+//! their creator's token, so edges cannot do this.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use service::suspensions::Suspensions;
+use service::{Cache, ServiceContext};
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::command::Refusal;
+use wire::{TenantId, UserId};
+
+use crate::bot_table;
+
+/// Maximum delay before the start or end of a suspension takes effect.
+pub(crate) const LAG: Duration = Duration::from_secs(3);
+const TENANTS_CACHED: usize = 1_024;
+const BOTS_CACHED: usize = 16_384;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Account {
+    Active,
+    /// The user is suspended, or is a bot whose creator is suspended.
+    Suspended,
+    /// The user is a deleted bot.
+    Deleted,
+}
+
+/// The part of a stored bot that these checks need.
+#[derive(serde::Deserialize)]
+struct StoredBot {
+    created_by: UserId,
+}
+
+pub(crate) struct Accounts {
+    context: ServiceContext,
+    suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
+    /// The creator of each bot, or `None` if the bot was deleted.
+    creators: Cache<(TenantId, UserId), Option<UserId>>,
+}
+
+impl Accounts {
+    pub(crate) fn new(context: ServiceContext) -> Self {
+        let creators = Cache::new(BOTS_CACHED, LAG);
+        Self { context, suspended: Cache::new(TENANTS_CACHED, LAG), creators }
+    }
+
+    /// Returns the state of a user's account. The deletion of a bot may be missed for up to
+    /// `max_age`.
+    pub(crate) async fn state(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        max_age: Duration,
+    ) -> Result<Account, Refusal> {
+        if self.is_suspended(tenant, user).await? {
+            return Ok(Account::Suspended);
+        }
+        if user.is_bot() {
+            self.bot_state(tenant, user, max_age).await
+        } else {
+            Ok(Account::Active)
+        }
+    }
+
+    /// Like [`Self::state`], but ignores a suspension of the bot itself.
+    pub(crate) async fn bot_state(
+        &self,
+        tenant: &TenantId,
+        bot: &UserId,
+        max_age: Duration,
+    ) -> Result<Account, Refusal> {
+        let read = async {
+            let stored = bot_table(&self.context, tenant).get::<StoredBot>(bot.as_str()).await?;
+            Ok(stored.map(|stored| stored.created_by))
+        };
+        let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
+        let creator = self.creators.get_since((tenant.clone(), bot.clone()), since, Box::pin(read));
+        let Some(creator) = creator.await? else { return Ok(Account::Deleted) };
+        let is_suspended = self.is_suspended(tenant, &creator).await?;
+        Ok(if is_suspended { Account::Suspended } else { Account::Active })
+    }
+
+    pub(crate) async fn is_suspended(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<bool, Refusal> {
+        let read = async {
+            let suspensions = Suspensions::new(&self.context, tenant).list(unix_ms()).await?;
+            Ok(Arc::new(suspensions.into_iter().map(|it| it.user_id).collect()))
+        };
+        Ok(self.suspended.get(tenant.clone(), Box::pin(read)).await?.contains(user))
+    }
+}

@@ -1,0 +1,89 @@
+//! Tests that hooks, subscriptions and bots stop working when their creator loses the right to
+//! create them.
+
+use hearth_stories::eventually;
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+use super::bots::bot;
+use super::incoming::{hook, post};
+use super::receiver::Receiver;
+use super::{User, text};
+
+const BODY: &str = r#"{"body":"x"}"#;
+
+async fn set_role(owner: &User, group: &str, user: &str, role: &str) {
+    let path = format!("/v1/groups/{group}/members");
+    owner.request_ok("POST", &path, json!({"roles": {user: role}})).await;
+}
+
+async fn a_hook_works_only_while_its_creator_is_an_admin(mesh: &Mesh) {
+    let [ann, bob] = ["ann", "bob"].map(|name| User::new(mesh, "demo", name, &[]));
+    let group = ann.group(&["bob"]).await;
+    set_role(&ann, &group, "bob", "admin").await;
+    let path = hook(&bob, &group, "CI").await;
+    for (role, status) in [("admin", 200), ("member", 403), ("admin", 200)] {
+        set_role(&ann, &group, "bob", role).await;
+        assert_eq!(post(&ann.edge, &path, BODY).await.status, status, "{role}");
+    }
+    ann.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"remove": ["bob"]}))
+        .await;
+    assert_eq!(post(&ann.edge, &path, BODY).await.code(), "forbidden");
+}
+
+async fn a_deleted_bots_hook_is_rejected(mesh: &Mesh) {
+    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let (id, bot) = bot(&admin).await;
+    let path = hook(&bot, &bot.group(&[]).await, "left behind").await;
+    assert_eq!(post(&admin.edge, &path, BODY).await.status, 200);
+    admin.request_ok("DELETE", &format!("/v1/bots/{id}"), Value::Null).await;
+    assert_eq!(post(&admin.edge, &path, BODY).await.code(), "forbidden");
+}
+
+async fn a_bot_stops_while_its_creator_is_suspended(mesh: &Mesh) {
+    let [sam, root] = ["sam", "root"].map(|name| User::new(mesh, "demo", name, &["tenant_admin"]));
+    let (_, bot) = bot(&sam).await;
+    let path = hook(&bot, &bot.group(&[]).await, "by proxy").await;
+    let suspension = "/v1/moderation/suspensions/sam";
+    for (method, body, statuses) in
+        [("PUT", json!({"reason": "spam"}), [401, 403]), ("DELETE", Value::Null, [200, 200])]
+    {
+        root.request_ok(method, suspension, body).await;
+        eventually("the bot and its hook to follow the suspension", || async {
+            let by_token = bot.request("GET", "/v1/limits", Value::Null).await.status;
+            ([by_token, post(&bot.edge, &path, BODY).await.status] == statuses).then_some(())
+        })
+        .await;
+    }
+}
+
+async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let [dan, root] =
+        ["dan", "root"].map(|name| User::new(mesh, "demo-eu", name, &["tenant_admin"]));
+    let (paused, control) =
+        tokio::join!(receiver.subscribe(&dan, None), receiver.subscribe(&root, None));
+    User::new(mesh, "demo-eu", "dan", &[]).get("/v1/limits").await;
+    paused.until_state(&root, "demoted").await;
+    // A change of the subscriptions returns when every node has dropped its older copy.
+    receiver.subscribe_to(&root, None, &["reaction"]).await;
+    root.send(&root.group(&[]).await, "private").await;
+    assert_eq!(text(&control.events(1).await[0]["payload"]["body"]), "private");
+    assert!(paused.attempts().await.is_empty());
+    dan.get("/v1/limits").await;
+    assert_eq!(paused.bodies(1).await, ["private"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_outlives_the_right_of_its_creator() {
+    let Some(receiver) = Receiver::start().await else { return };
+    let mesh = Mesh::with_services("hooks = { posts_per_minute = 10000 }");
+    tokio::join!(
+        a_hook_works_only_while_its_creator_is_an_admin(&mesh),
+        a_deleted_bots_hook_is_rejected(&mesh),
+        a_bot_stops_while_its_creator_is_suspended(&mesh),
+        a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(&mesh, &receiver),
+    );
+}
