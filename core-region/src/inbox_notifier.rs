@@ -400,6 +400,8 @@ mod tests {
             head_seq: 41,
             member_count: 2,
             invite: None,
+            restated: Vec::new(),
+            recovered_from: None,
         });
         let user_notes = commands(&change(changed), None);
         assert_eq!(user_notes.len(), 2);

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use conversation::sequencer::Conflicts;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::change::Change;
@@ -61,6 +62,8 @@ pub(crate) enum OwnerRequest {
         stranded: Box<Change>,
         /// The seq of the conversation's first stranded message.
         first_seq: u64,
+        /// The conversation's stranded changes that are submitted together with this one.
+        batch: Arc<Conflicts>,
     },
     /// See [`wire::stream::ToOwner::Query`].
     Query {

@@ -21,7 +21,7 @@
 //! | [`backlog`] | Requests that are queued while the owner is at capacity |
 //! | [`requests`] | The ordered request queue of each conversation |
 //! | [`cache`], [`entry`] | The in-memory conversations, bounded by count and bytes |
-//! | [`load`], [`dedupe_lookup`], [`message_lookup`] | Store reads that requests wait for |
+//! | [`load`], [`dedupe_lookup`], [`message_lookup`], [`conflict_lookup`] | Store reads that requests wait for |
 //! | [`dedupe_preload`] | Preloads deduplication state, so that a sender's later sends need no store read |
 //! | [`dispatch`] | Routes a request to its handler |
 //! | [`decide`], [`query`], [`watch`] | The request handlers |
@@ -34,6 +34,7 @@
 mod backlog;
 mod cache;
 mod commit;
+mod conflict_lookup;
 mod decide;
 mod dedupe_lookup;
 mod dedupe_preload;

@@ -52,6 +52,7 @@ impl Decider {
             epoch: self.epoch,
             starts: &self.starts,
             edit_window_ms: None,
+            has_forks: self.progress.has_forks(),
         }
     }
 

@@ -11,6 +11,7 @@ use wire::{ConversationId, Durability, ErrorCode, Slot};
 use super::OwnerOptions;
 use super::cache::CacheSlot;
 use super::commit::batch::Pending;
+use super::conflict_lookup::{self, ConflictLookups};
 use super::decide::{Decider, ReplyTo};
 use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, lookup_key, resolve};
 use super::dedupe_preload::DedupePreloads;
@@ -35,6 +36,7 @@ pub(super) struct Dispatch {
     pub(super) lookups: DedupeLookups,
     pub(super) preloads: DedupePreloads,
     pub(super) messages: MessageLookups,
+    pub(super) conflicts: ConflictLookups,
     pub(super) queries: Queries,
     pub(super) watches: Watches,
     pub(super) receipts: Receipts,
@@ -75,6 +77,7 @@ impl Dispatch {
             lookups: DedupeLookups::new(store.clone()),
             preloads: DedupePreloads::new(store.clone()),
             messages: MessageLookups::new(store.clone(), projected.clone()),
+            conflicts: ConflictLookups::new(store.clone(), projected.clone()),
             watches: Watches {
                 region,
                 store: store.clone(),
@@ -230,7 +233,9 @@ impl Dispatch {
             refuse_unreadable(input, "failed to check whether the request is a duplicate");
             return Ok(());
         }
-        if message_lookup::required_message(entry, &input.request).is_some() {
+        if conflict_lookup::required_batch(entry, &input.request).is_some()
+            || message_lookup::required_message(entry, &input.request).is_some()
+        {
             return Err(QueuedRequest { input, lookup });
         }
         let seen = match resolve(entry, &input.request, lookup) {
@@ -243,7 +248,7 @@ impl Dispatch {
                 let to = ReplyTo { outbox, rid };
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
             }
-            OwnerRequest::Recover { rid, stranded, first_seq } => {
+            OwnerRequest::Recover { rid, stranded, first_seq, .. } => {
                 let to = ReplyTo { outbox, rid };
                 self.decider.recover(entry, to, &stranded, seen.as_ref(), first_seq);
             }
@@ -263,6 +268,7 @@ impl Dispatch {
         let preload = self.preload(slot, ticket);
         self.loader.push(preload);
         self.loader.push(self.messages.request(id, slot, ticket));
+        self.loader.push(self.conflicts.request(id, slot, ticket));
     }
 
     fn preload(&mut self, slot: &mut CacheSlot, ticket: u64) -> Option<Fetch> {

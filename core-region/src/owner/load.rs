@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::sequencer::{
-    Conversation, LoadedConversation, LoadedMessage, Replayed, RequiredMessage,
+    Conflicts, Conversation, LoadedConversation, LoadedMessage, Replayed, RequiredMessage,
 };
 use conversation::shard::Starts;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -51,6 +51,18 @@ pub(super) enum Fetched {
     LookupResult(LookupResult),
     Preloaded(Preloaded),
     Message(Box<FoundMessage>),
+    Conflicts(Box<FoundConflicts>),
+}
+
+/// The result of a [conflict lookup](super::conflict_lookup).
+pub(super) struct FoundConflicts {
+    pub(super) id: ConversationId,
+    /// The ticket of the request that waits for the result.
+    pub(super) ticket: u64,
+    /// The last change that was read.
+    pub(super) head_ver: u64,
+    /// `None` if the changes are unreadable.
+    pub(super) conflicts: Option<Conflicts>,
 }
 
 /// The result of a [message lookup](super::message_lookup).

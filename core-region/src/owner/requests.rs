@@ -153,6 +153,11 @@ impl Requests {
                 dispatch.preloads.on_result(slot.and_then(|slot| slot.entry.as_mut()), found);
                 id
             }
+            Fetched::Conflicts(found) => {
+                let id = found.id;
+                dispatch.conflicts.on_result(self.cache.peek(&id), *found);
+                id
+            }
             Fetched::Message(found) => {
                 let id = found.id;
                 dispatch.messages.on_result(self.cache.peek(&id), *found);

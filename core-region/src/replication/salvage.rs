@@ -1,6 +1,6 @@
 //! Recovers the frames that only a lost region has, while the shard is served elsewhere
 //! ([`Salvage`], R7). Each stranded change is submitted to the owner task like a request, and the
-//! task appends only those that it does not already have.
+//! task appends only those that it does not already have and that no newer change supersedes.
 //!
 //! A lost region can be unreachable indefinitely. Until it responds, the fork stays open and the
 //! salvage retries.
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
+use conversation::sequencer::{Conflicts, StrandedMessages};
 use conversation::shard::salvage::{SalvageOp, SalvageResult};
 use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
@@ -72,11 +73,9 @@ impl Salvager {
         );
         let mut salvage = Salvage::new(self.epoch, self.nonce, fork);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        // For each conversation, the first seq that has been reassigned to a different message
-        // since the fork.
-        let mut first_seqs = HashMap::new();
+        let mut messages = HashMap::new();
         while let Some(step) = salvage.next() {
-            let result = match self.perform(step, &mut first_seqs).await {
+            let result = match self.perform(step, &mut messages).await {
                 Ok(result) => {
                     backoff.reset();
                     result
@@ -102,7 +101,7 @@ impl Salvager {
     async fn perform(
         &self,
         step: SalvageOp,
-        first_seqs: &mut HashMap<ConversationId, u64>,
+        messages: &mut HashMap<ConversationId, StrandedMessages>,
     ) -> Result<SalvageResult, StepError> {
         let Self { shard, store, .. } = self;
         Ok(match step {
@@ -114,7 +113,7 @@ impl Salvager {
                 SalvageResult::OldRows(store.at(region).read_log(*shard, from, limit).await?)
             }
             SalvageOp::Recover { rows } => {
-                self.recover(&rows, first_seqs).await?;
+                self.recover(&rows, messages).await?;
                 SalvageResult::Recovered
             }
             SalvageOp::Close { fork, epoch, nonce } => {
@@ -129,22 +128,15 @@ impl Salvager {
     async fn recover(
         &self,
         rows: &[LogRow],
-        first_seqs: &mut HashMap<ConversationId, u64>,
+        messages: &mut HashMap<ConversationId, StrandedMessages>,
     ) -> Result<(), StepError> {
-        let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
-        let mut stranded: VecDeque<Change> =
-            frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change).collect();
+        let mut stranded = requests(rows, messages)?;
         let outbox = Arc::new(Outbox::new(self.node.clone(), OUTSTANDING_MAX, 0));
         let (mut outstanding, mut taken) = (0, VecDeque::new());
         while outstanding > 0 || !stranded.is_empty() {
             while outstanding < OUTSTANDING_MAX
-                && let Some(stranded) = stranded.pop_front()
+                && let Some(request) = stranded.pop_front()
             {
-                let request = OwnerRequest::Recover {
-                    rid: 0,
-                    first_seq: first_seq(first_seqs, &stranded),
-                    stranded: stranded.into(),
-                };
                 outbox.admit().await;
                 self.inputs
                     .send(Input::new(outbox.clone(), request, 0))
@@ -169,11 +161,29 @@ impl Salvager {
     }
 }
 
-/// Returns the seq of the first stranded message in the change's conversation, taking this change
-/// into account.
-fn first_seq(first_seqs: &mut HashMap<ConversationId, u64>, stranded: &Change) -> u64 {
-    match stranded.event.message() {
-        Some(message) => *first_seqs.entry(stranded.conversation).or_insert(message.seq),
-        None => first_seqs.get(&stranded.conversation).copied().unwrap_or(u64::MAX),
+/// Returns the requests that recover the changes in these rows, in order. The changes of each
+/// conversation form one batch.
+fn requests(
+    rows: &[LogRow],
+    messages: &mut HashMap<ConversationId, StrandedMessages>,
+) -> Result<VecDeque<OwnerRequest>, LogFrameError> {
+    let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
+    let at = rows.first().map(|row| row.at).unwrap_or_default();
+    let mut batches: HashMap<ConversationId, Conflicts> = HashMap::new();
+    let mut changes: Vec<(Change, u64)> = Vec::new();
+    for change in frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change) {
+        let messages = messages.entry(change.conversation).or_default();
+        let batch = batches.entry(change.conversation).or_insert_with(|| Conflicts::new(at));
+        batch.track(&change, messages);
+        changes.push((change, messages.first_seq()));
     }
+    let batches: HashMap<ConversationId, Arc<Conflicts>> =
+        batches.into_iter().map(|(id, batch)| (id, Arc::new(batch))).collect();
+    let requests = changes.into_iter().map(|(change, first_seq)| OwnerRequest::Recover {
+        rid: 0,
+        batch: batches[&change.conversation].clone(),
+        stranded: Box::new(change),
+        first_seq,
+    });
+    Ok(requests.collect())
 }

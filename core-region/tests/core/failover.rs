@@ -575,6 +575,8 @@ async fn projected_rows_of_lost_changes_are_ignored() {
         head_seq: 3,
         member_count: 3,
         invite: None,
+        restated: Vec::new(),
+        recovered_from: None,
     };
     replicate_projections_only(
         &harness,

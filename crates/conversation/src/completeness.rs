@@ -158,6 +158,7 @@ mod tests {
             fingerprint: 0,
             pins: None,
             detached: Vec::new(),
+            recovered_from: None,
         };
         let change = Box::new(change(9, ts_ms, Event::Revised(revised)));
         ChangeEntry { at, content: ChangeContent::Revised(seq, change) }

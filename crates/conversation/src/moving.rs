@@ -60,6 +60,9 @@ pub struct DecisionContext<'a> {
     /// The time for which users of the actor's tenant may edit a message, in milliseconds. `None`
     /// means no limit.
     pub edit_window_ms: Option<u64>,
+    /// Whether the shard has yet to salvage changes from a lost region. A request that changes
+    /// nothing is then committed too, so that it takes precedence over older stranded changes.
+    pub has_forks: bool,
 }
 
 /// A conversation's shard, and the state that it carries from earlier shards.

@@ -96,6 +96,8 @@ pub fn change_members<M>(
         head_seq,
         member_count: 0,
         invite: None,
+        restated: Vec::new(),
+        recovered_from: None,
     };
     let count = members.len() + changed.added.len() - changed.removed.len();
     changed.member_count = u32::try_from(count).unwrap_or(u32::MAX);
@@ -146,6 +148,8 @@ pub fn leave<M>(
         head_seq,
         member_count: u32::try_from(members.len() - 1).unwrap_or(u32::MAX),
         invite: None,
+        restated: Vec::new(),
+        recovered_from: None,
     })
 }
 

@@ -8,6 +8,7 @@
 //! speculative state is discarded when the term ends.
 
 mod amend;
+mod conflicts;
 mod decide;
 mod draft;
 mod facts;
@@ -50,6 +51,7 @@ use table::Table;
 use targets::Targets;
 
 pub use amend::{RequiredMessage, check_amendment};
+pub use conflicts::{Conflicts, StrandedMessages};
 pub use draft::check_draft;
 pub use loaded::{LoadedConversation, LoadedSegment};
 pub use targets::LoadedMessage;
@@ -80,6 +82,8 @@ pub struct Conversation {
     /// Seqs of the pinned messages, with the most recently pinned last.
     pins: Vec<u64>,
     invites: Invites,
+    /// The conflicts of the last batch of stranded changes, if any were recovered.
+    conflicts: Option<Box<Conflicts>>,
 }
 
 /// The attributes that a conversation was created with.
@@ -224,6 +228,7 @@ impl Conversation {
             settings: Settings::load(id.kind, Vec::new()),
             pins: Vec::new(),
             invites: Invites::default(),
+            conflicts: None,
         }
     }
 
@@ -256,6 +261,7 @@ impl Conversation {
             settings: Settings::load(id.kind, rows.settings),
             pins: rows.pins.map(|row| row.pins).unwrap_or_default(),
             invites: Invites::load(rows.invites),
+            conflicts: None,
         }
     }
 
@@ -306,6 +312,9 @@ impl Conversation {
         self.head_ver = change.ver;
         self.last_epoch = self.last_epoch.max(change.epoch);
         self.last_ts_ms = self.last_ts_ms.max(change.ts_ms);
+        if let Some(conflicts) = &mut self.conflicts {
+            conflicts.observe(change);
+        }
         match &change.event {
             Event::Created(created) => self.apply_created(created),
             Event::Message(message) => self.apply_message(change, message, at),

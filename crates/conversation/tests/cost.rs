@@ -89,7 +89,14 @@ fn commit(frames: u64) {
         Actor { tenant: "demo".parse().unwrap(), user: "ann".parse().unwrap(), device: None };
     let (epoch, now_ms) = (Epoch(1), 1_700_000_000_000);
     let starts: Starts = [(epoch, Slot(0))].into_iter().collect();
-    let context = DecisionContext { now_ms, shard, epoch, starts: &starts, edit_window_ms: None };
+    let context = DecisionContext {
+        now_ms,
+        shard,
+        epoch,
+        starts: &starts,
+        edit_window_ms: None,
+        has_forks: false,
+    };
     let mut group = Conversation::empty(id);
     let mut decide = |command, slot| {
         let Decision::Commit(changes) = group.decide(context, &actor, command, None) else {

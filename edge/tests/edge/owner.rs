@@ -215,6 +215,7 @@ impl Homes {
             epoch,
             starts: &Starts::default(),
             edit_window_ms: None,
+            has_forks: false,
         };
         let outcome = match home.state.decide(context, actor, command, None) {
             Decision::Reject(refusal) => return Err(refusal),

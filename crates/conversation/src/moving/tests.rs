@@ -26,6 +26,7 @@ fn moved(durability: Durability, epoch_starts: &Starts) -> Location {
         epoch: Epoch(3),
         starts: epoch_starts,
         edit_window_ms: None,
+        has_forks: false,
     };
     let out = initial.move_out(context, Epoch(3), shard(1, durability), 9).unwrap();
     Location { placement: out.to, arrived: true, epoch_base: Epoch(3), tenures: out.tenures }
@@ -119,6 +120,7 @@ fn carried_tenures_are_bounded_and_expire() {
             epoch: Epoch(1),
             starts: epoch_starts,
             edit_window_ms: None,
+            has_forks: false,
         };
         let to = shard(2 + location.placement.generation as u16, Durability::Region);
         location.move_out(context, location.visible_epoch(Epoch(1)), to, 9)
@@ -155,6 +157,7 @@ fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
         epoch: Epoch(1),
         starts: &epoch_starts,
         edit_window_ms: None,
+        has_forks: false,
     };
     let to = shard(1, Durability::MultiRegion);
     for to in [shard(1, Durability::Region), ShardId { zone: ZoneId(2), ..to }] {

@@ -73,6 +73,8 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         head_seq: 8,
         member_count: 2,
         invite: None,
+        restated: Vec::new(),
+        recovered_from: None,
     };
     let conversation = id(ConversationKind::Group);
     let joined = Joined { conversation, name: Some("tea".into()), joined_seq: 9, at_ver: 3 };
@@ -98,6 +100,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         fingerprint: 8,
         pins: None,
         detached: Vec::new(),
+        recovered_from: None,
     };
     let reacted = Reacted {
         seq: 8,
@@ -109,6 +112,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         fingerprint: 9,
         author: user("ann"),
         sent_as: ClientMsgId::new("m-8").unwrap(),
+        recovered_from: None,
     };
     let settings = vec![Setting::Name("Tee".into()), Setting::PostPolicy(PostPolicy::Admins)];
     let settings = SettingsChanged { by: user("ann"), settings, recovered_from: None };
@@ -119,6 +123,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         pins: vec![3, 8],
         author: user("ann"),
         sent_as: ClientMsgId::new("m-8").unwrap(),
+        recovered_from: None,
     };
     let invite = Invite {
         number: 2,
@@ -129,7 +134,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         uses: 1,
         revoked: false,
     };
-    let invites = InvitesChanged { by: user("ann"), invites: vec![invite] };
+    let invites = InvitesChanged { by: user("ann"), invites: vec![invite], revokes_all: false };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };
     let reply = Message { draft: thread, reply_no: Some(3), ..sent };
     let since = StreamPosition { epoch: Epoch(4), ver: 1 };

@@ -241,7 +241,7 @@ impl Conversation {
         stranded: &Revised,
         stored: Option<&DedupeEntry>,
         first_seq: u64,
-    ) -> Option<Event> {
+    ) -> Option<Revised> {
         let Revised { message, client_msg_id, fingerprint, .. } = stranded;
         let revision = message.revision.as_ref()?;
         let target = self.recoverable(&revision.by, client_msg_id, stored, |state| {
@@ -249,11 +249,11 @@ impl Conversation {
         })?;
         let draft = (!revision.deleted).then(|| message.draft.clone());
         let by = (&revision.by, client_msg_id.clone(), *fingerprint);
-        Some(self.without_pins(revise(self.ts_ms(context), target.meta.as_ref()?, by, draft)))
+        Some(revise(self.ts_ms(context), target.meta.as_ref()?, by, draft))
     }
 
     /// Builds the event for a revision, unpinning the message if it is deleted.
-    fn without_pins(&self, revised: Revised) -> Event {
+    pub(super) fn without_pins(&self, revised: Revised) -> Event {
         let is_deleted = revised.message.is_deleted();
         let pins = self.pins_after_deletion(revised.message.seq).filter(|_| is_deleted);
         Event::Revised(Revised { pins, ..revised })
@@ -265,14 +265,13 @@ impl Conversation {
         stranded: &Reacted,
         stored: Option<&DedupeEntry>,
         first_seq: u64,
-    ) -> Option<Event> {
+    ) -> Option<Reacted> {
         let Reacted { seq, by, emoji, active, client_msg_id, fingerprint, .. } = stranded;
         let target = self.recoverable(by, client_msg_id, stored, |state| {
             state.current_seq(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
         let by = (by, client_msg_id.clone(), *fingerprint);
-        let reacted = react(target, target.meta.as_ref()?, by, emoji.clone(), *active).ok()?;
-        Some(Event::Reacted(reacted))
+        react(target, target.meta.as_ref()?, by, emoji.clone(), *active).ok()
     }
 
     fn recoverable(
@@ -301,7 +300,9 @@ impl Conversation {
         if seq < first_seq {
             return Some(seq);
         }
-        self.dedupe.find(sender, client_msg_id).map(|stored| stored.seq)
+        let conflicts = self.conflicts.as_ref();
+        let found = conflicts.and_then(|conflicts| conflicts.seq_of(sender, client_msg_id));
+        found.or_else(|| self.dedupe.find(sender, client_msg_id).map(|stored| stored.seq))
     }
 }
 
@@ -343,6 +344,7 @@ fn revise(
         fingerprint: request,
         pins: None,
         detached: detached.map(|attachment| attachment.media_id.clone()).collect(),
+        recovered_from: None,
     }
 }
 
@@ -372,6 +374,7 @@ fn react(
         fingerprint,
         author: sent.message.sender.clone(),
         sent_as: sent.message.draft.client_msg_id.clone(),
+        recovered_from: None,
     })
 }
 

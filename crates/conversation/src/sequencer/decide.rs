@@ -339,6 +339,11 @@ impl Conversation {
             request,
             self.head_seq,
         )?;
+        let changed = if context.has_forks {
+            Some(self.with_restated(&actor.user, request, changed))
+        } else {
+            changed
+        };
         Ok(match changed {
             Some(changed) => self.commit_members(context, changed),
             None => Decision::AlreadyApplied(Outcome::View { created: false }),

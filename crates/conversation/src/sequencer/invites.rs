@@ -123,7 +123,10 @@ impl Conversation {
         by: &UserId,
         invites: Vec<Invite>,
     ) -> Decision {
-        self.commit(context, Event::InvitesChanged(InvitesChanged { by: by.clone(), invites }))
+        self.commit(
+            context,
+            Event::InvitesChanged(InvitesChanged { by: by.clone(), invites, revokes_all: false }),
+        )
     }
 
     /// Commits a membership change. Invites created by the removed users are revoked first, or they
@@ -139,8 +142,13 @@ impl Conversation {
         };
         let invites: Vec<Invite> =
             self.invites.0.values().filter(is_affected).map(revoked).collect();
-        let first = (!invites.is_empty())
-            .then(|| Event::InvitesChanged(InvitesChanged { by: changed.by.clone(), invites }));
+        let first = (!invites.is_empty()).then(|| {
+            Event::InvitesChanged(InvitesChanged {
+                by: changed.by.clone(),
+                invites,
+                revokes_all: false,
+            })
+        });
         let events = (0..).zip(first.into_iter().chain([Event::MembersChanged(changed)]));
         Decision::Commit(
             events.map(|(offset, event)| self.new_change(context, offset, event)).collect(),
@@ -186,6 +194,8 @@ impl Conversation {
             head_seq: self.head_seq,
             member_count: u32::try_from(self.members.len() + 1).unwrap_or(u32::MAX),
             invite: Some(used(invite)),
+            restated: Vec::new(),
+            recovered_from: None,
         }
     }
 
@@ -219,10 +229,12 @@ impl Conversation {
         };
         let invites = invites.into_iter().filter(|invite| !invite.revoked);
         let revoked: Vec<Invite> = invites.map(revoked).collect();
-        if revoked.is_empty() {
+        let revokes_all = key.is_none();
+        if revoked.is_empty() && !(revokes_all && context.has_forks) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        Ok(self.invites_changed(context, &actor.user, revoked))
+        let changed = InvitesChanged { by: actor.user.clone(), invites: revoked, revokes_all };
+        Ok(self.commit(context, Event::InvitesChanged(changed)))
     }
 
     /// Re-adds a user who joined by invite in a lost region and counts the use, unless the invite
@@ -234,11 +246,12 @@ impl Conversation {
     }
 
     /// Recovers stranded invites that are unknown here, and stranded revocations of known invites
-    /// (R7).
+    /// (R7). `are_revoked` is whether all invites have been revoked since.
     pub(super) fn recover_invites(
         &self,
         context: DecisionContext<'_>,
         stranded: &InvitesChanged,
+        are_revoked: bool,
     ) -> Option<InvitesChanged> {
         let mut known = self.invites.clone();
         let mut invites = Vec::new();
@@ -246,7 +259,7 @@ impl Conversation {
             let recovered = match known.find(&invite.key) {
                 Some(existing) if invite.revoked && !existing.revoked => revoked(existing),
                 Some(_) => continue,
-                None if invite.revoked => continue,
+                None if invite.revoked || are_revoked => continue,
                 None => match known.free_number(self.ts_ms(context)) {
                     Some(number) => Invite { number, ..invite.clone() },
                     None => continue,
@@ -256,6 +269,6 @@ impl Conversation {
             invites.push(recovered);
         }
         let by = stranded.by.clone();
-        (!invites.is_empty()).then_some(InvitesChanged { by, invites })
+        (!invites.is_empty()).then_some(InvitesChanged { by, invites, revokes_all: false })
     }
 }

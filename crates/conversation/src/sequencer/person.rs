@@ -107,7 +107,8 @@ impl Conversation {
         let (profile, settings) = change.apply_to(self.person.profile(), self.person.settings());
         // The first profile change is always committed, because it lists the user in the directory.
         let is_first = self.person.since() == StreamPosition::default();
-        if !is_first && (&profile, &settings) == (self.person.profile(), self.person.settings()) {
+        let is_same = (&profile, &settings) == (self.person.profile(), self.person.settings());
+        if !is_first && is_same && !context.has_forks {
             return Ok(Decision::AlreadyApplied(Outcome::Person));
         }
         let by = actor.user.clone();
@@ -145,10 +146,12 @@ impl Conversation {
             });
         }
         self.check_own_stream(actor)?;
-        if known.is_some_and(|block| block.active) == active {
+        let has_room = known.is_some() || self.person.block_count() < BLOCKS;
+        let is_restated = context.has_forks && has_room;
+        if known.is_some_and(|block| block.active) == active && !is_restated {
             return Ok(Decision::AlreadyApplied(Outcome::Blocked(known_since)));
         }
-        if known.is_none() && self.person.block_count() >= BLOCKS {
+        if !has_room {
             let message = format!("you have reached the limit of {BLOCKS} blocked users");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
@@ -197,7 +200,7 @@ impl Conversation {
         }
         let before = self.inbox.settings(&conversation);
         let settings = change.apply_to(before);
-        if settings == before {
+        if settings == before && !context.has_forks {
             return Ok(Decision::AlreadyApplied(Outcome::Configured(conversation)));
         }
         if settings.pinned && !before.pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS {

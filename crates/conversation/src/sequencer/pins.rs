@@ -31,12 +31,16 @@ impl Conversation {
         if !(1..=self.head_seq).contains(&seq) {
             return Err(no_message());
         }
-        if self.pins.contains(&seq) == pinned {
-            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
+        let has_effect = self.pins.contains(&seq) != pinned;
+        let unchanged = Decision::AlreadyApplied(Outcome::View { created: false });
+        if !has_effect && !context.has_forks {
+            return Ok(unchanged);
         }
         let sent = self.targets.get(seq).ok_or_else(message_not_loaded)?.meta.as_ref();
-        let sent = sent.filter(|sent| !sent.message.is_deleted()).ok_or_else(no_message)?;
-        if pinned && self.pins.len() >= PINS {
+        let Some(sent) = sent.filter(|sent| !sent.message.is_deleted()) else {
+            return if has_effect { Err(no_message()) } else { Ok(unchanged) };
+        };
+        if has_effect && pinned && self.pins.len() >= PINS {
             let message = format!("a conversation has at most {PINS} pinned messages");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
@@ -63,6 +67,7 @@ impl Conversation {
             pins,
             author: sent.message.sender.clone(),
             sent_as: sent.message.draft.client_msg_id.clone(),
+            recovered_from: None,
         }
     }
 

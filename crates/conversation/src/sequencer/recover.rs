@@ -1,10 +1,15 @@
 //! Recovers stranded changes: changes that were committed in a region that was then lost (R7).
 
+use std::collections::BTreeSet;
+
 use wire::UserId;
-use wire::change::{Change, Event, MembersChanged, Message, Pinned, Reacted, Revised, Role};
+use wire::change::{
+    Change, Event, MembersChanged, Message, Pinned, Reacted, Revised, Role, StreamPosition,
+};
 
 use wire::command::Draft;
 
+use super::conflicts::{Subject, origin};
 use super::{Conversation, Member, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
@@ -38,9 +43,7 @@ impl Conversation {
             Event::Pinned(Pinned { seq, author, sent_as, .. }) => {
                 (self.current_seq(*seq, author, sent_as, first_seq)?, None)
             }
-            Event::Message(message) => {
-                (message.draft.thread.filter(|&root| root < first_seq)?, None)
-            }
+            Event::Message(message) => (self.replied_seq(message.draft.thread, first_seq)?, None),
             Event::Created(_)
             | Event::MembersChanged(_)
             | Event::Joined(_)
@@ -61,13 +64,14 @@ impl Conversation {
     }
 
     /// Returns a new change that reapplies a stranded one. Returns `None` if the change is already
-    /// present, or if changes after the fork make it inapplicable. A message gets a new `seq` and
-    /// is marked as recovered. It is recovered even if its sender has since left, because it was
-    /// acknowledged.
+    /// present, or if changes after the fork supersede it or make it inapplicable. A message gets a
+    /// new `seq` and is marked as recovered. It is recovered even if its sender has since left,
+    /// because it was acknowledged. The change's batch must be loaded first
+    /// ([`Conversation::needs_conflicts`]).
     ///
     /// `dedupe_entry` is the same as for [`Conversation::decide`]. `first_seq` is the seq of this
     /// conversation's first stranded message. Seqs from there on now refer to different messages,
-    /// so references to them are dropped.
+    /// so references to them are translated.
     #[must_use]
     pub fn recover(
         &self,
@@ -76,6 +80,11 @@ impl Conversation {
         dedupe_entry: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Change> {
+        let recovered_from = Some(origin(stranded));
+        // Recovers an event that carries its own position, unless the known position is later.
+        let newer = |known: Option<StreamPosition>, since: StreamPosition| {
+            (known < Some(since)).then(|| stranded.event.clone())
+        };
         let event = match &stranded.event {
             Event::Message(message) => {
                 Event::Message(self.recover_message(message, dedupe_entry, first_seq)?)
@@ -83,7 +92,10 @@ impl Conversation {
             Event::Created(created) => {
                 self.facts.is_none().then(|| Event::Created(created.clone()))?
             }
-            Event::MembersChanged(changed) => Event::MembersChanged(self.recover_members(changed)?),
+            Event::MembersChanged(changed) => {
+                let changed = self.recover_members(stranded, changed)?;
+                Event::MembersChanged(MembersChanged { recovered_from, ..changed })
+            }
             Event::Joined(joined) => {
                 let known = self.inbox.get(&joined.conversation);
                 let is_known = known.is_some_and(|join| join.at_ver >= joined.at_ver);
@@ -94,37 +106,43 @@ impl Conversation {
                 let is_known = known.is_some_and(|join| join.at_ver >= left.at_ver);
                 (!is_known).then(|| stranded.event.clone())?
             }
-            Event::Revised(revised) => {
-                self.recover_revised(context, revised, dedupe_entry, first_seq)?
+            // An author's edit does not undo a deletion by a moderator.
+            Event::Revised(revised)
+                if !is_moderation(revised) && self.is_any_superseded(stranded) =>
+            {
+                return None;
             }
-            Event::Reacted(reacted) => self.recover_reacted(reacted, dedupe_entry, first_seq)?,
+            Event::Reacted(_) | Event::Pinned(_) if self.is_any_superseded(stranded) => {
+                return None;
+            }
+            Event::Revised(revised) => {
+                let revised = self.recover_revised(context, revised, dedupe_entry, first_seq)?;
+                self.without_pins(Revised { recovered_from, ..revised })
+            }
+            Event::Reacted(reacted) => {
+                let reacted = self.recover_reacted(reacted, dedupe_entry, first_seq)?;
+                Event::Reacted(Reacted { recovered_from, ..reacted })
+            }
             Event::SettingsChanged(changed) => {
                 Event::SettingsChanged(self.recover_settings(stranded, changed)?)
             }
-            Event::Pinned(pinned) => Event::Pinned(self.recover_pinned(pinned, first_seq)?),
+            Event::Pinned(pinned) => {
+                Event::Pinned(Pinned { recovered_from, ..self.recover_pinned(pinned, first_seq)? })
+            }
             Event::InvitesChanged(changed) => {
-                Event::InvitesChanged(self.recover_invites(context, changed)?)
+                let are_revoked = self.is_superseded(stranded, &Subject::Invites);
+                Event::InvitesChanged(self.recover_invites(context, changed, are_revoked)?)
             }
             Event::Active(active) => self.new_activity(&active.conversations)?,
-            // A later change by the user takes precedence.
-            Event::ProfileChanged(changed) => {
-                let known = self.person.since();
-                (known < changed.since).then(|| stranded.event.clone())?
-            }
+            Event::ProfileChanged(changed) => newer(Some(self.person.since()), changed.since)?,
             Event::Blocked(blocked) => {
-                let known = self.person.block_of(&blocked.user).map(|block| block.since);
-                (known < Some(blocked.since)).then(|| stranded.event.clone())?
+                newer(self.person.block_of(&blocked.user).map(|block| block.since), blocked.since)?
             }
             Event::Configured(configured) => {
-                let known = self.inbox.configured_since(&configured.conversation);
-                (known < Some(configured.since)).then(|| stranded.event.clone())?
+                newer(self.inbox.configured_since(&configured.conversation), configured.since)?
             }
-            Event::Listed(listed) => {
-                let known = self.directory.since(&listed.user);
-                (known < Some(listed.since)).then(|| stranded.event.clone())?
-            }
-            Event::Stored(stored) => (self.table.since(&stored.key) < Some(stored.since))
-                .then(|| stranded.event.clone())?,
+            Event::Listed(listed) => newer(self.directory.since(&listed.user), listed.since)?,
+            Event::Stored(stored) => newer(self.table.since(&stored.key), stored.since)?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
             // Only a newer node knows how to recover this event.
@@ -147,8 +165,7 @@ impl Conversation {
         if is_present || self.facts.is_none() {
             return None;
         }
-        let before_fork = |seq: Option<u64>| seq.filter(|&seq| seq < first_seq);
-        let thread = before_fork(stranded.draft.thread);
+        let thread = self.replied_seq(stranded.draft.thread, first_seq);
         let (thread, reply_no) = match self.next_reply(thread) {
             Ok(reply_no) => (thread, reply_no),
             Err(_) => (None, None),
@@ -156,7 +173,7 @@ impl Conversation {
         Some(Message {
             seq: self.head_seq + 1,
             draft: Draft {
-                reply_to: before_fork(stranded.draft.reply_to),
+                reply_to: self.replied_seq(stranded.draft.reply_to, first_seq),
                 thread,
                 ..stranded.draft.clone()
             },
@@ -166,16 +183,55 @@ impl Conversation {
         })
     }
 
-    /// Reapplies a stranded membership change, provided that the requester is still authorized, and
-    /// reduces it to the part that still has an effect.
-    fn recover_members(&self, stranded: &MembersChanged) -> Option<MembersChanged> {
-        if let Some(invite) = &stranded.invite {
-            return self.recover_joined(&stranded.by, invite);
+    /// Extends the effect of a membership request with the users that it named but did not change,
+    /// so that it supersedes stranded changes to all of them.
+    pub(super) fn with_restated(
+        &self,
+        by: &UserId,
+        request: MembershipRequest<'_>,
+        effect: Option<MembersChanged>,
+    ) -> MembersChanged {
+        let effect = effect.unwrap_or_else(|| MembersChanged {
+            by: by.clone(),
+            added: Vec::new(),
+            removed: Vec::new(),
+            roles: Vec::new(),
+            head_seq: self.head_seq,
+            member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
+            invite: None,
+            restated: Vec::new(),
+            recovered_from: None,
+        });
+        let assigned = request.roles.iter().map(|(user, _)| user);
+        let mut named: BTreeSet<&UserId> =
+            request.add.iter().chain(request.remove).chain(assigned).collect();
+        let assigned = effect.added.iter().chain(&effect.roles).map(|(user, _)| user);
+        for user in assigned.chain(&effect.removed) {
+            named.remove(user);
         }
-        let add: Vec<UserId> = stranded.added.iter().map(|(user, _)| user.clone()).collect();
+        let restated = named.into_iter().cloned().collect();
+        MembersChanged { restated, ..effect }
+    }
+
+    /// Reapplies a stranded membership change, provided that the requester is still authorized, and
+    /// reduces it to the part that still has an effect and is not superseded.
+    fn recover_members(
+        &self,
+        change: &Change,
+        stranded: &MembersChanged,
+    ) -> Option<MembersChanged> {
+        let applies = |user: &UserId| !self.is_superseded(change, &Subject::Member(user.clone()));
+        if let Some(invite) = &stranded.invite {
+            return self.recover_joined(&stranded.by, invite).filter(|_| applies(&stranded.by));
+        }
+        let add: Vec<UserId> =
+            stranded.added.iter().map(|(user, _)| user.clone()).filter(applies).collect();
+        let remove: Vec<UserId> =
+            stranded.removed.iter().filter(|user| applies(user)).cloned().collect();
         let promoted = stranded.added.iter().filter(|(_, role)| *role != Role::Member);
-        let roles: Vec<(UserId, Role)> = promoted.chain(&stranded.roles).cloned().collect();
-        let request = MembershipRequest { add: &add, remove: &stranded.removed, roles: &roles };
+        let roles: Vec<(UserId, Role)> =
+            promoted.chain(&stranded.roles).filter(|(user, _)| applies(user)).cloned().collect();
+        let request = MembershipRequest { add: &add, remove: &remove, roles: &roles };
         let changed = roles::change_members(
             self.id.kind,
             &self.members,
@@ -186,7 +242,7 @@ impl Conversation {
         );
         match changed {
             // A user who left must stay out, even if other members have left since.
-            Err(_) if stranded.removed == [stranded.by.clone()] => {
+            Err(_) if remove == [stranded.by.clone()] => {
                 let seniority = |member: &Member| (member.role, member.joined_seq);
                 roles::leave(self.id.kind, &self.members, seniority, &stranded.by, self.head_seq)
                     .ok()
@@ -194,4 +250,10 @@ impl Conversation {
             changed => changed.ok()?,
         }
     }
+}
+
+/// Returns whether a revision is the deletion of a message by someone other than its author.
+fn is_moderation(revised: &Revised) -> bool {
+    let Message { revision, sender, .. } = &revised.message;
+    revision.as_ref().is_some_and(|revision| revision.deleted && revision.by != *sender)
 }

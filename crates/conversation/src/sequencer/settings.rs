@@ -171,7 +171,11 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
         requested.iter().try_for_each(check)?;
-        let settings = self.effective_changes(requested, |_| true);
+        let settings = if context.has_forks {
+            by_kind(requested).collect()
+        } else {
+            self.effective_changes(requested, |_| true)
+        };
         if settings.is_empty() {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
@@ -204,8 +208,6 @@ impl Conversation {
         requested: Vec<Setting>,
         may_override: impl Fn(Epoch) -> bool,
     ) -> Vec<Setting> {
-        let by_kind: BTreeMap<u16, Setting> =
-            requested.into_iter().map(|setting| (setting.kind(), setting)).collect();
         let is_change = |setting: &Setting| {
             let current = self.settings.0.get(&setting.kind());
             let is_name =
@@ -214,6 +216,13 @@ impl Conversation {
                 && !self.settings.has_value(setting)
                 && current.is_none_or(|(_, epoch)| may_override(*epoch))
         };
-        by_kind.into_values().filter(is_change).collect()
+        by_kind(requested).filter(is_change).collect()
     }
+}
+
+/// Returns the last of the settings of each kind, ordered by kind.
+fn by_kind(settings: Vec<Setting>) -> impl Iterator<Item = Setting> {
+    let by_kind: BTreeMap<u16, Setting> =
+        settings.into_iter().map(|setting| (setting.kind(), setting)).collect();
+    by_kind.into_values()
 }

@@ -50,8 +50,9 @@ impl Table {
         self.value_bytes + self.entries.len() * ENTRY_BYTES
     }
 
-    /// Validates a write and returns whether it changes the table.
-    fn validate(&self, write: &TableWrite) -> Result<bool, Refusal> {
+    /// Validates a write and returns whether it must be committed. With `has_forks`, that includes
+    /// the deletion of an absent entry, which may be stranded.
+    fn validate(&self, write: &TableWrite, has_forks: bool) -> Result<bool, Refusal> {
         let bytes = write.value.as_ref().map_or(0, |value| value.len());
         if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
             return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
@@ -65,7 +66,8 @@ impl Table {
             return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
         }
         if write.value.is_none() {
-            return Ok(present.is_some());
+            let has_room = existing.is_some() || self.entries.len() < KEYS_MAX;
+            return Ok(present.is_some() || (has_forks && has_room));
         }
         if (existing.is_none() && self.entries.len() >= KEYS_MAX)
             || self.value_bytes - existing.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
@@ -89,7 +91,7 @@ impl Conversation {
         actor: &Actor,
         write: TableWrite,
     ) -> Result<Decision, Refusal> {
-        if !self.table.validate(&write)? {
+        if !self.table.validate(&write, context.has_forks)? {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         let TableWrite { table, key, value, etag, .. } = write;

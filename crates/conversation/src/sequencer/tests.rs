@@ -1,5 +1,6 @@
 mod amend;
 mod channel;
+mod conflicts;
 mod invites;
 mod outsiders;
 mod person;
@@ -68,6 +69,7 @@ fn context(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
         epoch: Epoch(epoch),
         starts: &NEVER_FORKED,
         edit_window_ms: None,
+        has_forks: false,
     }
 }
 

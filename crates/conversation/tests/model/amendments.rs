@@ -155,7 +155,14 @@ impl Amendments {
         let dedupe_entry = dedupe_entry.filter(|_| self.0 != Some(Mutant::DedupeForgotten));
         let dedupe_entry = dedupe_entry.and_then(StampedRow::read::<DedupeRow>);
         let (epoch, shard, starts) = (state.epoch, state.owner.id().shard, &Starts::default());
-        let context = DecisionContext { now_ms: 1, shard, epoch, starts, edit_window_ms: None };
+        let context = DecisionContext {
+            now_ms: 1,
+            shard,
+            epoch,
+            starts,
+            edit_window_ms: None,
+            has_forks: false,
+        };
         let decision = state.owner.decide(context, &actor, command, dedupe_entry.as_ref());
         if let Decision::Commit(changes) = &decision {
             let (slot, changes) =

@@ -117,6 +117,8 @@ async fn a_conversation_is_read_as_it_was_projected(fixture: &Fixture<'_>) {
             head_seq: 3,
             member_count: 3,
             invite: None,
+            restated: Vec::new(),
+            recovered_from: None,
         };
         put(&*fixture.store(1), shard, 1, 9, vec![change(id, 5, Event::MembersChanged(members))])
             .await;

@@ -33,6 +33,9 @@ pub struct InvitesChanged {
     pub by: UserId,
     /// The current state of the invites that were created or revoked.
     pub invites: Vec<Invite>,
+    /// Whether the request revoked all invites, which includes those that a salvage finds later.
+    #[serde(default)]
+    pub revokes_all: bool,
 }
 
 crate::record!(Invite, InvitesChanged);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Invite;
+use super::{Invite, StreamPosition};
 use crate::ids::UserId;
 
 /// A member's role in a conversation.
@@ -38,6 +38,14 @@ pub struct MembersChanged {
     /// The invite with which a user joined, including this use.
     #[serde(default)]
     pub invite: Option<Invite>,
+    /// Users named by the request whose membership and role were already as requested. They are
+    /// recorded only while a salvage is pending, so that it does not override the request.
+    #[serde(default)]
+    pub restated: Vec<UserId>,
+    /// If this change was salvaged from a lost region, the position at which it was first
+    /// committed.
+    #[serde(default)]
+    pub recovered_from: Option<StreamPosition>,
 }
 
 crate::record!(MembersChanged);

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::StreamPosition;
 use crate::ids::{ClientMsgId, Epoch, UserId};
 use crate::message::Message;
 
@@ -27,9 +28,12 @@ pub struct Revised {
     #[serde(default)]
     pub pins: Option<Vec<u64>>,
     /// Media ids of the attachments that a deletion removed.
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub detached: Vec<SmolStr>,
+    /// If this change was salvaged from a lost region, the position at which it was first
+    /// committed.
+    #[serde(default)]
+    pub recovered_from: Option<StreamPosition>,
 }
 
 /// See [`Event::Reacted`].
@@ -55,6 +59,10 @@ pub struct Reacted {
     /// The `client_msg_id` of the message. Unlike `seq`, it is preserved when the message is
     /// recovered.
     pub sent_as: ClientMsgId,
+    /// If this change was salvaged from a lost region, the position at which it was first
+    /// committed.
+    #[serde(default)]
+    pub recovered_from: Option<StreamPosition>,
 }
 
 /// See [`Event::Pinned`](super::Event::Pinned).
@@ -74,6 +82,10 @@ pub struct Pinned {
     /// The `client_msg_id` of the message. Unlike `seq`, it is preserved when the message is
     /// recovered.
     pub sent_as: ClientMsgId,
+    /// If this change was salvaged from a lost region, the position at which it was first
+    /// committed.
+    #[serde(default)]
+    pub recovered_from: Option<StreamPosition>,
 }
 
 crate::record!(Revised, Reacted, Pinned);

@@ -107,7 +107,8 @@ numbered!(Setting);
 pub struct SettingsChanged {
     /// The user who requested the change.
     pub by: UserId,
-    /// The settings that actually changed, ordered by kind.
+    /// The settings that changed, ordered by kind. While a salvage is pending, this includes
+    /// requested settings that kept their value.
     pub settings: Vec<Setting>,
     /// If the change was salvaged after a region was lost and returned, the epoch in which it was
     /// first committed. Settings written since then take precedence.

@@ -72,6 +72,7 @@ pub(super) fn revised() -> Revised {
         fingerprint: 8,
         pins: Some(vec![3]),
         detached: vec!["med_1".into()],
+        recovered_from: None,
     }
 }
 
@@ -86,6 +87,7 @@ pub(super) fn reacted() -> Reacted {
         fingerprint: 9,
         author: user("ann"),
         sent_as: ClientMsgId::new("m-1").unwrap(),
+        recovered_from: None,
     }
 }
 
@@ -145,6 +147,8 @@ pub(super) fn members_changed() -> MembersChanged {
         head_seq: 8,
         member_count: 3,
         invite: Some(invite()),
+        restated: Vec::new(),
+        recovered_from: None,
     }
 }
 
@@ -168,11 +172,12 @@ pub(super) fn pinned() -> Pinned {
         pins: vec![3, 8],
         author: user("ann"),
         sent_as: ClientMsgId::new("m-1").unwrap(),
+        recovered_from: None,
     }
 }
 
 pub(super) fn invites_changed() -> InvitesChanged {
-    InvitesChanged { by: user("ann"), invites: vec![invite()] }
+    InvitesChanged { by: user("ann"), invites: vec![invite()], revokes_all: false }
 }
 
 pub(super) fn settings() -> Vec<Setting> {

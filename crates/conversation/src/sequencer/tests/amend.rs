@@ -10,15 +10,15 @@ fn amend(name: &str, seq: u64, amendment: Amendment) -> Command {
     UserCommand::Amend { client_msg_id: ClientMsgId::new(name).unwrap(), seq, amendment }.into()
 }
 
-fn edit(name: &str, seq: u64, body: &str) -> Command {
+pub(super) fn edit(name: &str, seq: u64, body: &str) -> Command {
     amend(name, seq, Amendment::Edit(draft(name, body)))
 }
 
-fn delete(name: &str, seq: u64) -> Command {
+pub(super) fn delete(name: &str, seq: u64) -> Command {
     amend(name, seq, Amendment::Delete)
 }
 
-fn react(name: &str, seq: u64, emoji: &str, active: bool) -> Command {
+pub(super) fn react(name: &str, seq: u64, emoji: &str, active: bool) -> Command {
     amend(name, seq, Amendment::React { emoji: emoji.into(), active })
 }
 

@@ -79,7 +79,7 @@ fn a_stranded_message_that_was_already_resent_is_not_recovered() {
 }
 
 #[test]
-fn references_to_the_old_seq_of_a_stranded_message_are_dropped() {
+fn a_reference_that_cannot_be_translated_is_dropped() {
     let (mut home, mut away) = forked();
     let first = run(&mut home, "bob", send("m1", "lost"));
     let reply = Draft { reply_to: Some(2), thread: Some(1), ..draft("m2", "an answer") };

@@ -1,0 +1,210 @@
+//! Tests for stranded changes that conflict with newer ones. The main test is an exhaustive model:
+//! a fork and its salvage must end in the same state as running the same requests in real-time
+//! order.
+
+use wire::change::Setting;
+
+use super::amend::{delete, edit, react, read};
+use super::*;
+
+/// One region's copy of a group, driven as its shard owner would.
+#[derive(Clone)]
+struct Side {
+    state: Conversation,
+    log: Vec<Recorded>,
+    epoch: u64,
+    has_forks: bool,
+    reads_conflicts: bool,
+    batches: u64,
+}
+
+impl Side {
+    /// Returns a group in which `ann` has sent message 1.
+    fn new() -> Self {
+        let (state, log) = (group(), Vec::new());
+        let mut side =
+            Self { state, log, epoch: 1, has_forks: false, reads_conflicts: true, batches: 0 };
+        side.run("ann", send("first", "10"));
+        side
+    }
+
+    fn successor(&self) -> Self {
+        Self { epoch: 2, has_forks: true, ..self.clone() }
+    }
+
+    fn load(&mut self, needed: Option<RequiredMessage>) {
+        if let Some(needed) = needed {
+            let generation = self.state.messages_generation();
+            self.state.load_message(generation, &needed, read(&self.log, &needed));
+        }
+    }
+
+    fn commit(&mut self, change: Change) {
+        self.state.apply(&change, at(self.epoch, change.ver)).unwrap();
+        self.log.push(change.into());
+    }
+
+    fn run(&mut self, by: &str, command: impl Into<Command>) {
+        let command = command.into();
+        self.load(self.state.needs_message(&actor(by), &command));
+        let context = DecisionContext { has_forks: self.has_forks, ..context(NOW, self.epoch) };
+        if let Decision::Commit(changes) = self.state.decide(context, &actor(by), command, None) {
+            changes.into_iter().for_each(|change| self.commit(change));
+        }
+    }
+
+    /// Salvages from the start of the fork, with one batch per change.
+    fn salvage(&mut self, stranded: &[Recorded]) {
+        let mut messages = StrandedMessages::default();
+        for change in stranded {
+            self.batches += 1;
+            let mut batch = Conflicts::new(at(1, self.batches));
+            batch.track(change, &mut messages);
+            if self.reads_conflicts && self.state.needs_conflicts(&batch) {
+                self.log.iter().for_each(|change| batch.observe(change));
+                self.state.load_conflicts(batch);
+            }
+            let first_seq = messages.first_seq();
+            self.load(self.state.needs_message_to_recover(change, first_seq));
+            if let Some(recovered) = self.state.recover(context(NOW, 2), change, None, first_seq) {
+                self.commit(recovered);
+            }
+        }
+    }
+
+    fn message(&self, seq: u64) -> Message {
+        let loaded = read(&self.log, &RequiredMessage { seq, user: None });
+        loaded.change.unwrap().event.message().unwrap().clone()
+    }
+
+    /// Describes everything that the modelled requests can change.
+    fn visible(&self) -> String {
+        let mine = read(&self.log, &RequiredMessage { seq: 1, user: Some(user("ann")) });
+        let roles: Vec<_> = self.state.members.iter().map(|(id, it)| (id, it.role)).collect();
+        let mut settings = self.state.settings.list();
+        settings.retain(|setting| *setting != Setting::Topic("".into()));
+        let (body, pins) = (self.message(1).draft.body, &self.state.pins);
+        format!("{body:?} {:?} {pins:?} {roles:?} {settings:?}", mine.user_reactions)
+    }
+}
+
+/// Builds a request with the given id that sets one subject to one of two values.
+type Request = fn(&str, bool) -> Command;
+
+fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> Command {
+    let users = |names: &[&str]| names.iter().map(|name| user(name)).collect();
+    let roles = roles.iter().map(|(name, role)| (user(name), *role)).collect();
+    UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles }.into()
+}
+
+const REQUESTS: [Request; 6] = [
+    |id, on| edit(id, 1, if on { "20" } else { "30" }),
+    |id, on| react(id, 1, "👍", on),
+    |_, on| UserCommand::Pin { seq: 1, pinned: on }.into(),
+    |_, on| if on { members(&["eve"], &[], &[]) } else { members(&[], &["eve"], &[]) },
+    |_, on| members(&[], &[], &[("bob", if on { Role::Admin } else { Role::Member })]),
+    |_, on| {
+        UserCommand::ChangeSettings(vec![Setting::Topic(if on { "tea" } else { "" }.into())]).into()
+    },
+];
+
+/// Explores every sequence of three stranded requests, with an optional newer request before and
+/// after a first salvage that is interrupted at any point. Returns the number of runs whose result
+/// differs from sequential execution. `mutate` may break the successor.
+fn violations(request: Request, mutate: impl Fn(&mut Side)) -> usize {
+    let (base, mut violations) = (Side::new(), 0);
+    let options = [None, Some(false), Some(true)];
+    for values in 0..8 {
+        let mut lost = base.clone();
+        (0..3).for_each(|n| lost.run("ann", request(&format!("l{n}"), (values >> n) & 1 == 1)));
+        let stranded = &lost.log[base.log.len()..];
+        for interrupted in 0..=stranded.len() {
+            for (early, late) in options.into_iter().flat_map(|a| options.map(|b| (a, b))) {
+                let (mut expected, mut survivor) = (lost.clone(), base.successor());
+                mutate(&mut survivor);
+                for (id, value, until) in [("a", early, interrupted), ("b", late, stranded.len())] {
+                    if let Some(value) = value {
+                        expected.run("ann", request(id, value));
+                        survivor.run("ann", request(id, value));
+                    }
+                    survivor.salvage(&stranded[..until]);
+                }
+                violations += usize::from(survivor.visible() != expected.visible());
+            }
+        }
+    }
+    violations
+}
+
+#[test]
+fn a_fork_and_its_salvage_end_like_sequential_execution() {
+    assert_eq!(REQUESTS.map(|request| violations(request, |_| {})), [0; 6]);
+}
+
+#[test]
+fn a_salvage_that_ignores_newer_changes_is_caught() {
+    let caught = REQUESTS.map(|it| violations(it, |side| side.reads_conflicts = false) > 0);
+    // Settings carry their own epoch.
+    assert_eq!(caught, [true, true, true, true, true, false]);
+}
+
+#[test]
+fn a_successor_that_does_not_commit_requests_without_effect_is_caught() {
+    let caught = REQUESTS.map(|it| violations(it, |side| side.has_forks = false) > 0);
+    // Edits and reactions are always committed.
+    assert_eq!(caught, [false, false, true, true, true, true]);
+}
+
+#[test]
+fn only_the_superseded_part_of_a_membership_change_is_dropped() {
+    let mut lost = Side::new();
+    let mut survivor = lost.successor();
+    lost.run("ann", members(&["dan", "eve"], &["bob"], &[]));
+    survivor.run("ann", members(&["bob", "fay"], &["eve"], &[]));
+    survivor.salvage(&lost.log[1..]);
+    let names: Vec<&str> = survivor.state.members.keys().map(UserId::as_str).collect();
+    assert_eq!(names, ["ann", "bob", "dan", "fay"]);
+}
+
+#[test]
+fn a_newer_edit_supersedes_the_authors_deletion_but_not_a_moderators() {
+    for (deleter, is_deleted) in [("bob", false), ("ann", true)] {
+        let mut lost = Side::new();
+        lost.run("bob", send("second", "rude"));
+        let mut survivor = lost.successor();
+        lost.run(deleter, delete("d", 2));
+        survivor.run("bob", edit("e", 2, "ruder"));
+        survivor.salvage(&lost.log[2..]);
+        assert_eq!(survivor.message(2).is_deleted(), is_deleted, "deleted by {deleter}");
+    }
+}
+
+#[test]
+fn a_stranded_reply_follows_its_stranded_root_to_the_new_seq() {
+    for is_root_resent in [false, true] {
+        let mut lost = Side::new();
+        let mut survivor = lost.successor();
+        lost.run("ann", send("root", "question"));
+        let reply = Draft { reply_to: Some(2), thread: Some(2), ..draft("reply", "answer") };
+        lost.run("bob", UserCommand::Send(reply));
+        survivor.run("bob", send("other", "meanwhile"));
+        if is_root_resent {
+            survivor.run("ann", send("root", "question"));
+        }
+        survivor.salvage(&lost.log[1..]);
+        let Message { draft, reply_no, .. } = survivor.message(4);
+        assert_eq!((draft.thread, draft.reply_to, reply_no), (Some(3), Some(3), Some(1)));
+    }
+}
+
+#[test]
+fn revoking_all_invites_includes_stranded_ones() {
+    let mut lost = Side::new();
+    let mut survivor = lost.successor();
+    let key = [1; 16];
+    lost.run("ann", UserCommand::Invite { key, max_uses: None, ttl_ms: 60_000 });
+    survivor.run("ann", UserCommand::RevokeInvites { key: None });
+    survivor.salvage(&lost.log[1..]);
+    survivor.run("eve", UserCommand::Join { key });
+    assert!(!survivor.state.members.contains_key(&user("eve")));
+}
