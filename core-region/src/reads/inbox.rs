@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use conversation::inbox::search::{LastMessage, Search};
 use shard_client::Request;
-use store::{Heads, StoreError, Unread};
+use store::{InboxLine, StoreError};
 use wire::change::Activity;
 use wire::command::{Actor, Answer, InboxItem, MeshCommand};
 use wire::limits::ACTIVITIES_PER_NOTE;
@@ -29,17 +29,16 @@ pub(crate) struct Recent {
 impl Pages {
     pub(super) async fn recent(&self, recent: Recent) -> Result<Answer, StoreError> {
         let Recent { stream, actor, mut search, now_ms } = recent;
-        let mut new_names = HashMap::new();
+        let mut read = HashMap::new();
         loop {
             let wanted = search.heads_to_read();
             if wanted.is_empty() {
                 break;
             }
-            let heads = retry_within(READ_TIMEOUT, || self.store.heads(&wanted)).await?;
-            for (id, heads) in wanted.into_iter().zip(heads) {
-                let (last, new_name) =
-                    heads.map_or((None, None), |heads| (heads.last_message, heads.new_name));
-                new_names.extend(new_name.map(|name| (id, name)));
+            for line in self.lines(&actor.user, &wanted).await? {
+                let id = line.conversation;
+                let last = line.heads.as_ref().and_then(|heads| heads.last_message);
+                read.insert(id, line);
                 let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
                 let active_ms = match last {
                     Some(last) if last.ts_ms > search.as_of_ms() => {
@@ -52,12 +51,17 @@ impl Pages {
             }
         }
         let (mut lines, next) = search.page(now_ms);
-        for line in &mut lines {
-            line.name = new_names.remove(&line.conversation).or(line.name.take());
-        }
-        self.fill_cursors(&actor.user, &mut lines).await?;
+        self.fill(&actor.user, &mut lines, read).await?;
         self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
+    }
+
+    async fn lines(
+        &self,
+        user: &UserId,
+        ids: &[ConversationId],
+    ) -> Result<Vec<InboxLine>, StoreError> {
+        retry_within(READ_TIMEOUT, || self.store.inbox_lines(user, ids)).await
     }
 
     /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
@@ -108,35 +112,38 @@ impl Pages {
         mut lines: Vec<InboxItem>,
     ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
-        let heads = retry_within(READ_TIMEOUT, || self.store.heads(&ids)).await?;
-        for (line, heads) in lines.iter_mut().zip(heads) {
-            let Some(Heads { last_message, new_name, .. }) = heads else { continue };
-            line.name = new_name.or(line.name.take());
-            if let Some(last) = last_message {
-                (line.head_seq, line.last_ts_ms) = (last.seq, line.last_ts_ms.max(last.ts_ms));
-            }
-        }
-        self.fill_cursors(user, &mut lines).await?;
+        let read = self.lines(user, &ids).await?;
+        self.fill(user, &mut lines, ids.into_iter().zip(read).collect()).await?;
         Ok(lines)
     }
 
-    /// Fills in the read cursor and the preview of each line.
-    async fn fill_cursors(&self, user: &UserId, lines: &mut [InboxItem]) -> Result<(), StoreError> {
-        let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
-        let read = retry_within(READ_TIMEOUT, || self.store.read_cursors(user, &ids)).await?;
-        for (line, read_seq) in lines.iter_mut().zip(read) {
-            line.read_seq = line.read_seq.max(read_seq);
+    /// Fills in the head, name, read cursor and preview of each item from the line that was `read`
+    /// for it.
+    async fn fill(
+        &self,
+        user: &UserId,
+        items: &mut [InboxItem],
+        mut read: HashMap<ConversationId, InboxLine>,
+    ) -> Result<(), StoreError> {
+        let (mut filled, mut lines) = (Vec::new(), Vec::new());
+        for item in items {
+            let Some(mut line) = read.remove(&item.conversation) else { continue };
+            if let Some(heads) = &line.heads {
+                item.name = heads.new_name.clone().or(item.name.take());
+                if let Some(last) = heads.last_message {
+                    (item.head_seq, item.last_ts_ms) = (last.seq, item.last_ts_ms.max(last.ts_ms));
+                }
+            }
+            // Messages from before the user joined count as read.
+            line.read_seq = line.read_seq.max(item.read_seq);
+            item.read_seq = line.read_seq;
+            filled.push(item);
+            lines.push(line);
         }
-        let unread = lines.iter().map(|line| Unread {
-            conversation: line.conversation,
-            after_seq: line.read_seq,
-            head_seq: line.head_seq,
-        });
-        let unread: Vec<Unread> = unread.collect();
-        let inbox_previews =
-            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, &unread)).await?;
-        for (line, inbox_preview) in lines.iter_mut().zip(inbox_previews) {
-            line.preview = inbox_preview;
+        let previews =
+            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, &lines)).await?;
+        for (item, preview) in filled.into_iter().zip(previews) {
+            item.preview = preview;
         }
         Ok(())
     }

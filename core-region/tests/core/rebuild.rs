@@ -202,5 +202,5 @@ async fn a_region_that_was_down_beyond_the_log_retention_catches_up_completely()
     assert_eq!(replica.messages(id, 1, 1_000).await.unwrap().len(), 301);
     assert_eq!(replica.changes(id, 0, 1_000).await.unwrap().len(), 302);
     assert_eq!(replica.conversation(id).await, harness.store(HOME).conversation(id).await);
-    assert_eq!(replica.read_cursors(&bob.user, &[id]).await, Ok(vec![200]));
+    assert_eq!(replica.inbox_lines(&bob.user, &[id]).await.unwrap()[0].read_seq, 200);
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use conversation::dedupe::DedupeEntry;
-use store::{Heads, Layer, Layered, Mark, Store, StoreError};
+use store::{InboxLine, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
@@ -80,9 +80,13 @@ impl Layer for StoreShim {
         self.store.fence(shard).await
     }
 
-    async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError> {
+    async fn inbox_lines(
+        &self,
+        user: &UserId,
+        ids: &[ConversationId],
+    ) -> Result<Vec<InboxLine>, StoreError> {
         self.heads.fetch_add(ids.len(), Ordering::SeqCst);
-        self.store.heads(ids).await
+        self.store.inbox_lines(user, ids).await
     }
 
     async fn dedupe(

@@ -35,13 +35,14 @@ mod receipt;
 mod role;
 mod row;
 mod setting;
+mod summary;
 mod table;
 mod thread;
 mod value;
 
 use std::borrow::Borrow;
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use wire::change::{
@@ -49,7 +50,7 @@ use wire::change::{
     Role, SettingsChanged,
 };
 use wire::receipt::Receipt;
-use wire::{ConversationId, Position, UserId};
+use wire::{ConversationId, ConversationKind, Position, UserId};
 
 use crate::dedupe::{DedupeEntry, fingerprint_of_message};
 use crate::inbox::activity::note_on_joining;
@@ -77,6 +78,7 @@ pub use self::receipt::{DeliveredRow, ReadReceiptRow, stamp_of_receipt};
 pub use self::role::RoleRow;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
 pub use self::setting::SettingRow;
+pub use self::summary::{LastMentionRow, PreviewRow, SummaryRow, preview_of};
 pub use self::table::EntryRow;
 pub use self::thread::{ReplyRow, ThreadRow};
 
@@ -96,14 +98,35 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         rows: Vec::with_capacity(6 * changes + 4),
         index: HashMap::new(),
     };
+    // Only the newest preview of each conversation is encoded.
+    let mut previews = BTreeMap::new();
     for frame in frames.iter().map(Borrow::borrow) {
         rows.position = frame.at();
         for change in &frame.changes {
-            rows.change(change, stamp(change, frame.at()));
+            let at = stamp(change, frame.at());
+            rows.change(change, at);
+            if let Some(message) = previewed(change) {
+                let newest = previews.entry(change.conversation).or_insert((at, message));
+                if newest.0 <= at {
+                    *newest = (at, message);
+                }
+            }
         }
         frame.receipts.iter().for_each(|receipt| rows.receipt(receipt));
     }
+    for (conversation, (at, (message, ts_ms))) in previews {
+        let row = PreviewRow { conversation, message: preview_of(message, ts_ms) };
+        rows.rows.push(StampedRow::new(&row, at));
+    }
     rows.rows
+}
+
+/// Returns the message that a change sends or revises, and the time at which it was sent.
+fn previewed(change: &Change) -> Option<(&Message, u64)> {
+    if let Event::Revised(revised) = &change.event {
+        return Some((&revised.message, revised.sent_ts_ms));
+    }
+    change.event.message().map(|message| (message, change.ts_ms))
 }
 
 /// Accumulates the rows of one or more frames.
@@ -218,6 +241,9 @@ impl RowBuilder {
             at,
         };
         self.put(&facts, at);
+        let is_direct = conversation.kind == ConversationKind::Direct;
+        let pair = created.members.iter().filter(|_| is_direct).map(|(user, _)| user.clone());
+        self.put(&SummaryRow { conversation, pair: pair.collect() }, at);
         for (user, role) in &created.members {
             self.member(conversation, user, Some(1), at);
             self.role(conversation, user, *role, at);
@@ -251,6 +277,8 @@ impl RowBuilder {
     fn mentions(&mut self, conversation: ConversationId, message: &Message, at: Position) {
         for user in &message.draft.mentions {
             self.put(&MentionRow { conversation, user: user.clone(), seq: message.seq }, at);
+            let last = LastMentionRow { conversation, user: user.clone(), seq: message.seq };
+            self.put(&last, stamp_of_receipt(last.seq));
         }
     }
 

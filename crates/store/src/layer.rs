@@ -24,7 +24,7 @@ use wire::{
 };
 
 use crate::contract::{
-    CoreKey, Heads, Leases, Log, Mark, Marks, Projections, ScanPage, Store, StoreError, Unread,
+    CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ScanPage, Store, StoreError,
 };
 
 /// Adapts a [`Layer`] to the [`Store`] trait.
@@ -172,7 +172,7 @@ layer! {
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
-        fn inbox_previews(user: ref & UserId, of: ref & [Unread]) -> Vec<InboxPreview>;
-        fn read_cursors(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<u64>;
+        fn inbox_previews(user: ref & UserId, lines: ref & [InboxLine]) -> Vec<InboxPreview>;
+        fn inbox_lines(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<InboxLine>;
     }
 }

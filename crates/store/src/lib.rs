@@ -29,7 +29,7 @@ mod rows;
 mod trimmed;
 
 pub use contract::{
-    ConversationRef, CoreKey, Heads, Leases, Log, Mark, Marks, Projections, ScanPage, Store,
-    StoreError, Unread,
+    ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ScanPage,
+    Store, StoreError,
 };
 pub use layer::{Layer, Layered, Operation};

@@ -19,13 +19,14 @@ use conversation::projection::{
     ReplyRow, RowId, StampedRow, with_messages,
 };
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, ShardId, UserId};
 
-use crate::contract::{ConversationRef, Heads, Projections, ScanPage, StoreError, Unread};
+use crate::contract::{ConversationRef, Heads, InboxLine, Projections, ScanPage, StoreError};
 
 /// Number of message bytes to decode before yielding to other tasks.
 const SLICE_BYTES: usize = 64 * 1024;
@@ -36,6 +37,9 @@ pub(crate) const ROWS_MAX: usize = 16_384;
 const SCAN_PAGE: usize = 1_000;
 /// Maximum number of concurrent reads for one query.
 const CONCURRENT_READS_MAX: usize = 32;
+/// Maximum number of inbox lines that are read concurrently, so that a default page takes one round
+/// trip.
+const CONCURRENT_LINES_MAX: usize = 64;
 
 /// The row storage that each store implements.
 #[async_trait]
@@ -47,6 +51,21 @@ pub(crate) trait Rows: Send + Sync + 'static {
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError>;
+
+    /// Returns those of the given rows of a conversation or bucket partition that exist, in any
+    /// order.
+    async fn rows_at(
+        &self,
+        partition: &Partition,
+        keys: &[(Kind, ClusteringKey)],
+    ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
+        let read = async |kind: Kind, key: ClusteringKey| {
+            let found = self.row(&RowId { partition: partition.clone(), kind, key }).await?;
+            Ok::<_, StoreError>(found.map(|value| (kind, value)))
+        };
+        let reads: Vec<_> = keys.iter().map(|(kind, key)| read(*kind, key.clone())).collect();
+        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+    }
 
     /// Returns all rows of these kinds in a [`Partition::Conversation`]. Rows of the same kind are
     /// in key order.
@@ -124,6 +143,16 @@ async fn load(
         loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?;
     }
     Ok(loaded)
+}
+
+fn heads_of(id: ConversationId, loaded: &LoadedConversation) -> Option<Heads> {
+    let location = loaded.location(id);
+    Some(Heads {
+        head: loaded.head?,
+        last_message: loaded.last_message,
+        new_name: loaded.new_name().cloned(),
+        shard: location.arrived.then_some(location.placement.shard),
+    })
 }
 
 /// Groups ascending seqs into few ranges, allowing small gaps within a range. Several ranges are
@@ -342,9 +371,8 @@ impl<S: Rows> Projections for S {
 
     async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError> {
         let read_heads = async |id: ConversationId| {
-            let loaded = load(self, id, &[Kind::Head, Kind::LastMessage, Kind::Setting]).await?;
-            let (last_message, new_name) = (loaded.last_message, loaded.new_name().cloned());
-            Ok(loaded.head.map(|head| Heads { head, last_message, new_name }))
+            let kinds = [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Setting];
+            Ok(heads_of(id, &load(self, id, &kinds).await?))
         };
         let reads: Vec<_> = ids.iter().map(|&id| read_heads(id)).collect();
         stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
@@ -388,26 +416,22 @@ impl<S: Rows> Projections for S {
         receipts::delivered(self, id, user).await
     }
 
-    async fn inbox_previews(
-        &self,
-        user: &UserId,
-        unreads: &[Unread],
-    ) -> Result<Vec<InboxPreview>, StoreError> {
-        let reads: Vec<_> =
-            unreads.iter().map(|&unread| inbox::inbox_preview(self, user, unread)).collect();
-        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
-    }
-
-    async fn read_cursors(
+    async fn inbox_lines(
         &self,
         user: &UserId,
         ids: &[ConversationId],
-    ) -> Result<Vec<u64>, StoreError> {
-        let read_cursor = async |id: ConversationId| {
-            let reads = receipts::reads(self, id, Some(user.clone())).await?;
-            Ok(reads.iter().map(|read| read.seq).max().unwrap_or(0))
-        };
-        let reads: Vec<_> = ids.iter().map(|&id| read_cursor(id)).collect();
-        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
+    ) -> Result<Vec<InboxLine>, StoreError> {
+        let reads: Vec<_> = ids.iter().map(|&id| inbox::line(self, user, id)).collect();
+        stream::iter(reads).buffered(CONCURRENT_LINES_MAX).try_collect().await
+    }
+
+    async fn inbox_previews(
+        &self,
+        user: &UserId,
+        lines: &[InboxLine],
+    ) -> Result<Vec<InboxPreview>, StoreError> {
+        let reads: Vec<_> =
+            lines.iter().map(|line| inbox::inbox_preview(self, user, line)).collect();
+        stream::iter(reads).buffered(CONCURRENT_LINES_MAX).try_collect().await
     }
 }

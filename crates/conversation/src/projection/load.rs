@@ -39,6 +39,9 @@ impl LoadedConversation {
             | Kind::Reply
             | Kind::ReadReceipt
             | Kind::Delivered
+            | Kind::Summary
+            | Kind::Preview
+            | Kind::LastMention
             | Kind::Mention => {}
         }
         Some(())

@@ -82,6 +82,9 @@ pub enum Kind {
     ReadReceipt = 100,
     Delivered = 101,
     Mention = 102,
+    Summary = 103,
+    Preview = 104,
+    LastMention = 105,
     Setting = 110,
     Pins = 111,
     Invite = 112,
@@ -93,7 +96,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 30] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -113,6 +116,9 @@ impl Kind {
         Self::ReadReceipt,
         Self::Delivered,
         Self::Mention,
+        Self::Summary,
+        Self::Preview,
+        Self::LastMention,
         Self::Setting,
         Self::Pins,
         Self::Invite,
@@ -157,6 +163,9 @@ impl Kind {
             | Self::ReadReceipt
             | Self::Delivered
             | Self::Mention
+            | Self::Summary
+            | Self::Preview
+            | Self::LastMention
             | Self::Setting
             | Self::Pins
             | Self::Invite
@@ -176,6 +185,8 @@ impl Kind {
             | Self::LastMessage
             | Self::Home
             | Self::Pins
+            | Self::Summary
+            | Self::Preview
             | Self::Profile => true,
             Self::Member
             | Self::Role
@@ -192,6 +203,7 @@ impl Kind {
             | Self::ReadReceipt
             | Self::Delivered
             | Self::Mention
+            | Self::LastMention
             | Self::Setting
             | Self::Invite
             | Self::Block

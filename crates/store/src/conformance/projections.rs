@@ -314,8 +314,11 @@ async fn heads_and_read_cursors_are_returned_in_request_order(fixture: &Fixture<
     let seqs: Vec<_> =
         heads.iter().flatten().map(|heads| heads.last_message.map(|last| last.seq)).collect();
     assert_eq!(seqs, vec![None, Some(3)]);
-    assert_eq!(fixture.store(2).read_cursors(&user("ann"), &[none, a, b]).await, Ok(vec![0, 3, 0]));
-    assert_eq!(fixture.store(2).read_cursors(&user("bob"), &[a]).await, Ok(vec![0]));
+    let lines = fixture.store(2).inbox_lines(&user("ann"), &[none, a, b]).await.expect("readable");
+    let read = lines.iter().map(|it| (it.read_seq, it.last.as_ref().map(|last| last.seq)));
+    assert!(read.eq([(0, None), (3, Some(3)), (0, None)]), "{lines:?}");
+    let lines = fixture.store(2).inbox_lines(&user("bob"), &[a]).await.expect("readable");
+    assert_eq!((lines[0].read_seq, &lines[0].heads), (0, &heads[2]));
 }
 
 async fn a_cursor_never_moves_back_in_any_write_order(fixture: &Fixture<'_>) {
@@ -351,7 +354,7 @@ async fn a_cursor_never_moves_back_in_any_write_order(fixture: &Fixture<'_>) {
         reads.sort_by_key(|read| read.seq);
         let expected = [cursor("ann", None, 3), cursor("bob", None, 10)];
         assert_eq!(reads, expected, "own messages count as read");
-        assert_eq!(store.read_cursors(&user("bob"), &[id]).await, Ok(vec![10]));
+        assert_eq!(store.inbox_lines(&user("bob"), &[id]).await.expect("readable")[0].read_seq, 10);
     }
 }
 

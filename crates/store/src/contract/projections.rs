@@ -6,7 +6,7 @@ use conversation::projection::{ChangeEntry, HeadRow, InboxRow, LastMessageRow, S
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use smol_str::SmolStr;
 use wire::change::Recorded;
-use wire::command::{InboxPreview, MessageAnnotations};
+use wire::command::{InboxPreview, LastMessage, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, Position, ShardId, UserId};
 
@@ -21,17 +21,36 @@ pub struct Heads {
     pub last_message: Option<LastMessageRow>,
     /// A group's name, if it was ever renamed.
     pub new_name: Option<SmolStr>,
+    /// The shard that serves the conversation, or `None` while it is moving.
+    pub shard: Option<ShardId>,
 }
 
-/// The unread range of a conversation for one user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unread {
+/// What one user's inbox needs to know about a conversation. A store reads it with one request, or
+/// two for a channel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InboxLine {
     /// The conversation's id.
     pub conversation: ConversationId,
-    /// The user has read all messages up to and including this seq.
-    pub after_seq: u64,
-    /// Seq of the last message.
-    pub head_seq: u64,
+    /// `None` if the conversation has no rows.
+    pub heads: Option<Heads>,
+    /// The user's read cursor. Their own messages count as read, and 0 means that nothing is read.
+    pub read_seq: u64,
+    /// Whether the user has left or was removed.
+    pub has_left: bool,
+    /// The preview of the last message, or `None` if the message itself must be read.
+    pub last: Option<LastMessage>,
+    /// No message after this seq mentions the user.
+    pub last_mention_seq: u64,
+    /// The other user of a direct conversation, or `None` if its members must be read.
+    pub counterpart: Option<UserId>,
+}
+
+impl InboxLine {
+    /// Returns the seq of the last message, or 0 if there is none.
+    #[must_use]
+    pub fn head_seq(&self) -> u64 {
+        self.heads.as_ref().and_then(|heads| heads.last_message).map_or(0, |last| last.seq)
+    }
 }
 
 /// One entry of a full scan.
@@ -202,18 +221,19 @@ pub trait Projections: Send + Sync {
         user: Option<UserId>,
     ) -> Result<Vec<Receipt>, StoreError>;
 
-    /// Returns the inbox previews of these conversations, in the given order.
-    async fn inbox_previews(
-        &self,
-        user: &UserId,
-        unread: &[Unread],
-    ) -> Result<Vec<InboxPreview>, StoreError>;
-
-    /// Returns a user's read cursors for these conversations, in the given order. The user's own
-    /// messages count as read, and 0 means that nothing has been read.
-    async fn read_cursors(
+    /// Returns a user's inbox lines for these conversations, in the given order. They may belong to
+    /// any shards. Heads are as in [`Projections::heads`].
+    async fn inbox_lines(
         &self,
         user: &UserId,
         ids: &[ConversationId],
-    ) -> Result<Vec<u64>, StoreError>;
+    ) -> Result<Vec<InboxLine>, StoreError>;
+
+    /// Returns the previews of these inbox lines, in the given order. Reads the store only for
+    /// lines that have unread mentions or lack a part of their preview.
+    async fn inbox_previews(
+        &self,
+        user: &UserId,
+        lines: &[InboxLine],
+    ) -> Result<Vec<InboxPreview>, StoreError>;
 }

@@ -1,50 +1,111 @@
-//! Builds a conversation's inbox preview: last message, mention count and counterpart.
+//! Reads a line of an inbox, and builds its preview: last message, mention count and counterpart.
+//!
+//! Everything that a typical line needs is read with one request ([`line()`]). To keep it so, a new
+//! property of a line should add a row there that says whether any further read is needed.
 
 use bytes::Bytes;
-use conversation::projection::{ClusteringKey, Kind, MemberRow, MentionRow, MessageRow, Partition};
-use futures_util::future::try_join4;
+use conversation::projection::{
+    ClusteringKey, Kind, LastMentionRow, MemberRow, MentionRow, MessageRow, Partition, PreviewRow,
+    ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
+};
+use conversation::sequencer::LoadedConversation;
+use futures_util::future::{try_join, try_join3};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use wire::change::Recorded;
+use wire::change::{Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
-use wire::limits::{MENTIONS_COUNTED, PREVIEW_CHARS};
+use wire::limits::MENTIONS_COUNTED;
 use wire::{ConversationId, ConversationKind, UserId};
 
-use super::{CONCURRENT_READS_MAX, Rows, decode, load, read_one};
-use crate::contract::{StoreError, Unread};
+use super::{CONCURRENT_READS_MAX, Rows, decode, decode_error, heads_of, load, read_one};
+use crate::contract::{InboxLine, StoreError};
 
-/// Number of buckets searched for mentions, starting at the newest message. For a user who is
+/// Number of buckets searched for mentions, starting at the newest mention. For a user who is
 /// thousands of messages behind, only the latest mentions are counted.
 const BUCKETS_MAX: usize = 4;
+
+/// The rows of a line that all members share, besides the name.
+const SHARED_KINDS: [Kind; 5] =
+    [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Summary, Kind::Preview];
+/// The rows of a line that belong to the user.
+const MEMBER_KINDS: [Kind; 4] =
+    [Kind::Member, Kind::ReadCursor, Kind::ReadReceipt, Kind::LastMention];
+
+async fn line_rows(
+    rows: &impl Rows,
+    user: &UserId,
+    id: ConversationId,
+) -> Result<Vec<(Kind, Bytes)>, StoreError> {
+    let name = ClusteringKey::Number(Setting::Name("".into()).kind().into());
+    let mut keys = vec![(Kind::Setting, name)];
+    keys.extend(SHARED_KINDS.map(|kind| (kind, ClusteringKey::Only)));
+    let own = MEMBER_KINDS.map(|kind| (kind, ClusteringKey::of_member(id, user)));
+    let (shared, of_member) = (Partition::Conversation(id), Partition::of_member(id, user));
+    if shared == of_member {
+        keys.extend(own);
+        return rows.rows_at(&shared, &keys).await;
+    }
+    let (mut found, own) =
+        try_join(rows.rows_at(&shared, &keys), rows.rows_at(&of_member, &own)).await?;
+    found.extend(own);
+    Ok(found)
+}
+
+pub(super) async fn line(
+    rows: &impl Rows,
+    user: &UserId,
+    id: ConversationId,
+) -> Result<InboxLine, StoreError> {
+    let mut loaded = LoadedConversation::default();
+    let (mut read_seq, mut has_left, mut last_mention_seq) = (0, false, 0);
+    let (mut summary, mut last) = (None, None);
+    for (kind, value) in line_rows(rows, user, id).await? {
+        match kind {
+            Kind::Member => has_left = decode::<MemberRow>(rows, &value)?.gone,
+            Kind::ReadCursor => {
+                read_seq = decode::<ReadCursorRow>(rows, &value)?.read_seq.max(read_seq);
+            }
+            Kind::ReadReceipt => {
+                read_seq = decode::<ReadReceiptRow>(rows, &value)?.seq.max(read_seq);
+            }
+            Kind::LastMention => last_mention_seq = decode::<LastMentionRow>(rows, &value)?.seq,
+            Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
+            Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?.message),
+            kind => loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?,
+        }
+    }
+    let head_seq = loaded.last_message.map_or(0, |last| last.seq);
+    Ok(InboxLine {
+        conversation: id,
+        heads: heads_of(id, &loaded),
+        read_seq,
+        has_left,
+        last: last.filter(|last| last.seq == head_seq),
+        last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
+        counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
+    })
+}
 
 pub(super) async fn inbox_preview(
     rows: &impl Rows,
     user: &UserId,
-    unread: Unread,
+    line: &InboxLine,
 ) -> Result<InboxPreview, StoreError> {
-    let Unread { conversation: id, head_seq, .. } = unread;
-    let key = ClusteringKey::User(user.clone());
-    let (last, mentions, counterpart, member) = try_join4(
-        message(rows, id, head_seq),
-        count_mentions(rows, user, unread),
-        other(rows, user, id),
-        read_one::<MemberRow>(rows, Partition::Conversation(id), key),
-    )
-    .await?;
     // The user's own stream may not reflect yet that the user has left.
-    if member.is_some_and(|row| row.gone) {
+    if line.has_left {
         return Ok(InboxPreview::default());
     }
-    let last = last.as_ref().and_then(|change| {
-        let message = change.event.message()?;
-        let text = message.draft.body.text().filter(|_| !message.is_deleted());
-        Some(LastMessage {
-            seq: message.seq,
-            sender: message.sender.clone(),
-            preview: text.unwrap_or_default().chars().take(PREVIEW_CHARS).collect(),
-            ts_ms: change.ts_ms,
-        })
-    });
+    let (last, mentions, counterpart) =
+        try_join3(last(rows, line), count_mentions(rows, user, line), other(rows, user, line))
+            .await?;
     Ok(InboxPreview { last, mentions, counterpart })
+}
+
+async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>, StoreError> {
+    if line.last.is_some() {
+        return Ok(line.last.clone());
+    }
+    let change = message(rows, line.conversation, line.head_seq()).await?;
+    Ok(change.and_then(|change| Some(preview_of(change.event.message()?, change.ts_ms))))
 }
 
 async fn message(
@@ -62,10 +123,11 @@ async fn message(
 async fn other(
     rows: &impl Rows,
     user: &UserId,
-    id: ConversationId,
+    line: &InboxLine,
 ) -> Result<Option<UserId>, StoreError> {
-    if id.kind != ConversationKind::Direct {
-        return Ok(None);
+    let id = line.conversation;
+    if id.kind != ConversationKind::Direct || line.counterpart.is_some() {
+        return Ok(line.counterpart.clone());
     }
     let members = load(rows, id, &[Kind::Member]).await?.members;
     Ok(members.into_iter().map(|row| row.user).find(|member| member != user))
@@ -88,10 +150,10 @@ async fn still_mentions(
 async fn count_mentions(
     rows: &impl Rows,
     user: &UserId,
-    unread: Unread,
+    line: &InboxLine,
 ) -> Result<u32, StoreError> {
-    let Unread { conversation: id, after_seq, head_seq } = unread;
-    let (mut to, mut count) = (head_seq, 0);
+    let (id, after_seq) = (line.conversation, line.read_seq);
+    let (mut to, mut count) = (line.head_seq().min(line.last_mention_seq), 0);
     for _ in 0..BUCKETS_MAX {
         let remaining = MENTIONS_COUNTED - count;
         if to <= after_seq || remaining == 0 {

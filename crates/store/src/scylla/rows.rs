@@ -15,6 +15,7 @@ use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::stream::{StreamExt, TryStreamExt};
 use scylla::statement::batch::{Batch, BatchStatement, BatchType};
+use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
 use wire::{ConversationId, RegionId, ShardId};
@@ -138,6 +139,20 @@ impl Handle {
             .await
     }
 
+    /// Runs a statement that selects `kind, value`.
+    async fn rows_with_kinds(
+        &self,
+        routing: &Routing,
+        statement: BoundStatement,
+    ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
+        let found: Vec<(i8, Vec<u8>)> = self.scylla.rows(routing, statement, usize::MAX).await?;
+        let kind = |code: i8| {
+            Kind::from_code(code.to_be_bytes()[0])
+                .ok_or_else(|| self.corrupt(format!("a row has unknown kind {code}")))
+        };
+        found.into_iter().map(|(code, value)| Ok((kind(code)?, value.into()))).collect()
+    }
+
     /// Reads the keys in one sub-partition of a [`Partition::Sender`].
     async fn sub_partition_keys(
         &self,
@@ -206,6 +221,21 @@ impl Rows for Handle {
         Ok(found.map(|(value,)| value.into()))
     }
 
+    async fn rows_at(
+        &self,
+        partition: &Partition,
+        keys: &[(Kind, ClusteringKey)],
+    ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
+        let (routing, statements) = self.routing(partition.conversation().shard)?;
+        let tuple = |(kind, key): &(Kind, ClusteringKey)| {
+            CqlValue::Tuple(vec![Some(kind_value(*kind)), Some(CqlValue::Blob(key.to_bytes()))])
+        };
+        let mut values = self.partition_values(partition, 0)?;
+        values.push(CqlValue::List(keys.iter().map(tuple).collect()));
+        let statement = self.bind(&statements.for_layout(partition).rows, &values)?;
+        self.rows_with_kinds(&routing, statement).await
+    }
+
     async fn rows_of(
         &self,
         id: ConversationId,
@@ -214,12 +244,7 @@ impl Rows for Handle {
         let (routing, statements) = self.routing(id.shard)?;
         let kinds = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
         let statement = self.bind(&statements.rows_by_kind, &vec![blob(id), kinds])?;
-        let found: Vec<(i8, Vec<u8>)> = self.scylla.rows(&routing, statement, usize::MAX).await?;
-        let kind = |code: i8| {
-            Kind::from_code(code.to_be_bytes()[0])
-                .ok_or_else(|| self.corrupt(format!("a row has unknown kind {code}")))
-        };
-        found.into_iter().map(|(code, value)| Ok((kind(code)?, value.into()))).collect()
+        self.rows_with_kinds(&routing, statement).await
     }
 
     async fn range_by_number(

@@ -47,6 +47,8 @@ pub(super) struct Statements {
 pub(super) struct RowStatements {
     pub(super) write: PreparedStatement,
     pub(super) row: PreparedStatement,
+    /// Selects a list of rows from one partition.
+    pub(super) rows: PreparedStatement,
 }
 
 impl Statements {
@@ -74,7 +76,9 @@ impl Statements {
         let layout = async |table: &str, partition: &str| {
             let key = format!("{partition} AND kind = ? AND key = ?");
             let (write, row) = (put(table, "value", &key).await?, get(table, "value", &key).await?);
-            Ok::<_, PrepareError>(RowStatements { write, row })
+            let keys = format!("{partition} AND (kind, key) IN ?");
+            let rows = get(table, "kind, value", &keys).await?;
+            Ok::<_, PrepareError>(RowStatements { write, row, rows })
         };
         let mark = format!("{SHARD} AND kind = ? AND id = ?");
         let fresh = format!("{SHARD} AND region = ?");

@@ -1,0 +1,84 @@
+//! Rows that let an inbox line be read from a single partition, without reading any message.
+
+use serde::{Deserialize, Serialize};
+use wire::command::LastMessage;
+use wire::limits::PREVIEW_CHARS;
+use wire::message::Message;
+use wire::{ConversationId, UserId};
+
+use super::row::{ClusteringKey, Kind, Partition, WholeRow};
+
+/// Marks a conversation that has had [`LastMentionRow`]s since it was created. A conversation
+/// created by an older version has no such row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SummaryRow {
+    pub conversation: ConversationId,
+    /// The users of a direct conversation. Empty for other kinds.
+    pub pair: Vec<UserId>,
+}
+
+impl WholeRow for SummaryRow {
+    const KIND: Kind = Kind::Summary;
+
+    fn partition(&self) -> Partition {
+        Partition::Conversation(self.conversation)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::Only
+    }
+}
+
+/// The preview of the message that was most recently sent, edited or deleted. Every revision
+/// overwrites the row, so it never holds outdated text. Readers must check that it is the last
+/// message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviewRow {
+    pub conversation: ConversationId,
+    pub message: LastMessage,
+}
+
+impl WholeRow for PreviewRow {
+    const KIND: Kind = Kind::Preview;
+
+    fn partition(&self) -> Partition {
+        Partition::Conversation(self.conversation)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::Only
+    }
+}
+
+/// Returns the inbox preview of a message that was sent at `ts_ms`.
+#[must_use]
+pub fn preview_of(message: &Message, ts_ms: u64) -> LastMessage {
+    let text = message.draft.body.text().filter(|_| !message.is_deleted());
+    LastMessage {
+        seq: message.seq,
+        sender: message.sender.clone(),
+        preview: text.unwrap_or_default().chars().take(PREVIEW_CHARS).collect(),
+        ts_ms,
+    }
+}
+
+/// The highest seq that has ever mentioned a user. Its stamp is that seq, as for a receipt. A user
+/// who has read this far has no unread mentions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastMentionRow {
+    pub conversation: ConversationId,
+    pub user: UserId,
+    pub seq: u64,
+}
+
+impl WholeRow for LastMentionRow {
+    const KIND: Kind = Kind::LastMention;
+
+    fn partition(&self) -> Partition {
+        Partition::of_member(self.conversation, &self.user)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::of_member(self.conversation, &self.user)
+    }
+}
