@@ -47,6 +47,8 @@ mod near;
 mod people;
 #[path = "stories/presence.rs"]
 mod presence;
+#[path = "stories/presence_privacy.rs"]
+mod presence_privacy;
 #[path = "stories/proxy.rs"]
 mod proxy;
 #[path = "stories/receipts.rs"]

@@ -205,13 +205,13 @@ components:
               payload: { $ref: "./openapi.yaml#/components/schemas/ConversationSettingsPayload" }
     user.updated:
       name: user.updated
-      summary: The user's own profile or settings changed.
+      summary: The user's own profile or settings changed, or the profile of a watched user. Only the former has `settings`.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
           - properties:
               type: { const: user.updated }
-              payload: { $ref: "./openapi.yaml#/components/schemas/MePayload" }
+              payload: { anyOf: [{ $ref: "./openapi.yaml#/components/schemas/MePayload" }, { $ref: "./openapi.yaml#/components/schemas/UserPayload" }] }
     user.blocked:
       name: user.blocked
       summary: The user blocked or unblocked another user.

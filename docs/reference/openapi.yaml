@@ -600,6 +600,25 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/UsersResponse" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/presence:
+    get:
+      operationId: readPresence
+      tags: [people]
+      summary: Get the current presence of users
+      description: A user who hides their presence from the caller is `offline`, without `last_seen_ms`.
+      parameters:
+        - name: ids
+          in: query
+          required: true
+          description: Up to 200 comma-separated user ids.
+          schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
+      responses:
+        "200":
+          description: The presence of each user.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/PresenceResponse" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/blocks:
     get:
       operationId: readBlocks
@@ -641,6 +660,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
+        - $ref: "#/components/parameters/Watch"
         - name: Last-Event-ID
           in: header
           description: The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge.
@@ -660,6 +680,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
+        - $ref: "#/components/parameters/Watch"
         - name: cursor
           in: query
           description: The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned.
@@ -1860,6 +1881,11 @@ components:
       in: query
       description: The latest `ver` that the client has seen. The response is at least this recent.
       schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+    Watch:
+      name: watch
+      in: query
+      description: Up to 200 comma-separated ids of users to watch, as with `presence.watch`.
+      schema: { type: string, pattern: "^$|^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
     Presence:
       name: presence
       in: query

@@ -17,6 +17,7 @@ mod limits;
 mod messages;
 mod page;
 mod people;
+mod presence;
 mod receipts;
 mod services;
 mod signals;
@@ -70,6 +71,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/users/me", get(people::me).patch(people::change_me))
         .route("/v1/users/{user}", get(people::user))
         .route("/v1/users", get(people::users))
+        .route("/v1/presence", get(presence::presence))
         .route("/v1/blocks", get(people::blocks))
         .route("/v1/blocks/{user}", put(people::block).delete(people::unblock))
         .route("/v1/limits", get(limits::limits))

@@ -124,6 +124,16 @@ pub(crate) fn user_ids(list: &[String]) -> Result<Vec<UserId>, Refused> {
     list.iter().map(|user| user_id(user)).collect()
 }
 
+/// Parses the query parameter `name` as a comma-separated list of user IDs.
+pub(crate) fn user_list(name: &str, list: &str) -> Result<Vec<UserId>, Refused> {
+    let users = list.split(',').map(user_id).collect::<Result<Vec<_>, _>>()?;
+    let max = wire::limits::USERS_PER_REQUEST;
+    if users.len() > max {
+        return Err(Refused::new(ErrorCode::TooLarge, format!("{name}: more than {max} users")));
+    }
+    Ok(users)
+}
+
 pub(crate) fn user_id(text: &str) -> Result<UserId, Refused> {
     UserId::new(text).map_err(|error| Refused::bad_request(error.to_string()))
 }

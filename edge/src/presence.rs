@@ -11,6 +11,7 @@
 
 mod hub;
 mod link;
+mod lookup;
 mod placement;
 mod resume;
 mod watchers;
@@ -22,18 +23,20 @@ use std::time::{Duration, Instant};
 use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
-use mesh::{Channel, Mesh};
+use mesh::Channel;
 use parking_lot::Mutex;
-use tasks::Tasks;
 use tasks::clock::unix_ms;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
 use wire::{ErrorCode, NodeId, RegionId, UserId};
 
 use crate::client::Session;
+use crate::delivery::dispatcher::Dispatcher;
+use crate::env::Env;
 use crate::outbox::Bound;
+use crate::route::Route;
 use hub::HubService;
 use watchers::{LimitExceeded, Watchers};
 
@@ -41,6 +44,9 @@ pub(crate) struct Presences {
     state: Mutex<State>,
     /// Notified when there is something to send to the hub.
     wakeup: Arc<Notify>,
+    /// Notified when the presence of a watched user may have become known.
+    answered: Notify,
+    route: Arc<Route<Dispatcher>>,
     hub: Arc<HubService>,
     started: Instant,
     world: Arc<World>,
@@ -65,16 +71,12 @@ fn user_key(actor: &Actor) -> TenantUser {
 }
 
 impl Presences {
-    pub(crate) fn start(
-        node: &NodeId,
-        world: &Arc<World>,
-        mesh: &Mesh,
-        bound: Bound,
-        tasks: &Tasks,
-    ) -> Arc<Self> {
+    pub(crate) fn start(route: &Arc<Route<Dispatcher>>) -> Arc<Self> {
+        let Env { node, world, mesh, limits, tasks, .. } = &*route.env;
+        let (rechecks, requested) = mpsc::channel(lookup::RECHECKS_MAX);
         let state = State {
             devices: Devices::default(),
-            watchers: Watchers::new(bound),
+            watchers: Watchers::new(Bound::new(limits), rechecks),
             subscription: Subscription::default(),
             unsent: VecDeque::new(),
             has_sent_snapshot: false,
@@ -86,6 +88,8 @@ impl Presences {
         let presences = Arc::new(Self {
             state,
             wakeup: wakeup.clone(),
+            answered: Notify::new(),
+            route: route.clone(),
             hub,
             started: Instant::now(),
             world: world.clone(),
@@ -93,6 +97,7 @@ impl Presences {
         });
         let link = link::run(mesh.clone(), node.region, presences.clone(), wakeup);
         tasks.spawn_until_stop("presence", link);
+        tasks.spawn_until_stop("presence", presences.clone().run_rechecks(requested));
         presences
     }
 
@@ -218,6 +223,7 @@ impl Presences {
         let mut state = self.state.lock();
         state.watchers.tick(now_ms);
         state.ended.expire(now_ms);
+        self.answered.notify_waiters();
     }
 
     /// Resends all watched presence to a session that has dropped updates.
@@ -267,5 +273,6 @@ impl link::HubClient for Presences {
                 watchers.on_changed(user, presence);
             }
         }
+        self.answered.notify_waiters();
     }
 }

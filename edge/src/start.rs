@@ -22,7 +22,6 @@ use crate::listener::proxies::Proxies;
 use crate::listener::tls::Tls;
 use crate::listener::{self, Listener};
 use crate::options::Limits;
-use crate::outbox::Bound;
 use crate::presence::Presences;
 use crate::region::{self, Region};
 use crate::session::{Sessions, peers};
@@ -84,7 +83,6 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         limits,
     } = options;
     let tasks = Tasks::new("edge");
-    let presences = Presences::start(&node, &world, &mesh, Bound::new(&limits), &tasks);
     let (follow_owners, owners) = OwnerView::follow(mesh.membership(), world.clone());
     let env = Arc::new(Env {
         region_name: world.region_name(node.region),
@@ -101,6 +99,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
 
     let shedding = Arc::<Shedding>::default();
     let dispatcher = Dispatcher::new(&env, owners, &shedding);
+    let presences = Presences::start(&dispatcher.route);
     let registry = Arc::<Registry>::default();
     let admission = Admission::new(&env, shedding);
     let region = Region::new(&env, &admission, &registry, &regional);

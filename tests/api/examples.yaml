@@ -108,7 +108,7 @@ LimitsResponse:
 LinksCondition:
   - {kind: links, allow: [example.org]}
 MePayload:
-  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender}}
+  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared}}
 MediaPayload:
   - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213}
 MemberPayload:
@@ -142,6 +142,8 @@ PostTyping:
 PresencePayload:
   - {user_id: bob, state: away}
   - {user_id: bob, state: offline, last_seen_ms: 1767225640000}
+PresenceResponse:
+  - {presence: [{user_id: bob, state: away}, {user_id: cid, state: offline, last_seen_ms: 1767225640000}]}
 PresenceSetPayload:
   - {state: invisible}
 PresenceWatchPayload:
@@ -230,7 +232,7 @@ UploadResponse:
 UserPayload:
   - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}
 UserSettingsPayload:
-  - {read_receipts: true, show_last_seen: false, push_preview: sender}
+  - {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared}
 UsersResponse:
   - {users: [{user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}]}
 WordsCondition:

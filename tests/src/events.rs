@@ -26,6 +26,11 @@ impl Drop for Events {
 impl Events {
     /// Opens `GET /v1/events`, starting after the event `last` or at the current time.
     pub async fn open(base: &str, token: &str, last: Option<&str>) -> Self {
+        Self::open_with(base, "", token, last).await
+    }
+
+    /// Like [`Events::open`], with a query string that starts with `?`.
+    pub async fn open_with(base: &str, query: &str, token: &str, last: Option<&str>) -> Self {
         let host = base.trim_start_matches("http://");
         let stream = net::Net::connect(&net::OsNet, host.parse().unwrap()).await.unwrap();
         let (mut sender, connection) =
@@ -34,7 +39,7 @@ impl Events {
             // Connection errors surface when the body is read.
             let _ = connection.await;
         });
-        let request = Request::get("/v1/events").header("host", host);
+        let request = Request::get(format!("/v1/events{query}")).header("host", host);
         let request = request.header("authorization", format!("Bearer {token}"));
         let request = match last {
             Some(last) => request.header("last-event-id", last),

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures_util::stream::{self, TryStreamExt as _};
 use serde_json::json;
+use wire::client::person::{PatchMe, PatchUserSettings};
+use wire::person::ShowPresence;
 
 use super::load::{Flow, Load, Pace, Sends};
 use super::path::PathProbe;
@@ -37,6 +40,19 @@ const COLUMNS: &[Column] = &[
     ("n", "n"),
 ];
 
+/// Lets the watchers, who share no conversation with the users, see their presence.
+async fn show_to_everyone(target: &Target, users: usize) -> anyhow::Result<()> {
+    const CONCURRENT_REQUESTS: usize = 32;
+    let show_presence = Some(ShowPresence::Everyone);
+    let settings = Some(PatchUserSettings { show_presence, ..PatchUserSettings::default() });
+    let (tenant, patch) = (target.tenant(), &PatchMe { settings, ..PatchMe::default() });
+    let show = move |user: usize| async move {
+        tenant.http(user, tenant.region_of(user)).change_me(patch).await.map(drop)
+    };
+    let shown = stream::iter((0..users).map(Ok)).try_for_each_concurrent(CONCURRENT_REQUESTS, show);
+    shown.await.context("failed to set show_presence")
+}
+
 pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> anyhow::Result<()> {
     let (tenant, regions) = (target.tenant(), target.tenant().regions.len());
     let needed = (run.common.rate.unwrap_or(RATE) / RATE_PER_USER).ceil() as usize;
@@ -48,6 +64,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let watchers = users.next_multiple_of(regions);
     tenant.ensure_users(watchers + receivers)?;
 
+    show_to_everyone(target, users).await?;
     run.progress.step("opening sessions and subscribing to presence");
     let mut sessions = Sessions::new();
     let logins = tenant.logins(watchers..watchers + receivers);

@@ -18,7 +18,7 @@ use wire::client::event::{
     MessagePayload, PresencePayload, ReactionPayload, ReceiptPayload, TypingPayload,
     UpdatedPayload,
 };
-use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
+use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
 
 use crate::handle::Shared;
 
@@ -90,7 +90,7 @@ pub enum Event {
         receipt: ReceiptPayload,
     },
     /// The user changed their settings for a conversation, on any device. A slow application may
-    /// miss this event, `Me` and `Blocked`, and should read the current state at startup.
+    /// miss this event, `Me`, `User` and `Blocked`, and should read the current state at startup.
     Settings {
         /// The conversation that the settings apply to.
         conversation: ConversationId,
@@ -99,6 +99,8 @@ pub enum Event {
     },
     /// The user's own profile or settings changed.
     Me(Box<MePayload>),
+    /// The profile of a watched user or of a direct conversation partner changed.
+    User(Box<UserPayload>),
     /// The user blocked or unblocked another user.
     Blocked(BlockedPayload),
     /// The presence of a watched user or of a direct conversation partner. Partners who are offline
@@ -194,6 +196,7 @@ impl Queue {
             | Event::Receipt { .. }
             | Event::Settings { .. }
             | Event::Me(_)
+            | Event::User(_)
             | Event::Blocked(_) => {
                 if inner.events.len() >= DROPPABLE_MAX {
                     return Ok(());

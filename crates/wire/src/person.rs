@@ -1,5 +1,7 @@
 //! Profiles and user settings, which are stored in the user stream.
 
+use icu_properties::props::{DefaultIgnorableCodePoint, GeneralCategory, GeneralCategoryGroup};
+use icu_properties::{CodePointMapData, CodePointSetData};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -13,6 +15,10 @@ pub struct Profile {
     pub avatar_media_id: SmolStr,
     /// The user's status text.
     pub status_text: SmolStr,
+    /// When one of the other fields last changed, in Unix milliseconds, or 0 if that is unknown. It
+    /// increases with every change.
+    #[serde(default)]
+    pub changed_ms: u64,
 }
 
 /// The user's privacy and notification settings.
@@ -25,12 +31,34 @@ pub struct UserSettings {
     pub show_last_seen: bool,
     /// The amount of detail shown in push notifications.
     pub push_preview: PushPreview,
+    /// Who can see the user's presence and last-seen time.
+    #[serde(default)]
+    pub show_presence: ShowPresence,
 }
 
 impl Default for UserSettings {
     fn default() -> Self {
-        Self { read_receipts: true, show_last_seen: true, push_preview: PushPreview::Full }
+        Self {
+            read_receipts: true,
+            show_last_seen: true,
+            push_preview: PushPreview::Full,
+            show_presence: ShowPresence::Shared,
+        }
     }
+}
+
+/// Who can see a user's presence and last-seen time. The user appears offline to everyone else.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub enum ShowPresence {
+    /// All users of the tenant.
+    Everyone,
+    /// Users who share a direct conversation or a group with the user. Channels do not count.
+    #[default]
+    Shared,
+    /// No other user.
+    Nobody,
 }
 
 /// The amount of detail shown in push notifications.
@@ -63,6 +91,9 @@ pub struct ProfileChange {
     pub show_last_seen: Option<bool>,
     /// See [`UserSettings::push_preview`].
     pub push_preview: Option<PushPreview>,
+    /// See [`UserSettings::show_presence`].
+    #[serde(default)]
+    pub show_presence: Option<ShowPresence>,
 }
 
 /// A user's private settings for one conversation.
@@ -129,6 +160,23 @@ pub fn fold_case(name: &str) -> SmolStr {
     name.to_lowercase().into()
 }
 
+/// Returns whether a name has no visible character. Joiners, variation selectors and combining
+/// marks are legitimate parts of a name, but show nothing without a base character.
+#[must_use]
+pub fn is_invisible(name: &str) -> bool {
+    // Symbols whose glyph is blank: the empty Braille pattern, the object replacement character,
+    // the Egyptian blanks and the null notehead.
+    const BLANKS: [char; 5] = ['\u{2800}', '\u{fffc}', '\u{13441}', '\u{13442}', '\u{1d159}'];
+    name.chars().all(|c| {
+        let category = CodePointMapData::<GeneralCategory>::new().get(c);
+        c.is_whitespace()
+            || matches!(category, GeneralCategory::Control | GeneralCategory::Format)
+            || GeneralCategoryGroup::Mark.contains(category)
+            || CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(c)
+            || BLANKS.contains(&c)
+    })
+}
+
 impl ProfileChange {
     /// Returns the profile and settings with this update applied.
     #[must_use]
@@ -138,11 +186,13 @@ impl ProfileChange {
             display_name: text(&self.display_name, &profile.display_name),
             avatar_media_id: text(&self.avatar_media_id, &profile.avatar_media_id),
             status_text: text(&self.status_text, &profile.status_text),
+            changed_ms: profile.changed_ms,
         };
         let settings = UserSettings {
             read_receipts: self.read_receipts.unwrap_or(settings.read_receipts),
             show_last_seen: self.show_last_seen.unwrap_or(settings.show_last_seen),
             push_preview: self.push_preview.unwrap_or(settings.push_preview),
+            show_presence: self.show_presence.unwrap_or(settings.show_presence),
         };
         (profile, settings)
     }

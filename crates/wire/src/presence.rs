@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::StreamPosition;
 use crate::ids::{TenantId, UserId};
+use crate::person::{Profile, ShowPresence};
 
 /// A user id qualified by its tenant.
 pub type TenantUser = (TenantId, UserId);
@@ -25,7 +26,8 @@ pub enum Presence {
     Dnd,
 }
 
-/// A user's presence privacy settings.
+/// The part of a user stream that watchers' edges need: what decides who sees the user's presence,
+/// and the profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Privacy {
@@ -36,9 +38,28 @@ pub struct Privacy {
     pub hides_last_seen: bool,
     /// Sorted hashes of the users to whom this user always appears offline.
     pub blocked: Vec<u64>,
+    /// Who can see the user's presence.
+    #[serde(default)]
+    pub show_presence: ShowPresence,
+    /// See [`PrivateData::conversations`](crate::command::PrivateData::conversations).
+    #[serde(default)]
+    pub conversations: Vec<u64>,
+    /// The user's public profile.
+    #[serde(default)]
+    pub profile: Profile,
 }
 
 crate::record!(Privacy);
+
+impl Privacy {
+    /// Returns the approximate encoded size, in units of one hash.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let Profile { display_name, avatar_media_id, status_text, .. } = &self.profile;
+        let text_bytes = display_name.len() + avatar_media_id.len() + status_text.len();
+        self.blocked.len() + self.conversations.len() + text_bytes / size_of::<u64>()
+    }
+}
 
 /// The presence state of a session, which carries over when the session is resumed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,11 +16,11 @@ use wire::client::person::{
     UserPayload, UsersResponse,
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
-use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX, USERS_PER_REQUEST};
+use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX};
 use wire::person::fold_case;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id};
+use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -115,16 +115,12 @@ pub(crate) async fn users(
     UserQuery(User { actor, .. }, UsersParams { ids, query }): UserQuery<UsersParams>,
 ) -> Result<JsonResponse<UsersResponse>, Refused> {
     let ids = match (ids, query) {
-        (Some(ids), None) => ids.split(',').map(user_id).collect::<Result<Vec<UserId>, _>>()?,
+        (Some(ids), None) => user_list("ids", &ids)?,
         (None, Some(prefix)) => find(&shared, &actor, &prefix).await?,
         (None, None) | (Some(_), Some(_)) => {
             return Err(Refused::bad_request("exactly one of ids and query is required"));
         }
     };
-    if ids.len() > USERS_PER_REQUEST {
-        let message = format!("ids: more than {USERS_PER_REQUEST} users");
-        return Err(Refused::new(ErrorCode::TooLarge, message));
-    }
     let read = async |user: UserId| {
         let person = tokio::time::timeout(PROFILE_TIMEOUT, person(&shared, &actor, user.clone()));
         match person.await {
@@ -224,7 +220,7 @@ async fn set_blocked(
 /// may still see their last-seen time.
 fn update_presence_privacy(shared: &Shared, actor: &Actor, person: &PersonView) {
     if let Some(private) = &person.private {
-        shared.presences.update_privacy(actor, people::privacy(private));
+        shared.presences.update_privacy(actor, people::privacy(&person.profile, private));
     }
 }
 

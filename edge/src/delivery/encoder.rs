@@ -149,7 +149,14 @@ impl EncodedEvent {
             effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
         }
         if conversation.kind == ConversationKind::User
-            && matches!(event, Event::ProfileChanged(_) | Event::Blocked(_) | Event::Configured(_))
+            && matches!(
+                event,
+                Event::ProfileChanged(_)
+                    | Event::Blocked(_)
+                    | Event::Configured(_)
+                    | Event::Joined(_)
+                    | Event::Left(_)
+            )
         {
             effects.settings.push(session.clone());
         }

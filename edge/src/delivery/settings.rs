@@ -1,5 +1,5 @@
 //! Loads a user's privacy settings from their own stream, when a session starts and whenever the
-//! settings change.
+//! settings or the user's conversations change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use conversation::people;
 use wire::client::event::ReceiptKind;
 use wire::command::{Answer, PersonView, PrivateData, Query};
+use wire::person::Profile;
 
 use super::dispatcher::Dispatcher;
 use super::recipient::AttachGuard;
@@ -32,10 +33,10 @@ impl Dispatcher {
             let mut late_attempts = 0..ATTEMPTS_AFTER_END;
             let is_holding = || session.read_gate.lock().is_holding();
             while !session.outbox.is_closed() || (is_holding() && late_attempts.next().is_some()) {
-                if let Some(private) = dispatcher.query_settings(&session).await {
+                if let Some((profile, private)) = dispatcher.query_settings(&session).await {
                     session.set_privacy_settings(PrivacySettings {
                         read_receipts: private.settings.read_receipts,
-                        privacy: Arc::new(people::privacy(&private)),
+                        privacy: Arc::new(people::privacy(&profile, &private)),
                     });
                     dispatcher.notify(|observer| observer.on_settings_loaded(&session));
                     let marks = Marks(private.marked_unread);
@@ -51,14 +52,14 @@ impl Dispatcher {
         });
     }
 
-    async fn query_settings(self: &Arc<Self>, session: &Session) -> Option<PrivateData> {
+    async fn query_settings(self: &Arc<Self>, session: &Session) -> Option<(Profile, PrivateData)> {
         let actor = &session.actor;
         let user_stream = self.route.env.world.user_stream_id(&actor.tenant, &actor.user)?;
         let query = Query::Person { user: actor.user.clone() };
         match self.route.query(user_stream, Some(actor.clone()), query).await {
             Ok(Answer::Person(person)) => {
-                let PersonView { private, .. } = *person;
-                private
+                let PersonView { profile, private } = *person;
+                Some((profile, private?))
             }
             Ok(_) => None,
             Err(refusal) => {

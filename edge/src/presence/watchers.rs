@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use conversation::people;
 use conversation::presence::{Presence, Privacy, TenantUser};
+use tasks::clock::unix_ms;
+use tokio::sync::mpsc;
 use wire::UserId;
 use wire::client::event::PresencePayload;
+use wire::client::person::UserPayload;
 use wire::limits::PRESENCE_WATCHES;
+use wire::person::ShowPresence;
 
 use crate::client::Session;
 use crate::outbox::encoded::Encoded;
@@ -19,19 +23,42 @@ use crate::outbox::{Bound, Queued};
 const HUB_TIMEOUT_MS: u64 = 1_000;
 
 pub(super) struct Watchers {
-    bound: Bound,
+    output: Output,
     users: HashMap<TenantUser, Watched>,
     sessions: HashMap<u64, Watcher>,
     /// The users requested from the hub, with the request time, oldest first.
     pending: VecDeque<(u64, TenantUser)>,
 }
 
-#[derive(Default)]
+/// What is needed to notify a watcher.
+struct Output {
+    bound: Bound,
+    /// Requests a read of a user's stream, which ends with [`Watchers::on_rechecked`].
+    rechecks: mpsc::Sender<TenantUser>,
+}
+
 struct Watched {
     /// `None` until the hub has responded.
     presence: Option<Presence>,
     privacy: Privacy,
     sessions: Vec<u64>,
+    /// The number of requests without a session that wait for the user's presence.
+    lookups: usize,
+    /// When this edge subscribed to the user, in Unix milliseconds.
+    since_ms: u64,
+    /// The same time on the edge's monotonic clock.
+    requested_ms: u64,
+}
+
+impl Watched {
+    fn new(requested_ms: u64) -> Self {
+        let (privacy, sessions) = (Privacy::default(), Vec::new());
+        Self { presence: None, privacy, sessions, lookups: 0, since_ms: unix_ms(), requested_ms }
+    }
+
+    fn is_unused(&self) -> bool {
+        self.sessions.is_empty() && self.lookups == 0
+    }
 }
 
 struct Watcher {
@@ -50,6 +77,17 @@ struct Watch {
     reply_due: bool,
     /// The last value sent. Clients assume offline until they get one.
     last_sent: Presence,
+    recheck: Recheck,
+}
+
+/// No edge follows the stream of an offline user, so the hub may still list a group that they were
+/// removed from. The stream is read before a reply reveals their last-seen time through a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Recheck {
+    #[default]
+    NotStarted,
+    Running,
+    Done,
 }
 
 /// The most recently encoded frame. Most sessions see the same value, so it is reused.
@@ -60,9 +98,9 @@ type Frame = Option<(Presence, Encoded)>;
 pub(super) struct LimitExceeded;
 
 impl Watchers {
-    pub(super) fn new(bound: Bound) -> Self {
+    pub(super) fn new(bound: Bound, rechecks: mpsc::Sender<TenantUser>) -> Self {
         let (users, sessions) = (HashMap::new(), HashMap::new());
-        Self { bound, users, sessions, pending: VecDeque::new() }
+        Self { output: Output { bound, rechecks }, users, sessions, pending: VecDeque::new() }
     }
 
     /// Subscribes a session to users. It gets each user's current presence, then the changes.
@@ -124,16 +162,19 @@ impl Watchers {
         entry.explicit |= watch.explicit;
         entry.direct |= watch.direct;
         entry.reply_due |= watch.reply_due;
+        if entry.recheck == Recheck::Done {
+            entry.recheck = Recheck::NotStarted;
+        }
         let key = (session.actor.tenant.clone(), user);
         let is_first = !self.users.contains_key(&key);
-        let watched = self.users.entry(key.clone()).or_default();
+        let watched = self.users.entry(key.clone()).or_insert_with(|| Watched::new(now_ms));
         if is_new {
             watched.sessions.push(session.number);
         }
         if watched.presence.is_none() {
             self.pending.push_back((now_ms, key.clone()));
         }
-        watcher.notify(&key.1, watched, &mut None, self.bound);
+        watcher.notify(&key.1, watched, &mut None, &self.output);
         is_first.then_some(key)
     }
 
@@ -163,11 +204,48 @@ impl Watchers {
         let key = (session.actor.tenant.clone(), user);
         let watched = self.users.get_mut(&key)?;
         watched.sessions.retain(|number| *number != session.number);
-        let is_last = watched.sessions.is_empty();
+        let is_last = watched.is_unused();
         if is_last {
             self.users.remove(&key);
         }
         is_last.then_some(key)
+    }
+
+    /// Tracks a user for a request without a session, until [`Watchers::end_lookup`].
+    pub(super) fn begin_lookup(&mut self, key: &TenantUser, now_ms: u64) {
+        let watched = self.users.entry(key.clone()).or_insert_with(|| Watched::new(now_ms));
+        watched.lookups += 1;
+        if watched.presence.is_none() {
+            self.pending.push_back((now_ms, key.clone()));
+        }
+    }
+
+    /// Returns whether nothing at this edge needs the user's presence any more.
+    pub(super) fn end_lookup(&mut self, key: &TenantUser) -> bool {
+        let Some(watched) = self.users.get_mut(key) else { return false };
+        watched.lookups -= 1;
+        watched.is_unused() && self.users.remove(key).is_some()
+    }
+
+    /// Returns what `viewer` sees of a user, or `None` if the hub has not responded yet.
+    pub(super) fn visible_to(
+        &self,
+        key: &TenantUser,
+        viewer: (&UserId, &Privacy),
+    ) -> Option<Presence> {
+        let Watched { presence, privacy, .. } = self.users.get(key)?;
+        Some(people::visible_presence((*presence)?, (&key.1, privacy), viewer, false))
+    }
+
+    /// Sends the replies that waited for a read of the user's stream.
+    pub(super) fn on_rechecked(&mut self, key: &TenantUser) {
+        for number in self.users.get(key).into_iter().flat_map(|watched| &watched.sessions) {
+            let watcher = self.sessions.get_mut(number);
+            if let Some(watch) = watcher.and_then(|watcher| watcher.users.get_mut(&key.1)) {
+                watch.recheck = Recheck::Done;
+            }
+        }
+        self.update(key, |_| {});
     }
 
     /// Handles a presence update from the hub.
@@ -175,23 +253,36 @@ impl Watchers {
         self.update(key, |watched| watched.presence = Some(presence));
     }
 
-    /// Handles a privacy update from the hub, unless a previous hub has sent a newer one.
+    /// Applies a user's privacy settings and profile, unless newer ones are already known.
     pub(super) fn set_privacy(&mut self, key: &TenantUser, privacy: Privacy) {
-        self.update(key, |watched| {
-            if watched.privacy.since < privacy.since {
-                watched.privacy = privacy;
+        let Some(watched) = self.users.get(key).filter(|it| it.privacy.since < privacy.since)
+        else {
+            return;
+        };
+        // The profile also arrives when the user connects or changes a setting. An event at that
+        // point would reveal the activity of a hidden user.
+        let changed_ms = privacy.profile.changed_ms;
+        if changed_ms != watched.privacy.profile.changed_ms && changed_ms >= watched.since_ms {
+            let payload = UserPayload::new(&key.1, &privacy.profile);
+            let frame = frame::notice("user.updated", None, payload);
+            let watchers = watched.sessions.iter().filter_map(|number| self.sessions.get(number));
+            // The user's own sessions get the event from their stream, with the settings.
+            for watcher in watchers.filter(|watcher| watcher.session.actor.user != key.1) {
+                let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
+                watcher.session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
             }
-        });
+        }
+        self.update(key, |watched| watched.privacy = privacy);
     }
 
     fn update(&mut self, key: &TenantUser, change: impl FnOnce(&mut Watched)) {
-        let Self { users, sessions, bound, .. } = self;
+        let Self { users, sessions, output, .. } = self;
         let Some(watched) = users.get_mut(key) else { return };
         change(watched);
         let mut frame = None;
         for number in &watched.sessions {
             if let Some(watcher) = sessions.get_mut(number) {
-                watcher.notify(&key.1, watched, &mut frame, *bound);
+                watcher.notify(&key.1, watched, &mut frame, output);
             }
         }
     }
@@ -205,7 +296,11 @@ impl Watchers {
     pub(super) fn tick(&mut self, now_ms: u64) {
         while self.pending.front().is_some_and(|(since, _)| since + HUB_TIMEOUT_MS <= now_ms) {
             let Some((_, key)) = self.pending.pop_front() else { break };
-            if self.users.get(&key).is_some_and(|watched| watched.presence.is_none()) {
+            // The entry may belong to an earlier subscription to the same user.
+            let is_overdue = |watched: &Watched| {
+                watched.presence.is_none() && watched.requested_ms + HUB_TIMEOUT_MS <= now_ms
+            };
+            if self.users.get(&key).is_some_and(is_overdue) {
                 self.on_changed(&key, Presence::UNKNOWN);
             }
         }
@@ -223,7 +318,7 @@ impl Watchers {
         for user in users {
             let key = (session.actor.tenant.clone(), user);
             if let Some(watched) = self.users.get(&key) {
-                watcher.notify(&key.1, watched, &mut None, self.bound);
+                watcher.notify(&key.1, watched, &mut None, &self.output);
             }
         }
     }
@@ -231,12 +326,24 @@ impl Watchers {
 
 impl Watcher {
     /// Sends a user's visible presence if it has changed or a reply is due.
-    fn notify(&mut self, user: &UserId, watched: &Watched, frame: &mut Frame, bound: Bound) {
+    fn notify(&mut self, user: &UserId, watched: &Watched, frame: &mut Frame, output: &Output) {
         let Watched { presence: Some(presence), privacy, .. } = watched else { return };
         let Some(watch) = self.users.get_mut(user) else { return };
         let privacy_settings = self.session.privacy_settings().unwrap_or_default();
         let viewer = (&self.session.actor.user, &*privacy_settings.privacy);
-        let visible = people::visible_presence(*presence, (user, privacy), viewer);
+        let visible = people::visible_presence(*presence, (user, privacy), viewer, watch.direct);
+        let reveals_last_seen_through_group = visible.last_seen_ms().is_some()
+            && privacy.show_presence == ShowPresence::Shared
+            && !watch.direct;
+        if watch.reply_due && reveals_last_seen_through_group {
+            let key = (self.session.actor.tenant.clone(), user.clone());
+            if watch.recheck == Recheck::NotStarted && output.rechecks.try_send(key).is_ok() {
+                watch.recheck = Recheck::Running;
+            }
+            if watch.recheck == Recheck::Running {
+                return;
+            }
+        }
         let before = std::mem::replace(&mut watch.last_sent, visible);
         let is_reply_due = std::mem::take(&mut watch.reply_due);
         if !is_reply_due && (before == visible || before.is_offline() && visible.is_offline()) {
@@ -251,7 +358,7 @@ impl Watcher {
             self.session.outbox.respond(encoded);
         } else {
             let queued = Queued { conversation: None, seq: 0, frame: encoded };
-            self.session.outbox.push_to(Lane::Presence, queued, bound);
+            self.session.outbox.push_to(Lane::Presence, queued, output.bound);
         }
     }
 }

@@ -150,7 +150,7 @@ fn check_signal(
 }
 
 /// Each watched user produces a response, so a long list is charged as several frames.
-fn watch_presence(
+pub(crate) fn watch_presence(
     sessions: &Sessions,
     session: &Arc<Session>,
     users: Vec<UserId>,

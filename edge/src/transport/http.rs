@@ -25,14 +25,16 @@ use tasks::clock::unix_ms;
 use tokio::sync::OwnedSemaphorePermit;
 use wire::client::close;
 use wire::client::request::PresenceChoice;
-use wire::{ConversationId, DeviceId, Epoch, ErrorCode};
+use wire::{ConversationId, DeviceId, Epoch, ErrorCode, UserId};
 
 use crate::auth::actor_of;
 use crate::client::Session;
 use crate::delivery::recipient::AttachProgress;
+use crate::extract::user_list;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::{Bound, Close, Outgoing};
 use crate::problem::Refused;
+use crate::session::requests::watch_presence;
 use crate::shared::Shared;
 
 /// A session that is missing a conversation because its home is down is closed after this time, so
@@ -172,6 +174,15 @@ impl Reader {
         Ok(reader)
     }
 
+    /// Subscribes the session to the presence of users, as `presence.watch` does.
+    fn watch(&self, users: Vec<UserId>) -> Result<(), Refused> {
+        let OpenSession { shared, session, .. } = &self.open;
+        if !users.is_empty() {
+            watch_presence(&shared.sessions, session, users)?;
+        }
+        Ok(())
+    }
+
     /// Starts sending the client the events that it missed, followed by live events.
     async fn catch_up(
         &mut self,
@@ -274,6 +285,11 @@ impl Reader {
         }
         Some(Next::Event { kind: kind.into_owned(), json: text.to_owned() })
     }
+}
+
+/// Parses the `watch` parameter, which may be empty.
+fn watch_list(list: Option<&str>) -> Result<Vec<UserId>, Refused> {
+    list.filter(|list| !list.is_empty()).map_or(Ok(Vec::new()), |list| user_list("watch", list))
 }
 
 /// Binds the claims to the requested device.

@@ -54,6 +54,8 @@ export type ClientEvent =
   | { type: "settings"; conversation: string; payload: wire.ConversationSettingsPayload }
   | { type: "presence"; payload: wire.PresencePayload }
   | { type: "me"; payload: wire.MePayload }
+  /** The profile of a watched user or of a direct conversation partner changed. */
+  | { type: "user"; payload: wire.UserPayload }
   | { type: "blocked"; payload: wire.BlockedPayload }
   /**
    * A session has started. Read the inbox to find conversations that the user joined while

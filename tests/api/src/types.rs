@@ -48,7 +48,8 @@ fn responses() -> Vec<Type> {
     let mut types = types! {
         event: AckPayload AddedPayload BehindPayload DeletedPayload EditedPayload ErrorPayload
             GoawayPayload GroupPayload Hello HelloLimits JoinedPayload LeftPayload MemberPayload
-            MessagePayload PongPayload PresencePayload ReactionEntry ReactionPayload ReceiptPayload
+            MessagePayload PongPayload PresencePayload PresenceResponse
+            ReactionEntry ReactionPayload ReceiptPayload
             SettingsPayload SyncDonePayload SyncResetPayload TokenRenewedPayload TypingPayload
             UpdatedPayload;
         http: ChangesResponse ConfigResponse DevTokenResponse DeviceReceipt DeviceView

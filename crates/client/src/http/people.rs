@@ -2,6 +2,7 @@
 
 use ::http::Method;
 use wire::ConversationId;
+use wire::client::event::{PresencePayload, PresenceResponse};
 use wire::client::http::LimitsResponse;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
@@ -47,6 +48,21 @@ impl Http {
         let ids: Vec<String> = users.iter().map(|user| encode(user)).collect();
         let found: UsersResponse = self.get(&format!("/v1/users?ids={}", ids.join(","))).await?;
         Ok(found.users)
+    }
+
+    /// Fetches the current presence of up to [`wire::limits::USERS_PER_REQUEST`] users. A user who
+    /// hides it from the caller is offline.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn presence(&self, users: &[String]) -> Result<Vec<PresencePayload>, HttpError> {
+        if users.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids: Vec<String> = users.iter().map(|user| encode(user)).collect();
+        let found: PresenceResponse =
+            self.get(&format!("/v1/presence?ids={}", ids.join(","))).await?;
+        Ok(found.presence)
     }
 
     /// Finds up to [`wire::limits::PEOPLE_RESULTS_MAX`] users in the tenant whose name or id starts

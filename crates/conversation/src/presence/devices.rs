@@ -207,7 +207,7 @@ pub fn next_report_frame(unreported: &mut VecDeque<PresenceUpdate>, is_all: bool
     while users.len() < PRESENCE_USERS_PER_FRAME && blocks <= PRESENCE_BLOCKS_PER_FRAME {
         let Some((user, presence, settings)) = unreported.pop_front() else { break };
         if let Some(settings) = settings {
-            blocks += settings.blocked.len();
+            blocks += settings.weight();
             privacy.push((users.len() as u32, (*settings).clone()));
         }
         users.push((user, presence));

@@ -362,7 +362,7 @@ impl Hub {
                 user.privacy.as_ref().filter(|it| it.since > watch.last_sent_since)
             {
                 watch.last_sent_since = privacy.since;
-                blocks += privacy.blocked.len();
+                blocks += privacy.weight();
                 updates.privacy.push((*number, (**privacy).clone()));
             }
             if watch.last_sent != Some(presence) && !(presence.is_offline() && was_offline) {
@@ -494,7 +494,7 @@ mod tests {
     fn privacy_settings_are_sent_with_presence_and_the_latest_win() {
         let privacy = |ver| {
             let since = StreamPosition { ver, ..StreamPosition::default() };
-            Privacy { since, hides_last_seen: true, blocked: vec![ver] }
+            Privacy { since, hides_last_seen: true, blocked: vec![ver], ..Privacy::default() }
         };
         let mut hub = hub();
         hub.watch(EDGE, 1, user("ann"), [REGION]);

@@ -2,18 +2,19 @@
 
 use smol_str::SmolStr;
 use wire::change::{Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition};
-use wire::command::{Actor, Refusal};
+use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
-    BLOCKS, DISPLAY_NAME_BYTES, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS, STATUS_TEXT_BYTES,
+    BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS,
+    STATUS_TEXT_BYTES,
 };
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
 use super::decide::stream_created;
-use super::settings::{check_media_id, check_text};
+use super::settings::{check_media_id, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
-use crate::people::{Block, Person};
+use crate::people::{self, Block, Person};
 use crate::projection::{BlockRow, ProfileRow};
 
 /// Runs the checks that do not depend on the current profile.
@@ -28,6 +29,10 @@ fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
     for (field, text, max_bytes) in texts {
         text.as_ref().map_or(Ok(()), |text| check_text(field, text, max_bytes))?;
     }
+    // An empty name clears the field.
+    if let Some(name) = change.display_name.as_ref().filter(|name| !name.is_empty()) {
+        check_visible("display_name", name)?;
+    }
     change.avatar_media_id.as_ref().map_or(Ok(()), |id| check_media_id(id))
 }
 
@@ -40,6 +45,21 @@ pub(super) fn load(profile: Option<ProfileRow>, blocks: Vec<BlockRow>) -> Person
 }
 
 impl Conversation {
+    /// Returns a user stream's view for other users, or for the user themself if `is_own` is true.
+    #[must_use]
+    pub fn person_view(&self, is_own: bool) -> PersonView {
+        let private = || PrivateData {
+            settings: self.person.settings().clone(),
+            blocked: self.person.blocked(),
+            since: StreamPosition { epoch: self.last_epoch, ver: self.head_ver },
+            conversations: people::conversation_hashes(
+                self.inbox.iter_by_id(None).map(|(id, _)| id),
+            ),
+            marked_unread: self.inbox.marked_unread().take(MARKS_LISTED).collect(),
+        };
+        PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
+    }
+
     /// Hides a direct conversation from everyone but its two users. Anyone can compute its id, so
     /// the error must be the same as for a conversation that does not exist.
     pub(super) fn check_not_third_party(&self, user: &UserId) -> Result<(), Refusal> {
@@ -104,7 +124,11 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
         check_profile(change)?;
-        let (profile, settings) = change.apply_to(self.person.profile(), self.person.settings());
+        let (mut profile, settings) =
+            change.apply_to(self.person.profile(), self.person.settings());
+        if profile != *self.person.profile() {
+            profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
+        }
         // The first profile change is always committed, because it lists the user in the directory.
         let is_first = self.person.since() == StreamPosition::default();
         let is_same = (&profile, &settings) == (self.person.profile(), self.person.settings());

@@ -90,7 +90,16 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::new(ErrorCode::BadRequest, "name: empty"));
     }
-    check_text("name", name, GROUP_NAME_BYTES)
+    check_text("name", name, GROUP_NAME_BYTES)?;
+    check_visible("name", name)
+}
+
+pub(super) fn check_visible(field: &str, name: &str) -> Result<(), Refusal> {
+    if wire::person::is_invisible(name) {
+        let message = format!("{field}: has no visible character");
+        return Err(Refusal::new(ErrorCode::BadRequest, message));
+    }
+    Ok(())
 }
 
 pub(super) fn check_text(field: &str, text: &str, max_bytes: usize) -> Result<(), Refusal> {

@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use wire::command::{Answer, InboxItem, InboxPreview, MemberView, PersonView, View};
-use wire::limits::{MARKS_LISTED, MEMBERS_PER_PAGE};
+use wire::command::{Answer, InboxItem, InboxPreview, MemberView, View};
+use wire::limits::MEMBERS_PER_PAGE;
 use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
 
 use super::{Conversation, Member, Outcome};
@@ -59,16 +59,6 @@ impl Conversation {
             settings: self.settings.list(),
             pins: self.pins.clone(),
         }
-    }
-
-    /// Returns the profile in a user stream, with the private data if `is_own` is true.
-    #[must_use]
-    pub fn person_view(&self, is_own: bool) -> PersonView {
-        let mut view = self.person.view(is_own);
-        if let Some(private) = &mut view.private {
-            private.marked_unread = self.inbox.marked_unread().take(MARKS_LISTED).collect();
-        }
-        view
     }
 
     /// Builds the response to a user or node from the current state.

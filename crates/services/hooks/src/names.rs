@@ -22,7 +22,11 @@ pub(crate) fn hash(text: &str) -> String {
 pub(crate) type Name = DeviceId;
 
 pub(crate) fn name(field: &str, text: &str) -> Result<Name, Refusal> {
-    Name::new(text).map_err(|error| bad_request(format!("{field}: {}", error.why)))
+    let name = Name::new(text).map_err(|error| bad_request(format!("{field}: {}", error.why)))?;
+    if wire::person::is_invisible(text) {
+        return Err(bad_request(format!("{field}: has no visible character")));
+    }
+    Ok(name)
 }
 
 /// Request body for creating an incoming webhook or a bot.

@@ -16,8 +16,8 @@ pub use super::group::{
 pub use super::message::{
     AckPayload, DeletedPayload, EditedPayload, MessagePayload, ReactionEntry, ReactionPayload,
 };
-use super::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
-pub use super::presence::{PresencePayload, PresenceState};
+use super::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
+pub use super::presence::{PresencePayload, PresenceResponse, PresenceState};
 
 /// The envelope of every server frame.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -261,8 +261,10 @@ pub enum Event {
     Updated(UpdatedPayload),
     /// `conversation.settings`
     Settings(ConversationSettingsPayload),
-    /// `user.updated`
+    /// `user.updated`, about the session's own user.
     Me(MePayload),
+    /// `user.updated`, about a watched user.
+    User(UserPayload),
     /// `user.blocked`
     Blocked(BlockedPayload),
     /// `typing`
@@ -307,7 +309,11 @@ pub fn parse(text: &str) -> Result<(Envelope<()>, Event), serde_json::Error> {
         "conversation.left" => Event::Left(serde_json::from_str(payload)?),
         "conversation.updated" => Event::Updated(serde_json::from_str(payload)?),
         "conversation.settings" => Event::Settings(serde_json::from_str(payload)?),
-        "user.updated" => Event::Me(serde_json::from_str(payload)?),
+        // Only the user's own sessions receive the settings.
+        "user.updated" => match serde_json::from_str(payload) {
+            Ok(me) => Event::Me(me),
+            Err(_) => Event::User(serde_json::from_str(payload)?),
+        },
         "user.blocked" => Event::Blocked(serde_json::from_str(payload)?),
         "typing" => Event::Typing(serde_json::from_str(payload)?),
         "receipt" => Event::Receipt(serde_json::from_str(payload)?),

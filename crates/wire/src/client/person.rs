@@ -8,12 +8,13 @@ use crate::command::{PersonView, PrivateData};
 use crate::ids::UserId;
 use crate::person::{
     ConversationSettings, ConversationSettingsChange, Notify, Profile, ProfileChange, PushPreview,
-    UserSettings,
+    ShowPresence, UserSettings,
 };
 #[cfg(feature = "schema")]
 use crate::{limits, schema};
 
-/// A user's profile, visible to everyone in the tenant.
+/// A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a
+/// watched user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UserPayload {
@@ -30,7 +31,8 @@ pub struct UserPayload {
     pub bot: bool,
 }
 
-/// The caller's own profile and private settings. Also the payload of `user.updated`.
+/// The caller's own profile and private settings. Also the payload of `user.updated` for the user's
+/// own sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MePayload {
@@ -59,6 +61,9 @@ pub struct UserSettingsPayload {
     pub show_last_seen: bool,
     /// The amount of detail shown in push notifications.
     pub push_preview: PushPreview,
+    /// Who can see the user's presence and last-seen time.
+    #[serde(default)]
+    pub show_presence: ShowPresence,
 }
 
 /// Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string
@@ -68,6 +73,7 @@ pub struct UserSettingsPayload {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchMe {
     /// The display name: at most 128 bytes, without control or bidirectional formatting characters.
+    /// It must have a visible character.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = limits::DISPLAY_NAME_BYTES)))]
     #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::printable('*'))))]
@@ -100,6 +106,9 @@ pub struct PatchUserSettings {
     /// The amount of detail shown in push notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push_preview: Option<PushPreview>,
+    /// Who can see the user's presence and last-seen time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub show_presence: Option<ShowPresence>,
 }
 
 /// Response to `GET /v1/users`.
@@ -205,8 +214,9 @@ impl MePayload {
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
         let UserPayload { user_id, display_name, avatar_media_id, status_text, bot } =
             UserPayload::new(user, profile);
-        let UserSettings { read_receipts, show_last_seen, push_preview } = *settings;
-        let settings = UserSettingsPayload { read_receipts, show_last_seen, push_preview };
+        let UserSettings { read_receipts, show_last_seen, push_preview, show_presence } = *settings;
+        let settings =
+            UserSettingsPayload { read_receipts, show_last_seen, push_preview, show_presence };
         Self { user_id, display_name, avatar_media_id, status_text, bot, settings }
     }
 
@@ -224,7 +234,8 @@ impl From<PatchMe> for ProfileChange {
         let PatchMe { display_name, avatar_media_id, status_text, settings } = patch;
         let text = |text: Option<Option<String>>| text.map(|text| text.unwrap_or_default().into());
         let settings = settings.unwrap_or_default();
-        let PatchUserSettings { read_receipts, show_last_seen, push_preview } = settings;
+        let PatchUserSettings { read_receipts, show_last_seen, push_preview, show_presence } =
+            settings;
         Self {
             display_name: text(display_name),
             avatar_media_id: text(avatar_media_id),
@@ -232,6 +243,7 @@ impl From<PatchMe> for ProfileChange {
             read_receipts,
             show_last_seen,
             push_preview,
+            show_presence,
         }
     }
 }

@@ -49,6 +49,14 @@ pub struct PresencePayload {
     pub last_seen_ms: Option<u64>,
 }
 
+/// Response to `GET /v1/presence`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PresenceResponse {
+    /// The presence of each requested user, in the order of the request.
+    pub presence: Vec<PresencePayload>,
+}
+
 /// Payload of `presence.set`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -187,9 +187,12 @@ pub struct PrivateData {
     pub settings: UserSettings,
     /// The blocked users, ordered by id.
     pub blocked: Vec<UserId>,
-    /// Position of the latest change to this data in the user stream.
+    /// The position in the user stream as of which this data is current.
     #[serde(default)]
     pub since: StreamPosition,
+    /// Sorted hashes of the user's groups and direct conversations.
+    #[serde(default)]
+    pub conversations: Vec<u64>,
     /// The conversations that the user has marked as unread. A list of
     /// [`MARKS_LISTED`](crate::limits::MARKS_LISTED) entries may be incomplete.
     // Only the last field can be skipped. Remove the skip when adding a field after it.

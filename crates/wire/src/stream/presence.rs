@@ -9,7 +9,7 @@ use crate::presence::{Presence, Privacy, TenantUser};
 
 /// Maximum number of users in one frame.
 pub const PRESENCE_USERS_PER_FRAME: usize = 2_000;
-/// Once a frame contains this many blocked users, no further privacy settings are added to it.
+/// Once the privacy settings in a frame exceed this [weight](Privacy::weight), no more are added.
 pub const PRESENCE_BLOCKS_PER_FRAME: usize = 20_000;
 
 /// A frame to a presence hub.

@@ -14,7 +14,13 @@ fn ann() -> TenantUser {
 
 fn privacy() -> Privacy {
     let since = StreamPosition { epoch: Epoch(2), ver: 9 };
-    Privacy { since, hides_last_seen: true, blocked: vec![300] }
+    Privacy {
+        since,
+        hides_last_seen: true,
+        blocked: vec![300],
+        conversations: vec![7],
+        ..Privacy::default()
+    }
 }
 
 fn requests() -> Vec<(&'static str, ToPresenceHub)> {

@@ -256,12 +256,13 @@ pub(super) fn profile_change() -> ProfileChange {
 
 pub(super) fn person() -> PersonView {
     let display_name = "Ann".into();
-    let profile = Profile { display_name, avatar_media_id: "m-1".into(), status_text: "".into() };
+    let profile = Profile { display_name, avatar_media_id: "m-1".into(), ..Profile::default() };
     let settings = UserSettings { push_preview: PushPreview::Sender, ..Default::default() };
     let private = PrivateData {
         settings,
         blocked: vec![user("bob")],
         since: since(),
+        conversations: vec![7],
         marked_unread: Vec::new(),
     };
     PersonView { profile, private: Some(private) }

@@ -24,6 +24,8 @@ impl UserCommand {
             | Self::Invite { .. }
             | Self::Join { .. }
             | Self::RevokeInvites { .. } => Some(Feature::Groups),
+            // An older owner would ignore the setting.
+            Self::ChangeProfile(change) if change.show_presence.is_some() => Some(Feature::Safety),
             Self::ChangeProfile(_) | Self::Block { .. } | Self::Configure { .. } => {
                 Some(Feature::People)
             }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tasks::clock::unix_ms;
 use wire::client::request::PresenceChoice;
 
-use super::{Next, Reader, cursor};
+use super::{Next, Reader, cursor, watch_list};
 use crate::extract::UserQuery;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -31,18 +31,21 @@ const RETRY_MS: std::ops::Range<u64> = 500..2_000;
 pub(crate) struct EventsParams {
     device_id: Option<String>,
     presence: Option<PresenceChoice>,
+    watch: Option<String>,
 }
 
 pub(crate) async fn events(
     State(shared): State<Arc<Shared>>,
-    UserQuery(user, EventsParams { device_id, presence }): UserQuery<EventsParams>,
+    UserQuery(user, EventsParams { device_id, presence, watch }): UserQuery<EventsParams>,
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
+    let watch = watch_list(watch.as_deref())?;
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let from =
         last.map(|last| cursor::decode(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
     let reader =
         Reader::begin(shared, user.claims, (device_id, presence), from.transpose()?).await?;
+    reader.watch(watch)?;
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
     let events = stream::unfold(reader, move |mut reader| {
         let retry = retry.take();

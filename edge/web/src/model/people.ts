@@ -16,7 +16,7 @@ import { t } from "../text/language.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 const PROFILES_MAX = 2_000;
-/** Profiles expire because no event reports a change to another user's name. */
+/** Profiles expire because events report only the changes of watched users. */
 const PROFILE_TTL_MS = 60_000;
 const BATCH = 50;
 const WATCHED_MAX = 200;
@@ -105,6 +105,7 @@ export function watch(users: string[]): void {
 
 export function apply(event: ClientEvent): void {
   if (event.type === "me") ownProfile.value = event.payload;
+  if (event.type === "user") cacheProfiles([event.payload]);
   // A new session resends all presence.
   if (event.type === "connected") presence.value = new Map();
   if (event.type === "presence")

@@ -194,6 +194,8 @@ export const ar = {
   notificationsDenied: "يحظر متصفحك إشعارات هذا الموقع.",
   privacy: "الخصوصية",
   readReceipts: "إرسال مؤشرات القراءة ورؤيتها",
+  showPresence: "من يرى أنني متصل",
+  presenceAudiences: { everyone: "الجميع", shared: "من أتحدث معهم", nobody: "لا أحد" },
   showLastSeen: "إظهار آخر ظهور لي",
   otherDevices: "أجهزة أخرى في هذه المنطقة",
   disconnect: "قطع الاتصال",

@@ -176,6 +176,8 @@ export const de = {
   notificationsDenied: "Dein Browser blockiert Benachrichtigungen dieser Seite.",
   privacy: "Privatsphäre",
   readReceipts: "Lesebestätigungen senden und sehen",
+  showPresence: "Wer sieht, wann ich online bin",
+  presenceAudiences: { everyone: "Alle", shared: "Meine Gesprächspartner", nobody: "Niemand" },
   showLastSeen: "Zeigen, wann ich zuletzt da war",
   otherDevices: "Andere Geräte in dieser Region",
   disconnect: "Trennen",

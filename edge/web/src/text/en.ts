@@ -169,6 +169,8 @@ export const en = {
   notificationsDenied: "Your browser blocks notifications from this site.",
   privacy: "Privacy",
   readReceipts: "Send and see read receipts",
+  showPresence: "Who sees when I am online",
+  presenceAudiences: { everyone: "Everyone", shared: "People I chat with", nobody: "Nobody" },
   showLastSeen: "Show when I was last seen",
   otherDevices: "Other devices in this region",
   disconnect: "Disconnect",

@@ -54,7 +54,9 @@ export function receive(parts: ClientParts, frame: ServerFrame, now: number): un
     case "conversation.settings":
       return emitter.emit({ type: "settings", conversation, payload });
     case "user.updated":
-      return emitter.emit({ type: "me", payload });
+      return emitter.emit(
+        "settings" in payload ? { type: "me", payload } : { type: "user", payload },
+      );
     case "user.blocked":
       return emitter.emit({ type: "blocked", payload });
     case "error":

@@ -31,6 +31,7 @@ fn payload(event: &Event) -> Box<RawValue> {
         Event::Updated(payload) => json(payload),
         Event::Settings(payload) => json(payload),
         Event::Me(payload) => json(payload),
+        Event::User(payload) => json(payload),
         Event::Blocked(payload) => json(payload),
         Event::Typing(payload) => json(payload),
         Event::Receipt(payload) => json(payload),

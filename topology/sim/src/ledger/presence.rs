@@ -1,6 +1,6 @@
 //! Tracks the presence that each user has set and the presence that each watcher has received.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wire::client::event::PresenceState;
 
@@ -12,9 +12,16 @@ pub(super) struct Presences {
     users: BTreeMap<String, PresenceState>,
     /// The state that each watcher has received for each user in its current session, if any.
     seen: BTreeMap<(String, String), Option<PresenceState>>,
+    /// Watchers who share no group with the users that they watch.
+    strangers: BTreeSet<String>,
 }
 
 impl Ledger {
+    /// Records that every user must appear offline to a watcher.
+    pub fn hide_presence_from(&self, watcher: &str) {
+        self.lock().presences.strangers.insert(watcher.to_owned());
+    }
+
     /// Records the presence that a user has set, which applies at every edge.
     pub fn record_presence(&self, user: &str, state: PresenceState, now_ms: u64) {
         let mut inner = self.lock();
@@ -54,6 +61,7 @@ impl Ledger {
         let presence_mismatches =
             inner.presences.seen.iter().filter_map(|((watcher, user), seen)| {
                 let expected = inner.presences.users.get(user).copied();
+                let expected = expected.filter(|_| !inner.presences.strangers.contains(watcher));
                 let expected = expected.unwrap_or(PresenceState::Offline);
                 let received = seen.map_or("no presence".to_owned(), |seen| format!("{seen:?}"));
                 (*seen != Some(expected))

@@ -94,6 +94,7 @@ impl Service {
                 self.emit_for(&envelope, |conversation| Event::Settings { conversation, settings });
             }
             Frame::Me(me) => self.emit(Event::Me(Box::new(me))),
+            Frame::User(user) => self.emit(Event::User(Box::new(user))),
             Frame::Blocked(blocked) => self.emit(Event::Blocked(blocked)),
             Frame::Presence(presence) => self.emit(Event::Presence(presence)),
             Frame::Joined(joined) => self.receive_joined(joined),

@@ -101,8 +101,8 @@ fn a_block_records_the_position_at_which_it_was_made() {
         "unblocking a user who was never blocked records nothing"
     );
     assert_eq!(code(run(&mut stream, "ann", block("ann", true))), ErrorCode::BadRequest);
-    assert_eq!(stream.person().view(true).private.unwrap().blocked, [user("bob")]);
-    assert_eq!(stream.person().view(false).private, None);
+    assert_eq!(stream.person_view(true).private.unwrap().blocked, [user("bob")]);
+    assert_eq!(stream.person_view(false).private, None);
     run(&mut stream, "ann", block("bob", false));
     for n in 1..BLOCKS {
         run(&mut stream, "ann", block(&format!("u{n}"), true));

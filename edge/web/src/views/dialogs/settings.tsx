@@ -86,6 +86,12 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
         on={settings.read_receipts}
         onChange={(read_receipts) => set({ read_receipts })}
       />
+      <Select
+        label={t.showPresence}
+        options={t.presenceAudiences}
+        value={settings.show_presence}
+        onChange={(show_presence) => set({ show_presence })}
+      />
       <Switch
         label={t.showLastSeen}
         on={settings.show_last_seen}

@@ -1,0 +1,262 @@
+//! Tests of who sees a user's presence and profile changes, on every transport.
+
+use hearth_stories::events::Events;
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+use crate::{group, make_group};
+
+/// A user at one edge.
+struct User {
+    edge: String,
+    token: String,
+}
+
+impl User {
+    fn new(mesh: &Mesh, region: usize, name: &str) -> Self {
+        Self { edge: mesh.edge(&mesh.regions()[region]), token: mesh.token(name) }
+    }
+
+    async fn connect(&self) -> Socket {
+        Socket::session(&self.edge, &self.token).await
+    }
+
+    async fn call(&self, method: &str, path: &str, body: &Value) -> http::HttpResponse {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        http::request(method, &self.edge, path, Some(&self.token), body).await.unwrap()
+    }
+
+    async fn call_ok(&self, method: &str, path: &str, body: &Value) -> Value {
+        let response = self.call(method, path, body).await;
+        assert!(response.status < 300, "{path}: {}", response.body);
+        response.body
+    }
+
+    async fn show_presence(&self, audience: &str) {
+        let patch = json!({"settings": {"show_presence": audience}});
+        let me = self.call_ok("PATCH", "/v1/users/me", &patch).await;
+        assert_eq!(me["settings"]["show_presence"], audience);
+    }
+
+    async fn change_members(&self, group: &str, change: &Value) {
+        self.call_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
+    }
+
+    async fn look_up(&self, user: &str) -> Value {
+        let found = self.call_ok("GET", &format!("/v1/presence?ids={user}"), &Value::Null).await;
+        found["presence"][0].clone()
+    }
+
+    async fn wait_until_sees(&self, user: &str, state: &str) -> Value {
+        let poll = || async { Some(self.look_up(user).await).filter(|it| it["state"] == state) };
+        eventually(&format!("{user} to be {state}"), poll).await
+    }
+}
+
+/// Watches a user and returns the reply.
+async fn watch(socket: &mut Socket, user: &str) -> Value {
+    socket.send(json!({"type": "presence.watch", "payload": {"user_ids": [user]}})).await.unwrap();
+    next_presence(socket).await
+}
+
+async fn next_presence(socket: &mut Socket) -> Value {
+    socket.next_of("presence").await["payload"].clone()
+}
+
+async fn next_event(events: &mut Events, kind: &str) -> Value {
+    loop {
+        let event = events.next().await.unwrap();
+        if event["type"] == kind {
+            return event["payload"].clone();
+        }
+    }
+}
+
+fn presence(user: &str, state: &str) -> Value {
+    json!({"user_id": user, "state": state})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn presence_and_profile_changes_reach_only_the_users_who_may_see_them() {
+    let mesh = Mesh::for_load("three-regions");
+    tokio::join!(
+        Box::pin(a_watch_follows_memberships(&mesh)),
+        Box::pin(a_watch_follows_the_setting(&mesh)),
+        Box::pin(last_seen_ends_with_the_membership(&mesh)),
+        Box::pin(http_transports_watch_too(&mesh)),
+        Box::pin(watchers_receive_only_profile_changes(&mesh)),
+    );
+}
+
+async fn a_watch_follows_memberships(mesh: &Mesh) {
+    let (ann, bob) = (User::new(mesh, 0, "ann"), User::new(mesh, 2, "bob"));
+    let channel = json!({"name": "news", "kind": "channel", "members": ["bob"]});
+    make_group(&ann.edge, &ann.token, channel).await;
+    let (_ann, mut watcher) = (ann.connect().await, bob.connect().await);
+    ann.wait_until_sees("ann", "online").await;
+    assert_eq!(bob.look_up("ann").await, presence("ann", "offline"), "a channel does not count");
+    assert_eq!(watch(&mut watcher, "ann").await, presence("ann", "offline"));
+
+    let tea = group(&ann.edge, &ann.token, "tea", &["bob"]).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
+    ann.change_members(&tea, &json!({"remove": ["bob"]})).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
+    ann.change_members(&tea, &json!({"add": ["bob"]})).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
+    ann.call_ok("POST", &format!("/v1/groups/{tea}/leave"), &Value::Null).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
+    ann.call_ok("POST", "/v1/conversations", &json!({"kind": "direct", "user_id": "bob"})).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
+    bob.wait_until_sees("ann", "online").await;
+    ann.show_presence("nobody").await;
+    assert_eq!(bob.look_up("ann").await, presence("ann", "offline"));
+    assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
+}
+
+async fn a_watch_follows_the_setting(mesh: &Mesh) {
+    let (cid, eve) = (User::new(mesh, 1, "cid"), User::new(mesh, 0, "eve"));
+    let (_cid, mut watcher) = (cid.connect().await, eve.connect().await);
+    cid.wait_until_sees("cid", "online").await;
+    assert_eq!(watch(&mut watcher, "cid").await, presence("cid", "offline"));
+    for (audience, state) in [("everyone", "online"), ("shared", "offline"), ("everyone", "online")]
+    {
+        cid.show_presence(audience).await;
+        assert_eq!(next_presence(&mut watcher).await, presence("cid", state), "{audience}");
+        assert_eq!(eve.look_up("cid").await, presence("cid", state), "{audience}");
+    }
+    cid.call_ok("PUT", "/v1/blocks/eve", &Value::Null).await;
+    assert_eq!(eve.look_up("cid").await, presence("cid", "offline"));
+    assert_eq!(next_presence(&mut watcher).await, presence("cid", "offline"));
+
+    let unknown = json!({"settings": {"show_presence": "friends"}});
+    assert_eq!(cid.call("PATCH", "/v1/users/me", &unknown).await.code(), "bad_request");
+    let many = vec!["u"; 201].join(",");
+    for path in ["presence?ids", "poll?watch", "events?watch"] {
+        let refused = eve.call("GET", &format!("/v1/{path}={many}"), &Value::Null).await;
+        assert_eq!(refused.code(), "too_large", "{path}");
+    }
+}
+
+async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
+    let (dan, fay) = (User::new(mesh, 2, "dan"), User::new(mesh, 1, "fay"));
+    let tea = group(&fay.edge, &fay.token, "tea", &["dan"]).await;
+    let socket = dan.connect().await;
+    fay.wait_until_sees("dan", "online").await;
+    drop(socket);
+    assert!(fay.wait_until_sees("dan", "offline").await["last_seen_ms"].is_u64());
+    assert_eq!(User::new(mesh, 2, "stranger").look_up("dan").await, presence("dan", "offline"));
+    let mut watcher = fay.connect().await;
+    assert!(watch(&mut watcher, "dan").await["last_seen_ms"].is_u64());
+
+    // No edge follows the stream of dan, so the hubs do not learn of this.
+    fay.change_members(&tea, &json!({"remove": ["dan"]})).await;
+    eventually("dan's stream to record the removal", || async {
+        let inbox = dan.call_ok("GET", "/v1/inbox", &Value::Null).await;
+        (inbox["conversations"] == json!([])).then_some(())
+    })
+    .await;
+    assert_eq!(watch(&mut watcher, "dan").await, presence("dan", "offline"));
+    assert_eq!(fay.look_up("dan").await, presence("dan", "offline"));
+}
+
+async fn http_transports_watch_too(mesh: &Mesh) {
+    let (gus, hal) = (User::new(mesh, 0, "gus"), User::new(mesh, 1, "hal"));
+    gus.show_presence("everyone").await;
+    let mut events = Events::open_with(&hal.edge, "?watch=gus", &hal.token, None).await;
+    assert_eq!(next_event(&mut events, "presence").await, presence("gus", "offline"));
+    let mut socket = gus.connect().await;
+    assert_eq!(next_event(&mut events, "presence").await, presence("gus", "online"));
+    gus.call_ok("PATCH", "/v1/users/me", &json!({"status_text": "here"})).await;
+    assert_eq!(next_event(&mut events, "user.updated").await["status_text"], "here");
+
+    let polled = hal.call_ok("GET", "/v1/poll?wait_ms=0&watch=gus,nobody", &Value::Null).await;
+    let snapshot: Vec<_> =
+        polled["events"].as_array().unwrap().iter().map(|it| &it["payload"]).collect();
+    assert!(snapshot.contains(&&presence("gus", "online")), "{polled}");
+    assert!(snapshot.contains(&&presence("nobody", "offline")), "{polled}");
+
+    // The first change ends a poll, so it returns the snapshot and one more event.
+    let changing = async {
+        for state in ["away", "dnd"].into_iter().cycle() {
+            socket
+                .send(json!({"type": "presence.set", "payload": {"state": state}}))
+                .await
+                .unwrap();
+            assert_eq!(next_event(&mut events, "presence").await, presence("gus", state));
+        }
+    };
+    let poll = hal.call_ok("GET", "/v1/poll?wait_ms=30000&watch=gus", &Value::Null);
+    tokio::select! {
+        polled = poll => assert!((2..=3).contains(&polled["events"].as_array().unwrap().len()), "{polled}"),
+        () = changing => {}
+    }
+}
+
+async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
+    let ida = User::new(mesh, 0, "ida");
+    let mut watchers = Vec::new();
+    for region in 0..3 {
+        let mut watcher = User::new(mesh, region, "jon").connect().await;
+        watch(&mut watcher, "ida").await;
+        watchers.push(watcher);
+    }
+    let mut rename = async |name: &str| {
+        ida.call_ok("PATCH", "/v1/users/me", &json!({"display_name": name})).await;
+        let expected = json!({
+            "user_id": "ida", "display_name": name, "avatar_media_id": null, "status_text": null,
+        });
+        for watcher in &mut watchers {
+            assert_eq!(watcher.next_of("user.updated").await["payload"], expected);
+        }
+    };
+    rename("Ida").await;
+    // Neither a new setting nor a connection causes an event.
+    ida.show_presence("nobody").await;
+    let _socket = ida.connect().await;
+    ida.wait_until_sees("ida", "online").await;
+    rename("Ida B.").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_must_have_a_visible_character() {
+    let mesh = Mesh::for_load("one-region");
+    let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
+    let ann = User { token, ..User::new(&mesh, 0, "ann") };
+    let tea = group(&ann.edge, &ann.token, "tea", &[]).await;
+    let invisible = [
+        " ",
+        "\u{a0}\u{3000}",
+        "\u{200b}",
+        "\u{200d}\u{2060}\u{feff}",
+        "\u{3164}",
+        "\u{115f}\u{1160}",
+        "\u{ffa0}",
+        "\u{2800}",
+        "\u{ad}",
+        "\u{fe0f}",
+        "\u{34f} ",
+        "\u{e0041}",
+        "\u{180e}",
+        "\u{301}",
+    ];
+    let visible =
+        ["李", "می\u{200c}خواهم", "क्\u{200d}ष", "👩\u{200d}💻", "❤\u{fe0f}", "Zoe\u{308}", "."];
+    let cases =
+        invisible.map(|name| (name, false)).into_iter().chain(visible.map(|name| (name, true)));
+    for (name, is_valid) in cases {
+        for (method, path, body) in [
+            ("PATCH", "/v1/users/me".to_owned(), json!({"display_name": name})),
+            ("POST", "/v1/groups".to_owned(), json!({"name": name, "members": []})),
+            ("PATCH", format!("/v1/groups/{tea}"), json!({"name": name})),
+            ("POST", format!("/v1/conversations/{tea}/hooks"), json!({"name": name})),
+            ("POST", "/v1/bots".to_owned(), json!({"name": name})),
+        ] {
+            let expected = if is_valid { "" } else { "bad_request" };
+            assert_eq!(ann.call(method, &path, &body).await.code(), expected, "{path} {name:?}");
+        }
+    }
+    let cleared = ann.call_ok("PATCH", "/v1/users/me", &json!({"display_name": ""})).await;
+    assert_eq!(cleared["display_name"], Value::Null);
+}
