@@ -63,6 +63,8 @@ mod residency;
 mod resume;
 #[path = "stories/slow_reader.rs"]
 mod slow_reader;
+#[path = "stories/stale.rs"]
+mod stale;
 #[path = "stories/storm.rs"]
 mod storm;
 #[path = "stories/tls.rs"]

@@ -12,9 +12,12 @@
 //! messages reuse their seqs under a higher epoch and replace them, and the lost messages are later
 //! appended at new seqs and marked as recovered. In the end, every acknowledged message must appear
 //! exactly once, and exactly the re-appended messages must be marked.
+//!
+//! [`Answers`] checks the responses that are not acknowledgements.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod answers;
 mod report;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -25,6 +28,7 @@ use wire::command::Ack;
 use wire::{ClientMsgId, ConversationId, Epoch, UserId};
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use answers::{Answers, Claim, Span};
 pub use report::{Counter, Finding, Report};
 
 /// A message as received by a client.

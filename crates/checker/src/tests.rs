@@ -2,7 +2,7 @@ use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
 
 use super::*;
 
-fn conversation() -> ConversationId {
+pub(crate) fn conversation() -> ConversationId {
     let shard =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 0 };
     ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] }

@@ -1,11 +1,12 @@
 //! Records the sends, acks and deliveries of a run. Each entry is also added to the run's hash.
 
+mod answers;
 mod presence;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use checker::{Checker, Counter, Observed, body_hash};
+use checker::{Answers, Checker, Counter, Observed, body_hash};
 use parking_lot::{Mutex, MutexGuard};
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId, RegionId, UserId};
@@ -53,6 +54,7 @@ pub struct Ledger {
 struct Inner {
     origin_ms: u64,
     checker: Checker,
+    answers: Answers,
     sends: BTreeMap<String, SendRecord>,
     unacked: BTreeSet<String>,
     /// Conversations that may lose single-region messages until their region returns.
@@ -170,6 +172,8 @@ impl Ledger {
             inner.counts.acked += 1;
             if let Some(sent) = inner.sends.get_mut(&name) {
                 sent.acked_ms = Some(now_ms);
+                let span = sent.sent_ms..=now_ms;
+                inner.answers.acked(conversation, wire_ack.ver, span);
             }
         } else {
             inner.counts.resent += 1;

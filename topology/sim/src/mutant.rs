@@ -76,6 +76,10 @@ pub enum Mutant {
     EditOvertakesDelete,
     /// A new owner does not load the existing reactions to a message.
     ReactionCountedTwice,
+    /// An owner sends rejections and responses without effect without confirming its term.
+    AnswerUnfenced,
+    /// Salvage ignores the changes that were made since the fork.
+    SalvageOverwrites,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -104,6 +108,8 @@ impl Mutant {
             Self::ShowsWhatIsHere => Some("shows-what-is-here"),
             Self::EditOvertakesDelete => Some("edit-overtakes-delete"),
             Self::ReactionCountedTwice => Some("reaction-counted-twice"),
+            Self::AnswerUnfenced => Some("answer-unfenced"),
+            Self::SalvageOverwrites => Some("salvage-overwrites"),
             _ => None,
         }
     }

@@ -214,6 +214,7 @@ impl<'a> Run<'a> {
         }
         let invitations = Invitations::default();
         self.start_clients(&population, &conversations, &invitations);
+        self.start_probes(&conversations);
         self.run_for(CONNECT_GRACE)?;
         let origin = self.cluster.now();
         self.ledger.set_origin(millis(origin));

@@ -9,6 +9,7 @@ mod agreements;
 mod amendments;
 pub mod durable;
 pub mod figures;
+mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -162,6 +163,9 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
     for (id, log) in evidence.logs {
         let renamed = renames.get(id).cloned().unwrap_or_default();
         agreements::check(log, &renamed).into_iter().for_each(|detail| broken("agreed", detail));
+        salvage::check(log).into_iter().for_each(|detail| broken("overwritten", detail));
+        let false_answers = evidence.ledger.false_answers(*id, log);
+        false_answers.into_iter().for_each(|detail| broken("answered", detail));
     }
     let latest = machine::EPOCH.saturating_add(evidence.cluster.now()) + FUTURE_MAX;
     for change in evidence

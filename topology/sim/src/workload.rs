@@ -10,11 +10,13 @@
 //! | [`operations`] | Changes members and reads history |
 //! | [`amendments`] | Edits, deletes and reacts to messages |
 //! | [`agreements`] | Renames groups and pins messages |
+//! | [`probes`] | Provokes rejections and requests without effect |
 
 pub mod agreements;
 pub mod amendments;
 pub mod operations;
 pub mod population;
+pub mod probes;
 pub mod setup;
 pub mod watcher;
 pub mod writer;

@@ -232,6 +232,14 @@ fn a_failover_loses_no_message_permanently() {
 }
 
 #[test]
+fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    for file in [include_str!("stale-answers.toml"), include_str!("stranded-edits.toml")] {
+        assert_passed(&run_seed(&Scenario::parse(file, &world).unwrap(), 1));
+    }
+}
+
+#[test]
 fn presence_converges_when_edges_fail_and_users_switch_edges() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
     for file in [include_str!("two-edges.toml"), include_str!("cut-off-again.toml")] {

@@ -17,7 +17,10 @@ use crate::workload::population::Population;
 use crate::workload::setup::Created;
 use crate::workload::watcher::Watcher;
 use crate::workload::writer::{SendRate, Writer};
-use crate::workload::{SimConversation, operations, setup};
+use crate::workload::{SimConversation, operations, probes, setup};
+
+/// The rate of probes in each region, as a multiple of the rate of membership changes.
+const PROBES_PER_EDIT: f64 = 3.0;
 
 impl Run<'_> {
     pub(super) fn create_conversations(
@@ -139,6 +142,22 @@ impl Run<'_> {
                 Watcher::new(workload, sim_user.clone(), conversations, users, seed)
             };
             self.spawn(sim_user.region, watcher.run());
+        }
+    }
+
+    /// Starts one prober in each region, for the groups that its edges may serve.
+    pub(super) fn start_probes(&mut self, conversations: &[SimConversation]) {
+        let per_s = self.scenario.load.edits_per_s * PROBES_PER_EDIT;
+        if per_s <= 0.0 {
+            return;
+        }
+        for (region, workload) in self.workloads.clone() {
+            let is_served = |group: &&SimConversation| {
+                group.is_group && !workload.edges(&group.tenant).is_empty()
+            };
+            let groups = conversations.iter().filter(is_served).cloned().collect();
+            let seed = self.options.seed.rotate_left(8) ^ u64::from(region.0);
+            self.spawn(region, probes::probe(workload, groups, per_s, seed));
         }
     }
 

@@ -1,0 +1,187 @@
+//! Tests that neither a replaced owner nor a returning region contradicts what has been
+//! acknowledged in the meantime.
+
+use std::time::Duration;
+
+use hearth_stories::eventually;
+use hearth_stories::http::{self, HttpResponse};
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+use crate::make_group;
+
+/// How long to wait for a response that may rightly never come.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// A method, a path and a body.
+type Request = (&'static str, String, Value);
+
+/// A user at one edge, and the group that the user works with.
+struct Caller {
+    edge: String,
+    token: String,
+    group: String,
+}
+
+impl Caller {
+    fn new(mesh: &Mesh, region: &str, user: &str, group: &str) -> Self {
+        Self { edge: mesh.edge(region), token: mesh.token(user), group: group.to_owned() }
+    }
+
+    /// Returns the final response, or `None` if the request is retryable or stays unanswered.
+    async fn attempt(&self, (method, path, body): &Request) -> Option<HttpResponse> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = http::request(method, &self.edge, path, Some(&self.token), body);
+        let response = tokio::time::timeout(PATIENCE, response).await.ok()?.ok()?;
+        (![429, 503].contains(&response.status)).then_some(response)
+    }
+
+    /// Retries a request until it gets a final response, which must be a success.
+    async fn ok(&self, request: Request) -> Value {
+        let response = eventually(&request.1, || self.attempt(&request)).await;
+        assert!(response.status < 300, "{request:?}: {}", response.body);
+        response.body
+    }
+
+    fn send(&self, id: &str, root: Option<u64>) -> Request {
+        let mut message = json!({"conversation_id": self.group, "client_msg_id": id, "body": id});
+        if let Some(root) = root {
+            message["thread"] = root.into();
+            message["reply_to"] = root.into();
+        }
+        ("POST", "/v1/messages".into(), message)
+    }
+
+    fn edit(&self, seq: u64, body: &str) -> Request {
+        let path = format!("/v1/conversations/{}/messages/{seq}", self.group);
+        ("PATCH", path, json!({"client_msg_id": format!("edit-{body}"), "body": body}))
+    }
+
+    /// Builds a request without a body for a path below the conversation.
+    fn at(&self, method: &'static str, path: &str) -> Request {
+        (method, format!("/v1/conversations/{}/{path}", self.group), Value::Null)
+    }
+
+    fn members(&self, change: Value) -> Request {
+        ("POST", format!("/v1/groups/{}/members", self.group), change)
+    }
+
+    fn group(&self, method: &'static str, body: Value) -> Request {
+        (method, format!("/v1/groups/{}", self.group), body)
+    }
+}
+
+fn isolate_ap_south(mesh: &Mesh, verb: &str) {
+    for other in ["eu-west", "us-east"] {
+        mesh.run_ok(&["link", verb, "ap-south", other]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_owner_gives_no_final_answer_from_its_stale_state() {
+    let mesh = Mesh::up_with(&["--no-services"]);
+    let request = json!({"name": "g", "home_region": "ap-south", "durability": "multi-region"});
+    let group = make_group(&mesh.edge("ap-south"), &mesh.token("ann"), request).await;
+    let [cut_off, ann] = ["ap-south", "eu-west"].map(|it| Caller::new(&mesh, it, "ann", &group));
+    let eve = Caller::new(&mesh, "ap-south", "eve", &group);
+    cut_off.ok(cut_off.send("one", None)).await;
+
+    isolate_ap_south(&mesh, "cut");
+    ann.ok(ann.send("two", None)).await;
+    ann.ok(ann.members(json!({"add": ["eve"]}))).await;
+    let requests = [
+        (&cut_off, cut_off.members(json!({"remove": ["eve"]}))),
+        (&cut_off, cut_off.send("reply", Some(2))),
+        (&cut_off, cut_off.at("PUT", "messages/2/reactions/%F0%9F%91%8D")),
+        (&cut_off, cut_off.at("GET", "threads/2/messages")),
+        (&eve, eve.send("hello", None)),
+        (&eve, eve.at("GET", "messages")),
+    ];
+    let attempts = requests.iter().map(|(caller, request)| async move {
+        let response = caller.attempt(request).await?;
+        Some(format!("{request:?}: {} {}", response.status, response.body))
+    });
+    let answers = futures_util::future::join_all(attempts).await;
+    let answers: Vec<String> = answers.into_iter().flatten().collect();
+    assert!(answers.is_empty(), "an isolated region cannot know these answers: {answers:#?}");
+
+    isolate_ap_south(&mesh, "heal");
+    cut_off.ok(cut_off.send("reply", Some(2))).await;
+    let missing = cut_off.at("PUT", "pins/99");
+    assert_eq!(eventually("a rejection", || cut_off.attempt(&missing)).await.status, 404);
+}
+
+/// Starts a mesh in which acknowledged changes to a group exist only in `ap-south`. Returns `None`
+/// if the region's lease expired before all of them were acknowledged.
+async fn strand_changes() -> Option<(Mesh, String)> {
+    let mesh = Mesh::up_with(&["--no-services"]);
+    let request =
+        json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": ["bob"]});
+    let group = make_group(&mesh.edge("ap-south"), &mesh.token("ann"), request).await;
+    let ann = Caller::new(&mesh, "ap-south", "ann", &group);
+    ann.ok(ann.send("10", None)).await;
+    // A planned failover completes only when the successor has everything so far.
+    mesh.run_ok(&["region", "failover", "ap-south"]);
+    mesh.run_ok(&["region", "failback", "ap-south"]);
+    ann.ok(ann.edit(1, "15")).await;
+
+    isolate_ap_south(&mesh, "cut");
+    for request in [
+        ann.edit(1, "20"),
+        ann.at("PUT", "messages/1/reactions/%F0%9F%91%8D"),
+        ann.at("PUT", "pins/1"),
+        ann.members(json!({"add": ["dan", "eve"], "roles": {"bob": "admin"}})),
+        ann.group("PATCH", json!({"name": "stranded"})),
+        ann.send("root", None),
+        ann.send("reply", Some(2)),
+    ] {
+        let response = ann.attempt(&request).await?;
+        assert!(response.status < 300, "{request:?}: {}", response.body);
+    }
+    Some((mesh, group))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
+    let (mesh, group) = eventually("stranded changes", strand_changes).await;
+    mesh.run_ok(&["region", "kill", "ap-south"]);
+    isolate_ap_south(&mesh, "heal");
+    mesh.run_ok(&["region", "failover", "ap-south", "--accept-loss"]);
+    let ann = Caller::new(&mesh, "eu-west", "ann", &group);
+    assert_eq!(ann.ok(ann.send("meanwhile", None)).await["seq"], 2, "the root is stranded");
+    ann.ok(ann.edit(1, "30")).await;
+    // None of these changes anything on this side of the fork.
+    ann.ok(ann.at("DELETE", "messages/1/reactions/%F0%9F%91%8D")).await;
+    ann.ok(ann.at("DELETE", "pins/1")).await;
+    ann.ok(ann.members(json!({"remove": ["eve"], "roles": {"bob": "member"}}))).await;
+    ann.ok(ann.group("PATCH", json!({"name": "g"}))).await;
+
+    mesh.run_ok(&["region", "restore", "ap-south"]);
+    let messages = eventually("the salvage", || async {
+        let page = ann.ok(ann.at("GET", "messages")).await;
+        page["messages"].as_array().filter(|messages| messages.len() == 4).cloned()
+    })
+    .await;
+    let view = ann.ok(ann.group("GET", Value::Null)).await;
+    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+    let members = view["members"].as_array().unwrap().iter();
+    let roles: Vec<Value> = members.map(|it| json!([it["user_id"], it["role"]])).collect();
+    assert_eq!(
+        json!({
+            "body": messages[0]["body"],
+            "reactions": count(&messages[0]["reactions"]),
+            "reply": [messages[3]["thread"], messages[3]["reply_to"]],
+            "pins": count(&view["pins"]),
+            "name": view["name"],
+            "roles": roles,
+        }),
+        json!({
+            "body": "30",
+            "reactions": 0,
+            "reply": [3, 3],
+            "pins": 0,
+            "name": "g",
+            "roles": [["ann", "owner"], ["bob", "member"], ["dan", "member"]],
+        })
+    );
+}

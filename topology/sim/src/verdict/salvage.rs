@@ -1,0 +1,36 @@
+//! Checks that salvage never overwrites a change that was made after the stranded one.
+
+use std::collections::BTreeMap;
+
+use wire::change::{Change, Event, StreamPosition};
+
+/// Describes the first recovered change whose subject had already been changed more recently.
+pub(super) fn check(log: &[Change]) -> Option<String> {
+    let mut latest: BTreeMap<String, StreamPosition> = BTreeMap::new();
+    for change in log {
+        let (subjects, recovered_from) = match &change.event {
+            Event::Revised(revised) if !revised.message.is_deleted() => {
+                (vec![format!("the text of seq {}", revised.message.seq)], revised.recovered_from)
+            }
+            Event::Reacted(it) => {
+                (vec![format!("{} by {} on seq {}", it.emoji, it.by, it.seq)], it.recovered_from)
+            }
+            Event::Pinned(it) => (vec![format!("the pin of seq {}", it.seq)], it.recovered_from),
+            Event::MembersChanged(it) => {
+                let added = it.added.iter().map(|(user, _)| user);
+                let users = added.chain(&it.removed).chain(&it.restated);
+                (users.map(|user| format!("the membership of {user}")).collect(), it.recovered_from)
+            }
+            _ => continue,
+        };
+        let origin =
+            recovered_from.unwrap_or(StreamPosition { epoch: change.epoch, ver: change.ver });
+        for subject in subjects {
+            if latest.insert(subject.clone(), origin).is_some_and(|newer| newer >= origin) {
+                let (id, ver) = (change.conversation, change.ver);
+                return Some(format!("{id} at ver {ver} overwrites a newer change to {subject}"));
+            }
+        }
+    }
+    None
+}
