@@ -402,6 +402,7 @@ mod tests {
             invite: None,
             restated: Vec::new(),
             recovered_from: None,
+            restriction: None,
         });
         let user_notes = commands(&change(changed), None);
         assert_eq!(user_notes.len(), 2);

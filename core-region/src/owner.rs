@@ -47,6 +47,7 @@ mod query;
 mod receipts;
 mod relocation;
 mod requests;
+mod rights;
 mod shedding;
 mod task;
 mod trimmer;

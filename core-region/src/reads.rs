@@ -5,6 +5,7 @@
 //! The owner task has already authorized the read and set its upper bound.
 
 pub(crate) mod inbox;
+pub(crate) mod reactors;
 mod receipts;
 pub(crate) mod thread;
 
@@ -20,6 +21,7 @@ use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
 use wire::{ConversationId, ErrorCode, Slot, UserId};
 
 use self::inbox::Recent;
+use self::reactors::ReactorsRead;
 use self::thread::ThreadPage;
 use crate::outbox::{Outbox, Outcome};
 use consumer::Projected;
@@ -50,6 +52,8 @@ pub(crate) enum Read {
     },
     /// See [`wire::command::Query::Thread`].
     Thread(Box<ThreadPage>),
+    /// See [`wire::command::Query::Reactors`].
+    Reactors(Box<ReactorsRead>),
     /// See [`wire::command::Query::Changes`].
     Changes {
         conversation: ConversationId,
@@ -142,6 +146,10 @@ impl Pages {
                 self.history(conversation, page, reader.as_ref(), (head_seq, head_ver)).await
             }
             Read::Thread(thread) => self.thread(&thread).await,
+            Read::Reactors(read) => match self.reactors(&read).await {
+                Ok(outcome) => return outcome,
+                Err(error) => Err(error),
+            },
             Read::Changes { conversation, after_ver, limit, head_ver, view } => {
                 self.changes(conversation, after_ver, limit, head_ver, view).await
             }

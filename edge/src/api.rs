@@ -3,6 +3,7 @@
 //! document](crate::problem).
 
 mod around;
+mod bans;
 mod bots;
 mod browsers;
 mod changes;
@@ -49,7 +50,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         )
         .route(
             "/v1/conversations/{id}/messages/{seq}/reactions/{emoji}",
-            put(messages::react).delete(messages::unreact),
+            get(messages::reactors).put(messages::react).delete(messages::unreact),
         )
         .route("/v1/devices", get(devices::list))
         .route("/v1/devices/{device_id}", delete(devices::remove))
@@ -58,8 +59,17 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/groups", post(conversations::create_group))
         .route("/v1/groups/{id}", get(conversations::view).patch(groups::change_settings))
         .route("/v1/groups/{id}/leave", post(groups::leave))
-        .route("/v1/groups/{id}/invites", post(invites::create).delete(invites::revoke_all))
-        .route("/v1/invites/{code}", post(invites::join).delete(invites::revoke))
+        .route("/v1/groups/{id}/bans", get(bans::list))
+        .route("/v1/groups/{id}/bans/{user}", put(bans::impose).delete(bans::lift))
+        .route(
+            "/v1/groups/{id}/invites",
+            get(invites::list).post(invites::create).delete(invites::revoke_all),
+        )
+        .route("/v1/groups/{id}/invites/{invite_id}", delete(invites::revoke_listed))
+        .route(
+            "/v1/invites/{code}",
+            get(invites::preview).post(invites::join).delete(invites::revoke),
+        )
         .route("/v1/conversations/{id}/pins/{seq}", put(groups::pin).delete(groups::unpin))
         .route("/v1/conversations/{id}/threads/{seq}/messages", get(messages::thread))
         .route("/v1/conversations/{id}/changes", get(changes::changes))

@@ -77,6 +77,21 @@ impl Auth {
         self.roles.observe(&self.env, claims);
     }
 
+    /// Returns whether a user is neither suspended nor a deleted bot. Unlike
+    /// [`Self::check_account`], this queries the services and uses the caches only if that fails.
+    ///
+    /// # Errors
+    /// `home_unavailable` if the status of a bot is unknown.
+    pub(crate) async fn is_account_active(
+        self: &Arc<Self>,
+        actor: &Actor,
+    ) -> Result<bool, Refusal> {
+        if actor.user.is_bot() && !self.bots.exists_now(actor).await? {
+            return Ok(false);
+        }
+        Ok(suspension_poll::check_now(self, &actor.tenant, &actor.user).await.is_ok())
+    }
+
     /// If the session belongs to a bot, closes it when the bot is deleted.
     pub(crate) fn watch_bot(&self, session: &Arc<Session>) {
         if session.actor.user.is_bot() {

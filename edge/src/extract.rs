@@ -178,6 +178,22 @@ pub(crate) fn limit(requested: Option<u16>, default: u16, max: u16) -> Result<u1
     Err(Refused::bad_request(format!("limit must be between 1 and {max}")))
 }
 
+/// The query parameters of a list that is ordered by user id.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UsersPage {
+    cursor: Option<String>,
+    limit: Option<u16>,
+}
+
+impl UsersPage {
+    /// Returns the exclusive lower bound and the page size.
+    pub(crate) fn bounds(&self) -> Result<(Option<UserId>, u16), Refused> {
+        let after = self.cursor.as_deref().map(user_id).transpose()?;
+        Ok((after, limit(self.limit, limits::USERS_PAGE_DEFAULT, limits::USERS_PAGE_MAX)?))
+    }
+}
+
 /// A JSON body. `T` must deny unknown fields.
 pub(crate) struct Json<T>(pub(crate) T);
 

@@ -1,6 +1,8 @@
-//! Implements the tenant setting `known_members_only`: only users who have authenticated at least
-//! once can be added to a conversation. A user is known once their own stream exists. It is created
-//! on their first [session](crate::session) or inbox request.
+//! Checks whether users can be added to a conversation, by querying their own streams.
+//!
+//! A user cannot be added by someone whom they have blocked. With the tenant setting
+//! `known_members_only`, they must also have authenticated at least once. A user is known once their
+//! own stream exists. It is created on their first [session](crate::session) or inbox request.
 
 use std::sync::Arc;
 
@@ -31,26 +33,20 @@ pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> R
 /// Checks that `actor` may add these users.
 ///
 /// # Errors
-/// `not_found` if a user has never authenticated, or the error from that user's home.
+/// `blocked` if a user has blocked the actor, `not_found` if a user has never authenticated, or the
+/// error from that user's home.
 pub(crate) async fn check(
     route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
     users: &[UserId],
 ) -> Result<(), Refusal> {
-    if !is_required(route, actor) {
-        return Ok(());
-    }
     let others = users.iter().filter(|user| **user != actor.user);
     stream::iter(others.map(Ok))
-        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| ensure_known(route, actor, user))
+        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| check_user(route, actor, user))
         .await
 }
 
-fn is_required(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> bool {
-    route.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.known_members_only)
-}
-
-async fn ensure_known(
+async fn check_user(
     route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
     user: &UserId,
@@ -58,6 +54,35 @@ async fn ensure_known(
     let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, user) else {
         return Ok(());
     };
+    let may_add = Query::MayAdd { user: user.clone() };
+    // An older owner does not support the query.
+    if let Err(refusal) = route.query(user_stream, Some(actor.clone()), may_add).await
+        && refusal.code != ErrorCode::UnknownType
+    {
+        return Err(refusal);
+    }
+    check_known(route, actor, user).await
+}
+
+fn is_required(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> bool {
+    route.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.known_members_only)
+}
+
+/// Checks the tenant setting `known_members_only` for one user.
+///
+/// # Errors
+/// `not_found` if the user has never authenticated, or the error from that user's home.
+pub(crate) async fn check_known(
+    route: &Arc<Route<Dispatcher>>,
+    actor: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, user) else {
+        return Ok(());
+    };
+    if !is_required(route, actor) || *user == actor.user {
+        return Ok(());
+    }
     // Query on the edge's own behalf, because users can only read their own stream.
     match route.query(user_stream, None, Query::View { members_after: None }).await? {
         Answer::View { view, .. } if view.head_ver > 0 => Ok(()),

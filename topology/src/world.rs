@@ -8,6 +8,7 @@ mod naming;
 mod provider;
 mod tenancy;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::ConfigErrors;
@@ -148,6 +149,8 @@ pub struct Tenant {
     pub limits: TenantLimits,
     /// Seconds during which an author can edit a message, or `None` for no limit.
     pub edit_window_s: Option<u32>,
+    /// The reactions that are accepted in addition to emoji, each in the form `:name:`.
+    pub custom_reactions: Arc<[String]>,
 }
 
 /// The configured properties of the link between two regions. They apply in both directions.

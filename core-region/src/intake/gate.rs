@@ -175,18 +175,23 @@ fn check_query(
             | Query::Receipts { .. }
             | Query::History { .. }
             | Query::Thread { .. }
+            | Query::Restrictions { .. }
+            | Query::Invites
+            | Query::InvitePreview { .. }
+            | Query::MayPost
+            | Query::Reactors { .. }
             | Query::Changes { .. }
             | Query::Entries { .. }
             | Query::View { .. },
             _,
         ) => {}
-        (Query::Person { .. } | Query::People { .. }, None) => {
+        (Query::Person { .. } | Query::People { .. } | Query::MayAdd { .. }, None) => {
             return Err(refuse(
                 ErrorCode::BadRequest,
                 "a profile can only be read on behalf of a user",
             ));
         }
-        (Query::Person { user }, Some(actor)) => {
+        (Query::Person { user } | Query::MayAdd { user }, Some(actor)) => {
             check_tenant_zone(world, shard, actor)?;
             return require_supported(
                 world.user_stream_id(&actor.tenant, user) == Some(*conversation),
@@ -270,6 +275,7 @@ fn check_user_command(
         | UserCommand::Leave
         | UserCommand::Invite { .. }
         | UserCommand::Join { .. }
+        | UserCommand::Restrict { .. }
         | UserCommand::RevokeInvites { .. } => id.kind.has_roles(),
         UserCommand::OpenDirect { with } => {
             world.direct_id(&actor.tenant, &actor.user, with) == Some(*id)
@@ -277,6 +283,7 @@ fn check_user_command(
         UserCommand::Send(_) | UserCommand::Amend { .. } | UserCommand::Pin { .. } => {
             id.kind != ConversationKind::User
         }
+        UserCommand::RemoveReactions { .. } => id.kind.is_chat(),
         UserCommand::Register
         | UserCommand::ChangeProfile(_)
         | UserCommand::Configure { .. }

@@ -52,6 +52,7 @@ impl Decider {
             epoch: self.epoch,
             starts: &self.starts,
             edit_window_ms: None,
+            custom_reactions: &[],
             has_forks: self.progress.has_forks(),
         }
     }
@@ -77,7 +78,9 @@ impl Decider {
             let tenant = self.world.tenancy(&actor.tenant);
             let edit_window_ms =
                 tenant.and_then(|it| it.edit_window_s).map(|seconds| u64::from(seconds) * 1_000);
-            let context = DecisionContext { edit_window_ms, ..self.context() };
+            let custom_reactions = self.world.custom_reactions(&actor.tenant);
+            let custom_reactions = custom_reactions.as_deref().unwrap_or_default();
+            let context = DecisionContext { edit_window_ms, custom_reactions, ..self.context() };
             let decision = entry.conversation.decide(context, actor, command, duplicate);
             self.outcome(entry, decision, Some(&actor.user))
         };

@@ -21,6 +21,7 @@ use super::message_lookup::{self, MessageLookups};
 use super::query::Queries;
 use super::receipts::Receipts;
 use super::relocation::Relocation;
+use super::rights;
 use super::watch::{self, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
@@ -144,6 +145,13 @@ impl Dispatch {
             OwnerRequest::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
+            }
+            OwnerRequest::Query { rid, actor: Some(actor), query, .. }
+                if rights::is_query(&query) =>
+            {
+                let outcome =
+                    rights::answer(&entry.conversation, &actor, &query, self.decider.now_ms);
+                self.decider.reply(entry, ReplyTo { outbox: from, rid }, outcome);
             }
             OwnerRequest::Query { rid, actor, conversation, query } => {
                 let to = ReplyTo { outbox: from, rid };

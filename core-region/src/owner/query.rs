@@ -11,6 +11,7 @@ use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};
 use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
 use crate::reads::inbox::Recent;
+use crate::reads::reactors::ReactorsPage;
 use crate::reads::thread::ThreadPage;
 use crate::reads::{LINES_MAX, Page, Read, Reads};
 
@@ -56,8 +57,7 @@ impl Queries {
                     ThreadPage::new(scope, root, bounds, (head_seq, head_ver))
                 });
                 let Some(page) = page else {
-                    let refusal = Refusal::new(ErrorCode::NotFound, "no such message");
-                    return decider.reply(entry, to, Err(refusal));
+                    return decider.reply(entry, to, Err(no_message()));
                 };
                 Read::Thread(Box::new(page))
             }
@@ -91,11 +91,23 @@ impl Queries {
                 let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 receipts(&entry.conversation, actor.user, seq)
             }
+            Query::Reactors { seq, emoji, after, limit } => {
+                let Some(actor) = actor.filter(|_| (1..=head_seq).contains(&seq)) else {
+                    return decider.reply(entry, to, Err(no_message()));
+                };
+                let page = ReactorsPage { conversation, seq, emoji, after, limit };
+                Read::Reactors(Box::new(page.read_by(&entry.conversation, actor, &decider.world)))
+            }
             // The gate rejects unknown queries. The dispatcher serves the others, after earlier
             // decisions have been committed.
             Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
+            | Query::Restrictions { .. }
+            | Query::Invites
+            | Query::InvitePreview { .. }
+            | Query::MayPost
+            | Query::MayAdd { .. }
             | Query::Unknown(_) => {
                 let message = "this node does not support this kind of query";
                 return to.reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
@@ -115,6 +127,10 @@ fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
         return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
     }
     Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
+}
+
+fn no_message() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such message")
 }
 
 fn inbox_needs_user() -> Refusal {

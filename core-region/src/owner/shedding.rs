@@ -110,7 +110,12 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::Recent { .. }
         | Query::Receipts { .. }
         | Query::Thread { .. }
+        | Query::Restrictions { .. }
+        | Query::Invites
+        | Query::Reactors { .. }
         | Query::People { .. } => true,
+        // These precede a write.
+        Query::InvitePreview { .. } | Query::MayPost | Query::MayAdd { .. } => false,
         // These are served from memory and are needed to start a session.
         Query::View { .. }
         | Query::Inbox { .. }

@@ -318,6 +318,7 @@ impl OwnerTask {
         let state = &entry.conversation;
         let is_allowed = state.readable_by(&actor.tenant, &actor.user).is_ok()
             && state.shares_signals()
+            && state.check_not_muted(&actor.user, self.dispatch.decider.now_ms).is_ok()
             && state.check_served_by(self.dispatch.decider.shard).is_ok();
         if is_allowed {
             self.dispatch.feed.signal(SignalDelivery { conversation, user: actor.user, signal });

@@ -150,6 +150,12 @@ impl Replica {
             | Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
+            | Query::Restrictions { .. }
+            | Query::Invites
+            | Query::InvitePreview { .. }
+            | Query::MayPost
+            | Query::Reactors { .. }
+            | Query::MayAdd { .. }
             | Query::Unknown(_) => None,
         })
     }

@@ -577,6 +577,7 @@ async fn projected_rows_of_lost_changes_are_ignored() {
         invite: None,
         restated: Vec::new(),
         recovered_from: None,
+        restriction: None,
     };
     replicate_projections_only(
         &harness,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use serde::{Deserialize, Serialize};
+use wire::change::Reactors;
 use wire::command::{Amendment, Draft};
 use wire::limits::DEDUPE_MS;
 use wire::message::Message;
@@ -88,6 +89,17 @@ pub fn fingerprint_of_amendment(seq: u64, amendment: &Amendment) -> u64 {
     };
     let [seq, kind] = [seq, kind].map(u64::to_le_bytes);
     xxh3_64_with_seed(&[seq, kind].concat(), content)
+}
+
+/// Like [`fingerprint_of_amendment`], but for the removal of other users' reactions.
+#[must_use]
+pub fn fingerprint_of_removal(seq: u64, emoji: &str, of: &Reactors) -> u64 {
+    let user = match of {
+        Reactors::User(user) => user.as_str(),
+        Reactors::All => "",
+    };
+    let request = [&seq.to_le_bytes()[..], user.as_bytes()].concat();
+    xxh3_64_with_seed(&request, !xxh3_64(emoji.as_bytes()))
 }
 
 /// Number of recent sends per conversation whose results are cached in memory.

@@ -60,6 +60,8 @@ pub struct DecisionContext<'a> {
     /// The time for which users of the actor's tenant may edit a message, in milliseconds. `None`
     /// means no limit.
     pub edit_window_ms: Option<u64>,
+    /// The reactions that the actor's tenant accepts in addition to emoji, each as `:name:`.
+    pub custom_reactions: &'a [String],
     /// Whether the shard has yet to salvage changes from a lost region. A request that changes
     /// nothing is then committed too, so that it takes precedence over older stranded changes.
     pub has_forks: bool,

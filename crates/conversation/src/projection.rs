@@ -32,6 +32,7 @@ mod pins;
 mod reaction;
 mod read_cursor;
 mod receipt;
+mod restriction;
 mod role;
 mod row;
 mod setting;
@@ -57,6 +58,7 @@ use crate::inbox::activity::note_on_joining;
 use crate::log::LogFrame;
 use crate::moving::{Location, stamp};
 use crate::redact::without_content;
+use crate::roles;
 
 pub use self::activity::ActivityRow;
 pub use self::change::{ChangeContent, ChangeEntry, ChangeRow, Content, with_messages};
@@ -72,9 +74,10 @@ pub use self::mention::MentionRow;
 pub use self::message::MessageRow;
 pub use self::person::{BlockRow, ConfiguredRow, ListedRow, ProfileRow};
 pub use self::pins::PinsRow;
-pub use self::reaction::{ReactionRow, ReactorRow};
+pub use self::reaction::{ReactionRow, ReactorIndexRow, ReactorRow};
 pub use self::read_cursor::ReadCursorRow;
 pub use self::receipt::{DeliveredRow, ReadReceiptRow, stamp_of_receipt};
+pub use self::restriction::RestrictionRow;
 pub use self::role::RoleRow;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
 pub use self::setting::SettingRow;
@@ -177,7 +180,7 @@ impl RowBuilder {
                 );
                 self.message(change, message, at);
             }
-            Event::MembersChanged(changed) => self.members_changed(conversation, changed, at),
+            Event::MembersChanged(changed) => self.members_changed(change, changed, at),
             Event::Joined(joined) => {
                 let row = InboxRow {
                     stream: conversation,
@@ -245,7 +248,7 @@ impl RowBuilder {
         let pair = created.members.iter().filter(|_| is_direct).map(|(user, _)| user.clone());
         self.put(&SummaryRow { conversation, pair: pair.collect() }, at);
         for (user, role) in &created.members {
-            self.member(conversation, user, Some(1), at);
+            self.member(conversation, user, 1, at);
             self.role(conversation, user, *role, at);
         }
     }
@@ -306,10 +309,14 @@ impl RowBuilder {
 
     fn reacted(&mut self, change: &Change, reacted: &Reacted, at: Position) {
         let conversation = change.conversation;
-        let Reacted { seq, by, emoji, active, count, .. } = reacted;
-        let (seq, user, active, count) = (*seq, by.clone(), *active, *count);
-        self.put(&ReactionRow { conversation, seq, emoji: emoji.clone(), count }, at);
-        self.put(&ReactorRow { conversation, seq, emoji: emoji.clone(), user, active }, at);
+        let Reacted { seq, active, count, generation, .. } = *reacted;
+        let emoji = reacted.emoji.clone();
+        self.put(&ReactionRow { conversation, seq, emoji: emoji.clone(), count, generation }, at);
+        if let Some(user) = reacted.reactor().cloned() {
+            let row = ReactorRow { conversation, seq, emoji, user, active, generation };
+            self.put(&row, at);
+            self.put(&ReactorIndexRow(row), at);
+        }
         self.dedupe(change, (seq, reacted.fingerprint), at);
     }
 
@@ -329,18 +336,16 @@ impl RowBuilder {
         }
     }
 
-    fn members_changed(
-        &mut self,
-        conversation: ConversationId,
-        changed: &MembersChanged,
-        at: Position,
-    ) {
+    fn members_changed(&mut self, change: &Change, changed: &MembersChanged, at: Position) {
+        let conversation = change.conversation;
         for (user, role) in &changed.added {
-            self.member(conversation, user, Some(changed.head_seq + 1), at);
+            self.member(conversation, user, changed.head_seq + 1, at);
             self.role(conversation, user, *role, at);
         }
-        for user in &changed.removed {
-            self.member(conversation, user, None, at);
+        for (user, removed_ver) in roles::departures(changed, change.ver) {
+            let user = user.clone();
+            let row = MemberRow { conversation, user, joined_seq: 0, gone: true, at, removed_ver };
+            self.put(&row, at);
         }
         for (user, role) in &changed.roles {
             self.role(conversation, user, *role, at);
@@ -348,18 +353,23 @@ impl RowBuilder {
         if let Some(invite) = &changed.invite {
             self.invite(conversation, invite, at);
         }
+        if let Some(restriction) = changed.restriction.as_deref().cloned() {
+            self.put(&RestrictionRow { conversation, restriction, at }, at);
+        }
     }
 
-    /// Adds a member row. A `joined_seq` of `None` records that the user is no longer a member.
     fn member(
         &mut self,
         conversation: ConversationId,
         user: &UserId,
-        joined_seq: Option<u64>,
+        joined_seq: u64,
         at: Position,
     ) {
-        let (gone, joined_seq) = (joined_seq.is_none(), joined_seq.unwrap_or(0));
-        self.put(&MemberRow { conversation, user: user.clone(), joined_seq, gone, at }, at);
+        let user = user.clone();
+        self.put(
+            &MemberRow { conversation, user, joined_seq, gone: false, at, removed_ver: 0 },
+            at,
+        );
     }
 
     fn role(&mut self, conversation: ConversationId, user: &UserId, role: Role, at: Position) {

@@ -4,8 +4,8 @@
 //! |---|---|---|---|
 //! | post, leave, lower one's own role | yes | yes | yes |
 //! | add members | | yes | yes |
-//! | remove members | | yes | yes |
-//! | remove admins and owners | | | yes |
+//! | remove, ban and mute members | | yes | yes |
+//! | remove, ban and mute admins and owners | | | yes |
 //! | grant and revoke roles | | | yes |
 //!
 //! A change is applied atomically. A group that has any members always has an owner. The members of
@@ -98,6 +98,7 @@ pub fn change_members<M>(
         invite: None,
         restated: Vec::new(),
         recovered_from: None,
+        restriction: None,
     };
     let count = members.len() + changed.added.len() - changed.removed.len();
     changed.member_count = u32::try_from(count).unwrap_or(u32::MAX);
@@ -150,7 +151,21 @@ pub fn leave<M>(
         invite: None,
         restated: Vec::new(),
         recovered_from: None,
+        restriction: None,
     })
+}
+
+/// Returns the users who are not members after the change at `ver`, each with the
+/// [`removed_ver`](crate::projection::MemberRow::removed_ver) to record. A ban replaces an earlier
+/// removal, so that the user can return by any link once the ban ends.
+pub(crate) fn departures(
+    changed: &MembersChanged,
+    ver: u64,
+) -> impl Iterator<Item = (&UserId, u64)> {
+    let banned = changed.banned();
+    let removed = changed.removed.iter().filter(move |user| Some(*user) != banned);
+    let removed = removed.map(move |user| (user, if *user == changed.by { 0 } else { ver }));
+    removed.chain(banned.map(|user| (user, 0)))
 }
 
 /// Checks the member limit of a group or channel.

@@ -17,9 +17,12 @@ mod invites;
 mod loaded;
 mod person;
 mod pins;
+mod reactions;
 mod receipts;
 mod recover;
 mod relocate;
+mod removals;
+mod restrictions;
 mod settings;
 mod table;
 mod targets;
@@ -46,6 +49,8 @@ use crate::receipts::KnownCursors;
 use crate::roles;
 use crate::shard::Starts;
 use invites::Invites;
+use removals::Removals;
+use restrictions::Restrictions;
 use settings::Settings;
 use table::Table;
 use targets::Targets;
@@ -54,6 +59,7 @@ pub use amend::{RequiredMessage, check_amendment};
 pub use conflicts::{Conflicts, StrandedMessages};
 pub use draft::check_draft;
 pub use loaded::{LoadedConversation, LoadedSegment};
+pub use reactions::stored_reaction;
 pub use targets::LoadedMessage;
 
 /// A conversation's state at its shard owner, including both committed and in-flight changes.
@@ -82,6 +88,8 @@ pub struct Conversation {
     /// Seqs of the pinned messages, with the most recently pinned last.
     pins: Vec<u64>,
     invites: Invites,
+    removals: Removals,
+    restrictions: Restrictions,
     /// The conflicts of the last batch of stranded changes, if any were recovered.
     conflicts: Option<Box<Conflicts>>,
 }
@@ -169,6 +177,7 @@ impl Outcome {
             Event::Revised(revised) => Self::acked(change, revised.message.seq),
             Event::Reacted(reacted) => Self::acked(change, reacted.seq),
             Event::Created(_) => Self::View { created: true },
+            Event::MembersChanged(MembersChanged { restriction: Some(_), .. }) => Self::Noted,
             Event::MembersChanged(_) | Event::SettingsChanged(_) | Event::Pinned(_) => {
                 Self::View { created: false }
             }
@@ -228,6 +237,8 @@ impl Conversation {
             settings: Settings::load(id.kind, Vec::new()),
             pins: Vec::new(),
             invites: Invites::default(),
+            removals: Removals::default(),
+            restrictions: Restrictions::default(),
             conflicts: None,
         }
     }
@@ -236,6 +247,8 @@ impl Conversation {
     #[must_use]
     pub fn load(id: ConversationId, rows: LoadedConversation) -> Self {
         let Some(head) = rows.head else { return Self::empty(id) };
+        let mut removals = Removals::default();
+        removals.load(&rows.members);
         let members = LoadedSegment { members: rows.members, roles: rows.roles }.current_members();
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         // A conversation without messages has no sends in the store, so the cache is complete.
@@ -261,6 +274,8 @@ impl Conversation {
             settings: Settings::load(id.kind, rows.settings),
             pins: rows.pins.map(|row| row.pins).unwrap_or_default(),
             invites: Invites::load(rows.invites),
+            removals,
+            restrictions: Restrictions::load(rows.restrictions),
             conflicts: None,
         }
     }
@@ -268,6 +283,7 @@ impl Conversation {
     /// Adds a segment of members to a channel that is being loaded. No command may be decided until
     /// all segments are loaded.
     pub fn load_segment(&mut self, segment: LoadedSegment) {
+        self.removals.load(&segment.members);
         self.members.extend(segment.current_members());
     }
 
@@ -318,7 +334,7 @@ impl Conversation {
         match &change.event {
             Event::Created(created) => self.apply_created(created),
             Event::Message(message) => self.apply_message(change, message, at),
-            Event::MembersChanged(changed) => self.apply_members(changed),
+            Event::MembersChanged(changed) => self.apply_members(changed, change.ver),
             Event::Joined(joined) => {
                 let join = Join::joined(joined, change.ts_ms);
                 Arc::make_mut(&mut self.inbox).put(joined.conversation, join);
@@ -391,11 +407,13 @@ impl Conversation {
         }
     }
 
-    fn apply_members(&mut self, changed: &MembersChanged) {
-        for user in &changed.removed {
+    fn apply_members(&mut self, changed: &MembersChanged, ver: u64) {
+        for (user, removed_ver) in roles::departures(changed, ver) {
             self.members.remove(user);
+            self.removals.set(user, removed_ver);
         }
         for (user, role) in &changed.added {
+            self.removals.set(user, 0);
             self.members
                 .insert(user.clone(), Member { role: *role, joined_seq: changed.head_seq + 1 });
         }
@@ -406,6 +424,9 @@ impl Conversation {
         }
         if let Some(invite) = &changed.invite {
             self.invites.apply(invite);
+        }
+        if let Some(restriction) = &changed.restriction {
+            self.restrictions.apply(restriction);
         }
     }
 

@@ -95,6 +95,7 @@ fn commit(frames: u64) {
         epoch,
         starts: &starts,
         edit_window_ms: None,
+        custom_reactions: &[],
         has_forks: false,
     };
     let mut group = Conversation::empty(id);

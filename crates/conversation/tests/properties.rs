@@ -149,6 +149,7 @@ fn context(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
         epoch,
         starts,
         edit_window_ms: None,
+        custom_reactions: &[],
         has_forks: false,
     }
 }

@@ -5,6 +5,7 @@
 
 mod inbox;
 mod notes;
+mod reactors;
 mod receipts;
 pub(crate) mod segments;
 
@@ -186,10 +187,12 @@ impl<S: Rows> Projections for S {
         let mut kinds =
             vec![Kind::Facts, Kind::Head, Kind::LastMessage, Kind::Member, Kind::Role, Kind::Home];
         match id.kind {
-            ConversationKind::Group => kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite]),
+            ConversationKind::Group => {
+                kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite, Kind::Restriction])
+            }
             ConversationKind::Channel => {
                 kinds.retain(|kind| ![Kind::Member, Kind::Role].contains(kind));
-                kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite]);
+                kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite, Kind::Restriction]);
             }
             // A direct conversation can have rows before it is opened, if one user has blocked the
             // other.
@@ -328,6 +331,16 @@ impl<S: Rows> Projections for S {
         required: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError> {
         notes::message(self, id, required).await
+    }
+
+    async fn reactors(
+        &self,
+        id: ConversationId,
+        reaction: (u64, &str, u32),
+        after: Option<&UserId>,
+        limit: usize,
+    ) -> Result<(Vec<UserId>, Option<UserId>), StoreError> {
+        reactors::page(self, id, reaction, after, limit).await
     }
 
     async fn notes(

@@ -10,6 +10,7 @@ mod membership;
 mod person;
 mod recorded;
 mod relocation;
+mod restriction;
 mod revision;
 mod settings;
 mod table;
@@ -29,7 +30,8 @@ pub use membership::{MembersChanged, Role};
 pub use person::{Blocked, Configured, Listed, ProfileChanged, StreamPosition};
 pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
-pub use revision::{Pinned, Reacted, Revised};
+pub use restriction::{Restriction, RestrictionKind};
+pub use revision::{Pinned, Reacted, Reactors, Revised};
 pub use settings::{JoinPolicy, PostPolicy, Setting, SettingsChanged};
 pub use table::Stored;
 pub use user_stream::{Active, Activity, Joined, Left};
@@ -60,7 +62,7 @@ pub enum Event {
     Created(Created),
     /// A new message.
     Message(Message),
-    /// Members were added or removed, or their roles changed.
+    /// Members were added or removed, their roles changed, or a ban or mute changed.
     MembersChanged(MembersChanged),
     /// User stream: the user joined a conversation.
     Joined(Joined),

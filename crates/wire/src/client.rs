@@ -19,6 +19,7 @@ mod presence;
 mod print;
 pub mod read_state;
 pub mod request;
+pub mod rights;
 
 pub use content::{AttachmentPayload, MessageContent, Meta};
 pub use event::{Envelope, Event};

@@ -52,7 +52,10 @@ impl Command {
             Self::User(UserCommand::Send(draft)) | Self::Mesh(MeshCommand::Post(draft)) => {
                 Some(&draft.client_msg_id)
             }
-            Self::User(UserCommand::Amend { client_msg_id, .. })
+            Self::User(
+                UserCommand::Amend { client_msg_id, .. }
+                | UserCommand::RemoveReactions { client_msg_id, .. },
+            )
             | Self::Mesh(MeshCommand::Remove { client_msg_id, .. }) => Some(client_msg_id),
             Self::User(
                 UserCommand::CreateGroup { .. }
@@ -65,6 +68,7 @@ impl Command {
                 | UserCommand::Invite { .. }
                 | UserCommand::Join { .. }
                 | UserCommand::RevokeInvites { .. }
+                | UserCommand::Restrict { .. }
                 | UserCommand::ChangeProfile(_)
                 | UserCommand::Block { .. }
                 | UserCommand::Configure { .. },

@@ -16,6 +16,14 @@ pub const MEDIA_NAME_BYTES: usize = 255;
 pub const EMOJI_BYTES: usize = 64;
 /// Maximum number of distinct reactions per message.
 pub const REACTION_KINDS: usize = 50;
+/// Maximum number of reactions by one user to one message.
+pub const REACTIONS_PER_USER: usize = 10;
+/// Maximum number of users in a page of reactors or bans.
+pub const USERS_PAGE_MAX: u16 = 1_000;
+/// Default number of users in a page of reactors or bans.
+pub const USERS_PAGE_DEFAULT: u16 = 100;
+/// Maximum number of bans and mutes in force per group.
+pub const RESTRICTIONS: usize = 10_000;
 /// Maximum size of a user, tenant or device id. The minimum is 1.
 pub const NAME_BYTES: usize = 128;
 /// Maximum length of a `client_msg_id`. The minimum is 1.

@@ -56,7 +56,8 @@ pub(crate) async fn open(
     }
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     check_conversation_quota(&shared, &user.actor).await?;
-    known_users::check(&shared.route, &user.actor, std::slice::from_ref(&peer)).await?;
+    // The direct conversation itself checks blocks.
+    known_users::check_known(&shared.route, &user.actor, &peer).await?;
     let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with: peer }).await;
     let (group, created) = group_payload(&shared, answer)?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };

@@ -1,20 +1,23 @@
 //! Invite links. A code contains its conversation ID, so it works at every edge of the tenant's
 //! zone without a lookup table. Every invalid code yields `not_found`, which reveals nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json as JsonResponse;
 use axum::extract::{Request, State};
+use futures_util::future::try_join_all;
 use http::StatusCode;
 use wire::client::event::GroupPayload;
 use wire::client::http::{CreateInvite, InviteResponse};
-use wire::command::{Answer, UserCommand};
+use wire::client::rights::{InviteEntry, InvitePreview, InvitesResponse};
+use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::limits::INVITE_MS_DEFAULT;
-use wire::{ErrorCode, InviteCode};
+use wire::{ErrorCode, InviteCode, UserId};
 
 use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
 use crate::admission::rates::RequestKind;
-use crate::extract::{Json, PathParam, User};
+use crate::extract::{Json, PathParam, PathParams, User, conversation};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -42,6 +45,65 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, JsonResponse(InviteResponse { code, url, expires_at_ms })))
 }
 
+/// `GET /v1/groups/{id}/invites`
+pub(crate) async fn list(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    path: PathParam,
+) -> Result<JsonResponse<InvitesResponse>, Refused> {
+    let id = path.conversation(&shared, &user)?;
+    let Answer::Invites(invites) =
+        shared.route.query(id, Some(user.actor.clone()), Query::Invites).await?
+    else {
+        return Err(internal().into());
+    };
+    let creators: BTreeSet<UserId> = invites.iter().map(|invite| invite.by.clone()).collect();
+    let mut checks = Vec::new();
+    for creator in &creators {
+        checks.push(is_active(&shared, &user.actor, creator));
+    }
+    let verdicts = try_join_all(checks).await?;
+    let active: BTreeSet<&UserId> =
+        creators.iter().zip(verdicts).filter_map(|(user, active)| active.then_some(user)).collect();
+    let open = invites.iter().filter(|invite| active.contains(&invite.by));
+    Ok(JsonResponse(InvitesResponse { invites: open.map(InviteEntry::new).collect() }))
+}
+
+/// `GET /v1/invites/{code}`
+pub(crate) async fn preview(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    PathParam(code): PathParam,
+) -> Result<JsonResponse<InvitePreview>, Refused> {
+    let code = parse(&shared, &user, &code)?;
+    Ok(JsonResponse(check_invite(&shared, &user.actor, &code).await?))
+}
+
+/// Checks that the actor can use a link. The group checks its creator's role, but only an edge can
+/// check their account.
+async fn check_invite(
+    shared: &Shared,
+    actor: &Actor,
+    code: &InviteCode,
+) -> Result<InvitePreview, Refused> {
+    let query = Query::InvitePreview { key: code.key() };
+    let Answer::InvitePreview { name, member_count, invited_by } =
+        shared.route.query(code.conversation, Some(actor.clone()), query).await?
+    else {
+        return Err(internal().into());
+    };
+    if !is_active(shared, actor, &invited_by).await? {
+        return Err(no_invite());
+    }
+    Ok(InvitePreview { name: name.to_string(), member_count, invited_by: invited_by.to_string() })
+}
+
+/// Returns whether a link's creator, who is in the actor's tenant, can still use their account.
+async fn is_active(shared: &Shared, actor: &Actor, creator: &UserId) -> Result<bool, Refusal> {
+    let creator = Actor { tenant: actor.tenant.clone(), user: creator.clone(), device: None };
+    Box::pin(shared.auth.is_account_active(&creator)).await
+}
+
 /// `POST /v1/invites/{code}`
 pub(crate) async fn join(
     State(shared): State<Arc<Shared>>,
@@ -50,7 +112,10 @@ pub(crate) async fn join(
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let code = parse(&shared, &user, &code)?;
     charge_added_members(&shared, &user, std::slice::from_ref(&user.actor.user))?;
-    check_conversation_quota(&shared, &user.actor).await?;
+    tokio::try_join!(
+        check_conversation_quota(&shared, &user.actor),
+        check_invite(&shared, &user.actor, &code),
+    )?;
     let command = UserCommand::Join { key: code.key() };
     let answer = shared.route.command(code.conversation, user.actor, command).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
@@ -65,6 +130,18 @@ pub(crate) async fn revoke(
     let code = parse(&shared, &user, &code)?;
     let command = UserCommand::RevokeInvites { key: Some(code.key()) };
     shared.route.command(code.conversation, user.actor, command).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `DELETE /v1/groups/{id}/invites/{invite_id}`
+pub(crate) async fn revoke_listed(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    PathParams([id, invite_id]): PathParams<2>,
+) -> Result<StatusCode, Refused> {
+    let id = conversation(&shared, &user, &id)?;
+    let key = InviteEntry::parse_id(&invite_id).ok_or_else(no_invite)?;
+    shared.route.command(id, user.actor, UserCommand::RevokeInvites { key: Some(key) }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -86,5 +163,9 @@ fn parse(shared: &Shared, user: &User, text: &str) -> Result<InviteCode, Refused
     let code = code.filter(|code| {
         shared.env.check_conversation(&user.actor.tenant, &code.conversation).is_ok()
     });
-    code.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such invite"))
+    code.ok_or_else(no_invite)
+}
+
+fn no_invite() -> Refused {
+    Refused::new(ErrorCode::NotFound, "no such invite")
 }

@@ -8,8 +8,10 @@ use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
+use wire::change::Reactors;
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::client::http::{EditMessage, HistoryResponse, PostMessage};
+use wire::client::rights::ReactorsResponse;
 use wire::command::{Amendment, Answer, MessageAnnotations, Query, UserCommand};
 use wire::{ClientMsgId, ConversationId, MessageId, limits};
 
@@ -17,7 +19,7 @@ use super::around::{Centre, History};
 use super::page;
 use crate::admission::rates::RequestKind;
 use crate::attachments;
-use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, conversation};
+use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -169,14 +171,53 @@ pub(crate) async fn react(
     amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, reaction).await
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UnreactParams {
+    client_msg_id: Option<String>,
+    user_id: Option<String>,
+    #[serde(default)]
+    all: bool,
+}
+
 /// `DELETE /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
 pub(crate) async fn unreact(
     State(shared): State<Arc<Shared>>,
-    UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
+    UserQuery(user, params): UserQuery<UnreactParams>,
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
-    let reaction = Amendment::React { emoji: emoji.into(), active: false };
-    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, reaction).await
+    let client_msg_id = idempotency_key(params.client_msg_id)?;
+    let of = match (params.user_id.as_deref().map(extract::user_id).transpose()?, params.all) {
+        (Some(_), true) => {
+            return Err(Refused::bad_request("user_id and all are mutually exclusive"));
+        }
+        (None, true) => Reactors::All,
+        (Some(other), false) if other != user.actor.user => Reactors::User(other),
+        (_, false) => {
+            let reaction = Amendment::React { emoji: emoji.into(), active: false };
+            return amend(&shared, user, (&id, &seq), client_msg_id, reaction).await;
+        }
+    };
+    let command =
+        |seq| UserCommand::RemoveReactions { client_msg_id, seq, emoji: emoji.into(), of };
+    change_message(&shared, user, (&id, &seq), command).await
+}
+
+/// `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
+pub(crate) async fn reactors(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, page): UserQuery<UsersPage>,
+    PathParams([id, seq, emoji]): PathParams<3>,
+) -> Result<JsonResponse<ReactorsResponse>, Refused> {
+    let (id, seq) = (conversation(&shared, &user, &id)?, extract::seq(&seq)?);
+    let (after, limit) = page.bounds()?;
+    let query = Query::Reactors { seq, emoji: emoji.into(), after, limit };
+    let Answer::Reactors { users, next } = shared.route.query(id, Some(user.actor), query).await?
+    else {
+        return Err(internal().into());
+    };
+    let users = users.iter().map(ToString::to_string).collect();
+    Ok(JsonResponse(ReactorsResponse { users, next: next.map(|user| user.to_string()) }))
 }
 
 /// Validates the idempotency key, or generates a random one. Without a key, repeating the change
@@ -189,14 +230,25 @@ fn idempotency_key(given: Option<String>) -> Result<ClientMsgId, Refused> {
 async fn amend(
     shared: &Shared,
     user: User,
-    (id, seq): (&str, &str),
+    path: (&str, &str),
     client_msg_id: ClientMsgId,
     amendment: Amendment,
+) -> Result<JsonResponse<AckPayload>, Refused> {
+    let command = |seq| UserCommand::Amend { client_msg_id, seq, amendment };
+    change_message(shared, user, path, command).await
+}
+
+/// Submits the command that `command` builds for the message in the path.
+async fn change_message(
+    shared: &Shared,
+    user: User,
+    (id, seq): (&str, &str),
+    command: impl FnOnce(u64) -> UserCommand,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    let command = UserCommand::Amend { client_msg_id, seq, amendment };
+    let command = command(seq);
     let Answer::Ack(ack) = shared.route.command(id, user.actor, command).await? else {
         return Err(internal().into());
     };

@@ -64,6 +64,20 @@ impl Bots {
         status.verdict(Instant::now())
     }
 
+    /// Returns whether the bot exists, using the cached status only if the service does not respond.
+    ///
+    /// # Errors
+    /// `home_unavailable` if the bot's status is unknown.
+    pub(super) async fn exists_now(&self, bot: &Actor) -> Result<bool, Refusal> {
+        if let Some(exists) = self.exists(bot).await {
+            return Ok(exists);
+        }
+        match self.check(bot).await {
+            Err(refusal) if refusal.code == ErrorCode::Unauthenticated => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
     /// Closes a bot's session once its token would be rejected. Returns when the session ends.
     pub(super) async fn watch(self: Arc<Self>, session: Weak<Session>) {
         loop {

@@ -52,6 +52,23 @@ pub(super) async fn check(
     suspended.check(user, unix_ms())
 }
 
+/// Like [`check`], but first fetches the list if it has changed since the last poll.
+pub(super) async fn check_now(
+    auth: &Arc<Auth>,
+    tenant: &TenantId,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
+    if calls::is_offered(&auth.env.mesh, SERVICE) {
+        let fetch = fetch(auth, tenant, Some(cached.version()));
+        // The list is not cached here, because it could overwrite the result of a later poll.
+        if let Ok(Ok(Some(list))) = tokio::time::timeout(FIRST_TIMEOUT, fetch).await {
+            return list.check(user, unix_ms());
+        }
+    }
+    cached.check(user, unix_ms())
+}
+
 fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
     auth.suspensions.add(tenant, |suspended| {
         auth.env

@@ -83,8 +83,14 @@ impl TenantSuspensions {
 
     /// Checks a user. Timed suspensions expire here, without a poll.
     pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
-        let list = self.list.read();
-        match list.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
+        self.list.read().check(user, now_ms)
+    }
+}
+
+impl List {
+    /// See [`TenantSuspensions::check`].
+    pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
+        match self.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
             Some(Suspension { reason, .. }) => {
                 Err(Refusal::new(ErrorCode::Forbidden, format!("you are suspended: {reason}")))
             }

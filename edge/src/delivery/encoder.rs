@@ -206,6 +206,7 @@ impl EncodedEvent {
         }
         if let Event::Reacted(reacted) = &change.event
             && reacted.by != *user
+            && reacted.reactor() != Some(user)
             && !channel::announces_reaction(reacted)
         {
             return None;

@@ -58,6 +58,10 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::ConversationCount(_)
         | Answer::Receipts { .. }
         | Answer::Invited { .. }
+        | Answer::Restrictions { .. }
+        | Answer::Invites(_)
+        | Answer::InvitePreview { .. }
+        | Answer::Reactors { .. }
         | Answer::Person(_)
         | Answer::Blocked { .. }
         | Answer::Configured(_)

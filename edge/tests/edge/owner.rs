@@ -215,6 +215,7 @@ impl Homes {
             epoch,
             starts: &Starts::default(),
             edit_window_ms: None,
+            custom_reactions: &[],
             has_forks: false,
         };
         let outcome = match home.state.decide(context, actor, command, None) {
@@ -419,6 +420,12 @@ impl Homes {
             | Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
+            | Query::Restrictions { .. }
+            | Query::Invites
+            | Query::InvitePreview { .. }
+            | Query::MayPost
+            | Query::Reactors { .. }
+            | Query::MayAdd { .. }
             | Query::Unknown(_) => {
                 return Err(Refusal::new(wire::ErrorCode::UnknownType, "not known here"));
             }

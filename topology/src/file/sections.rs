@@ -106,6 +106,9 @@ section! {
         /// Seconds during which an author can edit a message; 0 disables editing. Unlimited if
         /// unset.
         edit_window_s: Option<u32> = optional("172800") in 0..=u32::MAX,
+        /// Names that users may react with as `:name:`, in addition to emoji. A name has up to 62
+        /// ASCII letters, digits, `_`, `-` and `+`. Clients provide the images.
+        custom_reactions: Vec<Text> = default("[]"),
     }
 }
 

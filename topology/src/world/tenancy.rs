@@ -78,6 +78,15 @@ impl World {
         }
     }
 
+    /// Returns a tenant's current [`Tenant::custom_reactions`], or `None` if the tenant is unknown.
+    #[must_use]
+    pub fn custom_reactions(&self, tenant: &TenantId) -> Option<Arc<[String]>> {
+        match self.reloaded.current() {
+            Some(reloaded) => reloaded.get(tenant).map(|it| it.custom_reactions.clone()),
+            None => self.tenant(tenant).map(|it| it.custom_reactions.clone()),
+        }
+    }
+
     /// Returns the tenants from the latest load of the world file, in no particular order.
     #[must_use]
     pub fn current_tenants(&self) -> Vec<Tenant> {

@@ -26,6 +26,7 @@ fn moved(durability: Durability, epoch_starts: &Starts) -> Location {
         epoch: Epoch(3),
         starts: epoch_starts,
         edit_window_ms: None,
+        custom_reactions: &[],
         has_forks: false,
     };
     let out = initial.move_out(context, Epoch(3), shard(1, durability), 9).unwrap();
@@ -120,6 +121,7 @@ fn carried_tenures_are_bounded_and_expire() {
             epoch: Epoch(1),
             starts: epoch_starts,
             edit_window_ms: None,
+            custom_reactions: &[],
             has_forks: false,
         };
         let to = shard(2 + location.placement.generation as u16, Durability::Region);
@@ -157,6 +159,7 @@ fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
         epoch: Epoch(1),
         starts: &epoch_starts,
         edit_window_ms: None,
+        custom_reactions: &[],
         has_forks: false,
     };
     let to = shard(1, Durability::MultiRegion);

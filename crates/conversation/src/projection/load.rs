@@ -3,7 +3,7 @@
 use super::{
     ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
     InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, Projection,
-    RoleRow, SettingRow,
+    RestrictionRow, RoleRow, SettingRow,
 };
 use crate::sequencer::LoadedConversation;
 
@@ -24,6 +24,7 @@ impl LoadedConversation {
             Kind::Setting => self.settings.push(SettingRow::read(value)?),
             Kind::Pins => self.pins = Some(PinsRow::read(value)?),
             Kind::Invite => self.invites.push(InviteRow::read(value)?),
+            Kind::Restriction => self.restrictions.push(RestrictionRow::read(value)?),
             Kind::Profile => self.profile = Some(ProfileRow::read(value)?),
             Kind::Block => self.blocks.push(BlockRow::read(value)?),
             Kind::Configured => self.configured.push(ConfiguredRow::read(value)?),
@@ -35,6 +36,7 @@ impl LoadedConversation {
             | Kind::ReadCursor
             | Kind::Reaction
             | Kind::Reactor
+            | Kind::ReactorIndex
             | Kind::Thread
             | Kind::Reply
             | Kind::ReadReceipt

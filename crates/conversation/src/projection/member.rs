@@ -15,6 +15,10 @@ pub struct MemberRow {
     pub gone: bool,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
+    /// The `ver` at which another member removed the user. 0 for a member, and for a user who left
+    /// or was banned.
+    #[serde(default)]
+    pub removed_ver: u64,
 }
 
 impl WholeRow for MemberRow {

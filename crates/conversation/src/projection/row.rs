@@ -88,6 +88,8 @@ pub enum Kind {
     Setting = 110,
     Pins = 111,
     Invite = 112,
+    Restriction = 113,
+    ReactorIndex = 114,
     Profile = 120,
     Block = 121,
     Configured = 122,
@@ -96,7 +98,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -122,6 +124,8 @@ impl Kind {
         Self::Setting,
         Self::Pins,
         Self::Invite,
+        Self::Restriction,
+        Self::ReactorIndex,
         Self::Profile,
         Self::Block,
         Self::Configured,
@@ -169,6 +173,8 @@ impl Kind {
             | Self::Setting
             | Self::Pins
             | Self::Invite
+            | Self::Restriction
+            | Self::ReactorIndex
             | Self::Block
             | Self::Configured
             | Self::Listed
@@ -206,6 +212,8 @@ impl Kind {
             | Self::LastMention
             | Self::Setting
             | Self::Invite
+            | Self::Restriction
+            | Self::ReactorIndex
             | Self::Block
             | Self::Configured
             | Self::Listed
@@ -295,6 +303,8 @@ pub enum ClusteringKey {
     InSegment(u8, UserId),
     /// The key of a table entry.
     Name(SmolStr),
+    /// A key that its row type has already encoded.
+    Encoded(Box<[u8]>),
 }
 
 impl ClusteringKey {
@@ -326,6 +336,7 @@ impl ClusteringKey {
             Self::User(user) => user.as_str().as_bytes().to_vec(),
             Self::Conversation(id) => id.to_bytes().to_vec(),
             Self::Name(name) => name.as_bytes().to_vec(),
+            Self::Encoded(bytes) => bytes.to_vec(),
             Self::Send(id) => id.as_str().as_bytes().to_vec(),
             Self::Pair(first, second) => [first.to_be_bytes(), second.to_be_bytes()].concat(),
             Self::Reaction(seq, emoji) => [&seq.to_be_bytes(), emoji.as_bytes()].concat(),

@@ -75,6 +75,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         invite: None,
         restated: Vec::new(),
         recovered_from: None,
+        restriction: None,
     };
     let conversation = id(ConversationKind::Group);
     let joined = Joined { conversation, name: Some("tea".into()), joined_seq: 9, at_ver: 3 };
@@ -113,6 +114,8 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         author: user("ann"),
         sent_as: ClientMsgId::new("m-8").unwrap(),
         recovered_from: None,
+        generation: 0,
+        removed: None,
     };
     let settings = vec![Setting::Name("Tee".into()), Setting::PostPolicy(PostPolicy::Admins)];
     let settings = SettingsChanged { by: user("ann"), settings, recovered_from: None };
@@ -133,6 +136,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         max_uses: Some(5),
         uses: 1,
         revoked: false,
+        created_ver: 0,
     };
     let invites = InvitesChanged { by: user("ann"), invites: vec![invite], revokes_all: false };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };

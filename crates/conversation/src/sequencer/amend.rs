@@ -4,18 +4,17 @@
 //! |---|---|---|---|
 //! | edit | yes | | |
 //! | delete | yes | yes | |
-//! | react | yes | yes | yes |
+//! | [react](super::reactions) | yes | yes | yes |
 //!
 //! Deletion is final: any later amendment is rejected. A tenant may limit how long its users can
 //! edit a message.
 
-use smol_str::SmolStr;
-use wire::change::{Event, Reacted, Revised, Role};
+use wire::change::{Event, Reacted, Reactors, Revised, Role};
 use wire::command::{Ack, Actor, Amendment, Command, MeshCommand, Refusal, UserCommand};
-use wire::limits::{EMOJI_BYTES, REACTION_KINDS};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
+use super::reactions::{self, ReactionChange};
 use super::targets::{LoadedMessage, MessageMeta, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, fingerprint_of_amendment};
@@ -38,17 +37,7 @@ pub fn check_amendment(amendment: &Amendment) -> Result<(), Refusal> {
     match amendment {
         Amendment::Edit(draft) => check_draft(draft),
         Amendment::Delete => Ok(()),
-        Amendment::React { emoji, .. } if emoji.is_empty() => {
-            Err(Refusal::new(ErrorCode::BadRequest, "emoji: empty"))
-        }
-        Amendment::React { emoji, .. } if emoji.len() > EMOJI_BYTES => {
-            let message = format!("emoji: more than {EMOJI_BYTES} bytes");
-            Err(Refusal::new(ErrorCode::TooLarge, message))
-        }
-        Amendment::React { emoji, .. } if emoji.chars().any(char::is_control) => {
-            Err(Refusal::new(ErrorCode::BadRequest, "emoji: has a control character"))
-        }
-        Amendment::React { .. } => Ok(()),
+        Amendment::React { emoji, .. } => reactions::check_length(emoji),
     }
 }
 
@@ -74,6 +63,10 @@ impl Conversation {
                 Amendment::React { .. } => (*seq, Some(&actor.user)),
             },
             UserCommand::Pin { seq, .. } => (*seq, None),
+            UserCommand::RemoveReactions { seq, of, .. } => match of {
+                Reactors::User(user) => (*seq, Some(user)),
+                Reactors::All => (*seq, None),
+            },
             UserCommand::CreateGroup { .. }
             | UserCommand::OpenDirect { .. }
             | UserCommand::ChangeMembers { .. }
@@ -83,6 +76,7 @@ impl Conversation {
             | UserCommand::Invite { .. }
             | UserCommand::Join { .. }
             | UserCommand::RevokeInvites { .. }
+            | UserCommand::Restrict { .. }
             | UserCommand::ChangeProfile(_)
             | UserCommand::Block { .. }
             | UserCommand::Configure { .. } => return None,
@@ -150,16 +144,9 @@ impl Conversation {
         let role = role.ok_or_else(roles::not_a_member)?;
         if !is_retraction(&amendment) {
             self.check_not_blocked(&actor.user)?;
+            self.check_not_muted(&actor.user, context.now_ms)?;
         }
-        if !(1..=self.head_seq).contains(&seq) {
-            return Err(no_message());
-        }
-        let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
-        let sent = target
-            .meta
-            .as_ref()
-            .filter(|sent| !sent.message.is_deleted())
-            .ok_or_else(no_message)?;
+        let (target, sent) = self.amendable(seq)?;
         let is_author = sent.message.sender == actor.user;
         let ts_ms = self.ts_ms(context);
         let event = match amendment {
@@ -193,10 +180,22 @@ impl Conversation {
             }
             Amendment::React { emoji, active } => {
                 let by = (&actor.user, client_msg_id, fingerprint);
-                Event::Reacted(react(target, sent, by, emoji, active)?)
+                let change = ReactionChange::Own { active };
+                let emoji = change.resolve(context, target, &actor.user, &emoji)?;
+                Event::Reacted(change.event(target, sent, by, emoji)?)
             }
         };
         Ok(self.commit(context, event))
+    }
+
+    /// Returns the cached message with this seq, unless it is deleted.
+    pub(super) fn amendable(&self, seq: u64) -> Result<(&Target, &MessageMeta), Refusal> {
+        if !(1..=self.head_seq).contains(&seq) {
+            return Err(no_message());
+        }
+        let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
+        let sent = target.meta.as_ref().filter(|sent| !sent.message.is_deleted());
+        Ok((target, sent.ok_or_else(no_message)?))
     }
 
     /// Returns the acknowledgement of an earlier identical request with this `client_msg_id`, if
@@ -266,12 +265,12 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Reacted> {
-        let Reacted { seq, by, emoji, active, client_msg_id, fingerprint, .. } = stranded;
+        let Reacted { seq, by, emoji, client_msg_id, fingerprint, .. } = stranded;
         let target = self.recoverable(by, client_msg_id, stored, |state| {
             state.current_seq(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
         let by = (by, client_msg_id.clone(), *fingerprint);
-        react(target, target.meta.as_ref()?, by, emoji.clone(), *active).ok()
+        ReactionChange::of(stranded).event(target, target.meta.as_ref()?, by, emoji.clone()).ok()
     }
 
     fn recoverable(
@@ -315,7 +314,7 @@ fn is_retraction(amendment: &Amendment) -> bool {
 }
 
 /// The user who requests an amendment, and the request's `client_msg_id` and fingerprint.
-type Requester<'a> = (&'a UserId, ClientMsgId, u64);
+pub(super) type Requester<'a> = (&'a UserId, ClientMsgId, u64);
 
 /// Builds the revision that replaces a message's content, or deletes it if `content` is `None`.
 fn revise(
@@ -346,36 +345,6 @@ fn revise(
         detached: detached.map(|attachment| attachment.media_id.clone()).collect(),
         recovered_from: None,
     }
-}
-
-/// Builds the event that adds or removes a user's reaction.
-fn react(
-    target: &Target,
-    sent: &MessageMeta,
-    (by, client_msg_id, fingerprint): Requester<'_>,
-    emoji: SmolStr,
-    active: bool,
-) -> Result<Reacted, Refusal> {
-    // A reaction that changes no count is committed too. Otherwise it would have no dedupe entry,
-    // and its retry could undo a later reaction.
-    let was_active = target.has_reacted(by, &emoji).ok_or_else(message_not_loaded)?;
-    let count = target.reactions.get(&emoji).copied().unwrap_or(0);
-    if active && count == 0 && target.reactions.len() >= REACTION_KINDS {
-        let message = format!("a message has at most {REACTION_KINDS} kinds of reactions");
-        return Err(Refusal::new(ErrorCode::TooLarge, message));
-    }
-    Ok(Reacted {
-        seq: sent.message.seq,
-        by: by.clone(),
-        emoji,
-        active,
-        count: count.saturating_sub(was_active.into()).saturating_add(active.into()),
-        client_msg_id,
-        fingerprint,
-        author: sent.message.sender.clone(),
-        sent_as: sent.message.draft.client_msg_id.clone(),
-        recovered_from: None,
-    })
 }
 
 pub(super) fn no_message() -> Refusal {

@@ -25,6 +25,10 @@ type SendId = (UserId, ClientMsgId);
 pub(super) enum Subject {
     Content(SendId),
     Reaction(SendId, UserId, SmolStr),
+    /// The latest addition of a reaction by anyone, which an older removal of all must not undo.
+    ReactionAdded(SendId, SmolStr),
+    /// The latest removal of everyone's reaction.
+    ReactionsCleared(SendId, SmolStr),
     Pin(SendId),
     /// A user's membership and role.
     Member(UserId),
@@ -85,8 +89,10 @@ impl Conflicts {
         }
         let creates_invites = matches!(stranded.event, Event::InvitesChanged(_));
         let invites = creates_invites.then_some(Subject::Invites);
-        for subject in subjects(&stranded.event).into_iter().chain(invites) {
-            if let Subject::Content(id) | Subject::Reaction(id, ..) | Subject::Pin(id) = &subject {
+        for subject in superseding(&stranded.event).into_iter().chain(invites) {
+            if let Subject::Content(id) | Subject::ReactionsCleared(id, _) | Subject::Pin(id) =
+                &subject
+            {
                 self.seqs.insert(id.clone(), None);
             }
             self.latest.insert(subject, StreamPosition::default());
@@ -146,7 +152,7 @@ impl Conversation {
 
     /// Returns whether any subject of `stranded` is superseded.
     pub(super) fn is_any_superseded(&self, stranded: &Change) -> bool {
-        subjects(&stranded.event).iter().any(|subject| self.is_superseded(stranded, subject))
+        superseding(&stranded.event).iter().any(|subject| self.is_superseded(stranded, subject))
     }
 
     /// Returns the current seq of the message that a stranded reply refers to as `seq`.
@@ -181,13 +187,31 @@ fn send_id(message: &Message) -> SendId {
     (message.sender.clone(), message.draft.client_msg_id.clone())
 }
 
+/// Returns the subjects to which a newer change supersedes a stranded event.
+fn superseding(event: &Event) -> Vec<Subject> {
+    let Event::Reacted(reacted) = event else { return subjects(event) };
+    let (message, emoji) =
+        ((reacted.author.clone(), reacted.sent_as.clone()), reacted.emoji.clone());
+    let cleared = Subject::ReactionsCleared(message.clone(), emoji.clone());
+    match reacted.reactor() {
+        Some(user) => vec![cleared, Subject::Reaction(message, user.clone(), emoji)],
+        None => vec![cleared, Subject::ReactionAdded(message, emoji)],
+    }
+}
+
 /// Returns the subjects that an event replaces.
 fn subjects(event: &Event) -> Vec<Subject> {
     match event {
         Event::Revised(revised) => vec![Subject::Content(send_id(&revised.message))],
         Event::Reacted(reacted) => {
             let message = (reacted.author.clone(), reacted.sent_as.clone());
-            vec![Subject::Reaction(message, reacted.by.clone(), reacted.emoji.clone())]
+            let emoji = reacted.emoji.clone();
+            let Some(user) = reacted.reactor() else {
+                return vec![Subject::ReactionsCleared(message, emoji)];
+            };
+            let added =
+                reacted.active.then(|| Subject::ReactionAdded(message.clone(), emoji.clone()));
+            added.into_iter().chain([Subject::Reaction(message, user.clone(), emoji)]).collect()
         }
         Event::Pinned(pinned) => {
             vec![Subject::Pin((pinned.author.clone(), pinned.sent_as.clone()))]

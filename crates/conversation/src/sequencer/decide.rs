@@ -107,6 +107,16 @@ impl Conversation {
             }
             UserCommand::Join { key } => self.decide_join(context, actor, &key),
             UserCommand::RevokeInvites { key } => self.decide_revoke(context, actor, key),
+            UserCommand::Restrict { user, kind, until_ms } => {
+                self.decide_restrict(context, actor, user, (kind, until_ms))
+            }
+            UserCommand::RemoveReactions { client_msg_id, seq, emoji, of } => self.decide_removal(
+                context,
+                actor,
+                (client_msg_id, seq),
+                (emoji.as_str(), of),
+                stored,
+            ),
             UserCommand::ChangeProfile(change) => self.decide_profile(context, actor, &change),
             UserCommand::Block { user, active, since } => {
                 self.decide_block(context, actor, (user, active), since)
@@ -218,6 +228,7 @@ impl Conversation {
         }
         let role = role.ok_or_else(roles::not_a_member)?;
         self.may_post(role)?;
+        self.check_not_muted(&actor.user, context.now_ms)?;
         self.check_not_blocked(&actor.user)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {
             if seq.is_some_and(|seq| seq > self.head_seq) {
@@ -345,7 +356,10 @@ impl Conversation {
             changed
         };
         Ok(match changed {
-            Some(changed) => self.commit_members(context, changed),
+            Some(changed) => {
+                self.check_none_banned(&changed, self.ts_ms(context))?;
+                self.commit_members(context, changed)
+            }
             None => Decision::AlreadyApplied(Outcome::View { created: false }),
         })
     }

@@ -29,6 +29,8 @@ impl Conversation {
             + self.settings.estimated_bytes()
             + self.pins.len() * size_of::<u64>()
             + self.invites.estimated_bytes()
+            + self.removals.estimated_bytes()
+            + self.restrictions.estimated_bytes()
             + self.conflicts.as_ref().map_or(0, |conflicts| conflicts.estimated_bytes())
     }
 }

@@ -5,12 +5,13 @@
 //! code itself. A request with an invalid code gets the same response as one for a group that does
 //! not exist.
 //!
-//! A link becomes invalid when it is revoked or when its creator is no longer in the group.
+//! A link works only while its creator may invite, which is checked at each use. It is revoked when
+//! its creator leaves the group. A member who was removed cannot return by an older link.
 
 use std::collections::BTreeMap;
 
 use wire::change::{Event, Invite, InvitesChanged, JoinPolicy, MembersChanged, Role};
-use wire::command::{Actor, Refusal};
+use wire::command::{Actor, Answer, Refusal};
 use wire::limits::{INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
 use wire::{ErrorCode, InviteKey, UserId};
 
@@ -87,7 +88,7 @@ impl Conversation {
         ttl_ms: u64,
     ) -> Result<Decision, Refusal> {
         let is_admin = self.role_in_group(actor)? >= Role::Admin;
-        if !is_admin && self.settings.join_policy() != JoinPolicy::Link {
+        if !self.may_invite(&actor.user) {
             return Err(forbidden("only admins and owners can create invite links to this group"));
         }
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
@@ -113,7 +114,9 @@ impl Conversation {
             Refusal::new(ErrorCode::QuotaExceeded, message)
         })?;
         let (by, expires_at_ms) = (actor.user.clone(), now_ms + ttl_ms);
-        let invite = Invite { number, key, by, expires_at_ms, max_uses, uses: 0, revoked: false };
+        let (uses, created_ver) = (0, self.head_ver + 1);
+        let invite =
+            Invite { number, key, by, expires_at_ms, max_uses, uses, revoked: false, created_ver };
         Ok(self.invites_changed(context, &actor.user, vec![invite]))
     }
 
@@ -155,12 +158,45 @@ impl Conversation {
         )
     }
 
-    /// Looks up an invite by key for a user of the group's tenant. The invite may be expired or
-    /// used up, but not revoked, and its creator must still be a member.
-    fn invite(&self, actor: &Actor, key: &InviteKey) -> Result<&Invite, Refusal> {
+    fn may_invite(&self, user: &UserId) -> bool {
+        self.members.get(user).is_some_and(|member| {
+            member.role >= Role::Admin || self.settings.join_policy() == JoinPolicy::Link
+        })
+    }
+
+    /// Returns the invite with this key if the actor can join with it or is already a member.
+    fn usable_invite(
+        &self,
+        actor: &Actor,
+        key: &InviteKey,
+        now_ms: u64,
+    ) -> Result<&Invite, Refusal> {
         self.facts_for(&actor.tenant).map_err(|_| no_invite())?;
         let invite = self.invites.find(key).filter(|invite| !invite.revoked);
-        invite.filter(|invite| self.members.contains_key(&invite.by)).ok_or_else(no_invite)
+        let invite = invite.filter(|invite| self.may_invite(&invite.by)).ok_or_else(no_invite)?;
+        // This also covers a retry of the invite's last permitted use.
+        if self.members.contains_key(&actor.user) {
+            return Ok(invite);
+        }
+        self.check_may_return(&actor.user, invite, now_ms)?;
+        if is_used_up(invite) {
+            let message = "this invite has reached its maximum number of uses";
+            return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
+        }
+        if !is_valid(invite, now_ms) {
+            return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
+        }
+        Ok(invite)
+    }
+
+    fn check_may_return(&self, user: &UserId, invite: &Invite, now_ms: u64) -> Result<(), Refusal> {
+        if self.is_banned(user, now_ms) {
+            return Err(forbidden("you are banned from this group"));
+        }
+        if self.removals.is_removed_after(user, invite.created_ver) {
+            return Err(forbidden("this link is older than your removal: ask for a new one"));
+        }
+        Ok(())
     }
 
     pub(super) fn decide_join(
@@ -169,20 +205,45 @@ impl Conversation {
         actor: &Actor,
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
-        let invite = self.invite(actor, key)?;
-        // This also covers a retry of the invite's last permitted use.
+        let invite = self.usable_invite(actor, key, self.ts_ms(context))?;
         if self.members.contains_key(&actor.user) {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
-        if is_used_up(invite) {
-            let message = "this invite has reached its maximum number of uses";
-            return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
-        }
-        if !is_valid(invite, self.ts_ms(context)) {
-            return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
-        }
         roles::check_size(self.id.kind, self.members.len() + 1)?;
         Ok(self.commit(context, Event::MembersChanged(self.joined_by(&actor.user, invite))))
+    }
+
+    /// Handles [`Query::InvitePreview`](wire::command::Query::InvitePreview).
+    ///
+    /// # Errors
+    /// Fails like a request to join with this link.
+    pub fn preview_invite(
+        &self,
+        actor: &Actor,
+        key: &InviteKey,
+        now_ms: u64,
+    ) -> Result<Answer, Refusal> {
+        let invite = self.usable_invite(actor, key, now_ms.max(self.last_ts_ms))?;
+        Ok(Answer::InvitePreview {
+            name: self.name().unwrap_or_default(),
+            member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
+            invited_by: invite.by.clone(),
+        })
+    }
+
+    /// Handles [`Query::Invites`](wire::command::Query::Invites).
+    ///
+    /// # Errors
+    /// Fails unless the actor is an admin or owner of the group.
+    pub fn list_invites(&self, actor: &Actor, now_ms: u64) -> Result<Answer, Refusal> {
+        if self.role_in_group(actor)? < Role::Admin {
+            return Err(forbidden("only admins and owners can list invite links"));
+        }
+        let now_ms = now_ms.max(self.last_ts_ms);
+        let is_open = |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by);
+        let mut invites: Vec<Invite> = self.invites.0.values().filter(is_open).cloned().collect();
+        invites.sort_by_key(|invite| invite.created_ver);
+        Ok(Answer::Invites(invites))
     }
 
     fn joined_by(&self, user: &UserId, invite: &Invite) -> MembersChanged {
@@ -196,6 +257,7 @@ impl Conversation {
             invite: Some(used(invite)),
             restated: Vec::new(),
             recovered_from: None,
+            restriction: None,
         }
     }
 
@@ -238,9 +300,15 @@ impl Conversation {
     }
 
     /// Re-adds a user who joined by invite in a lost region and counts the use, unless the invite
-    /// has since been revoked (R7).
-    pub(super) fn recover_joined(&self, user: &UserId, invite: &Invite) -> Option<MembersChanged> {
+    /// has since been revoked or the user has been banned or removed (R7).
+    pub(super) fn recover_joined(
+        &self,
+        user: &UserId,
+        invite: &Invite,
+        now_ms: u64,
+    ) -> Option<MembersChanged> {
         let known = self.invites.find(&invite.key).filter(|known| !known.revoked)?;
+        self.check_may_return(user, known, now_ms).ok()?;
         let has_room = roles::check_size(self.id.kind, self.members.len() + 1).is_ok();
         (has_room && !self.members.contains_key(user)).then(|| self.joined_by(user, known))
     }
@@ -261,7 +329,8 @@ impl Conversation {
                 Some(_) => continue,
                 None if invite.revoked || are_revoked => continue,
                 None => match known.free_number(self.ts_ms(context)) {
-                    Some(number) => Invite { number, ..invite.clone() },
+                    // The link is older than everything after the fork, whatever its `ver` was.
+                    Some(number) => Invite { number, created_ver: 0, ..invite.clone() },
                     None => continue,
                 },
             };

@@ -10,7 +10,8 @@ use super::Member;
 use crate::moving::Location;
 use crate::projection::{
     ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
-    InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, RoleRow, SettingRow,
+    InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, RestrictionRow, RoleRow,
+    SettingRow,
 };
 use crate::shard::Starts;
 
@@ -36,6 +37,8 @@ pub struct LoadedConversation {
     pub settings: Vec<SettingRow>,
     pub pins: Option<PinsRow>,
     pub invites: Vec<InviteRow>,
+    /// Bans and mutes, including some that have ended.
+    pub restrictions: Vec<RestrictionRow>,
     /// The profile of a user stream's user.
     pub profile: Option<ProfileRow>,
     /// The blocks of a user stream or direct conversation.
@@ -89,6 +92,7 @@ impl LoadedConversation {
         let notes = notes.chain(self.activity.iter().map(|row| row.at));
         let settings = self.settings.iter().map(|row| row.at);
         let settings = settings.chain(self.invites.iter().map(|row| row.at));
+        let settings = settings.chain(self.restrictions.iter().map(|row| row.at));
         let blocks = self.blocks.iter().map(|row| row.at);
         let per_user = blocks.chain(self.configured.iter().map(|row| row.at));
         let per_user = per_user.chain(self.listed.iter().map(|row| row.at));

@@ -27,6 +27,7 @@ impl Conversation {
         }
         let role = self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role;
         self.may_post(role)?;
+        self.check_not_muted(&actor.user, context.now_ms)?;
         self.check_not_blocked(&actor.user)?;
         if !(1..=self.head_seq).contains(&seq) {
             return Err(no_message());

@@ -37,8 +37,8 @@ impl Conversation {
                 (self.current_seq(message.seq, &message.sender, sent_as, first_seq)?, None)
             }
             Event::Reacted(reacted) => {
-                let Reacted { seq, author, sent_as, by, .. } = reacted;
-                (self.current_seq(*seq, author, sent_as, first_seq)?, Some(by))
+                let Reacted { seq, author, sent_as, .. } = reacted;
+                (self.current_seq(*seq, author, sent_as, first_seq)?, reacted.reactor())
             }
             Event::Pinned(Pinned { seq, author, sent_as, .. }) => {
                 (self.current_seq(*seq, author, sent_as, first_seq)?, None)
@@ -93,7 +93,7 @@ impl Conversation {
                 self.facts.is_none().then(|| Event::Created(created.clone()))?
             }
             Event::MembersChanged(changed) => {
-                let changed = self.recover_members(stranded, changed)?;
+                let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
             Event::Joined(joined) => {
@@ -201,6 +201,7 @@ impl Conversation {
             invite: None,
             restated: Vec::new(),
             recovered_from: None,
+            restriction: None,
         });
         let assigned = request.roles.iter().map(|(user, _)| user);
         let mut named: BTreeSet<&UserId> =
@@ -219,10 +220,20 @@ impl Conversation {
         &self,
         change: &Change,
         stranded: &MembersChanged,
+        now_ms: u64,
     ) -> Option<MembersChanged> {
-        let applies = |user: &UserId| !self.is_superseded(change, &Subject::Member(user.clone()));
+        // A ban applies even if the user has joined since, because they could not have done so.
+        if let Some(restriction) = &stranded.restriction {
+            return self.recover_restriction(restriction, now_ms);
+        }
+        let applies = |user: &UserId| {
+            !self.is_superseded(change, &Subject::Member(user.clone()))
+                && !self.is_banned(user, now_ms)
+        };
         if let Some(invite) = &stranded.invite {
-            return self.recover_joined(&stranded.by, invite).filter(|_| applies(&stranded.by));
+            return self
+                .recover_joined(&stranded.by, invite, now_ms)
+                .filter(|_| applies(&stranded.by));
         }
         let add: Vec<UserId> =
             stranded.added.iter().map(|(user, _)| user.clone()).filter(applies).collect();

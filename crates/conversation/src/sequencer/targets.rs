@@ -28,6 +28,8 @@ pub struct LoadedMessage {
     pub change: Option<Recorded>,
     /// The number of users for each reaction.
     pub reactions: Vec<(SmolStr, u32)>,
+    /// The [generation](Reacted::generation) of each reaction for which it is not 0.
+    pub generations: Vec<(SmolStr, u32)>,
     /// The reactions of the requested user.
     pub user_reactions: Vec<SmolStr>,
     /// The number of replies in the message's thread.
@@ -40,6 +42,8 @@ pub(super) struct Target {
     /// The message's metadata, or `None` if it does not exist.
     pub(super) meta: Option<MessageMeta>,
     pub(super) reactions: BTreeMap<SmolStr, u32>,
+    /// See [`LoadedMessage::generations`].
+    generations: BTreeMap<SmolStr, u32>,
     /// The reactions of each user whose reactions have been loaded.
     by_user: BTreeMap<UserId, BTreeSet<SmolStr>>,
     pub(super) replies: u32,
@@ -65,10 +69,14 @@ impl Target {
         self.by_user.contains_key(user)
     }
 
-    /// Returns whether the user has reacted with `emoji`, or `None` if their reactions are not
-    /// cached.
-    pub(super) fn has_reacted(&self, user: &UserId, emoji: &SmolStr) -> Option<bool> {
-        self.by_user.get(user).map(|user_reactions| user_reactions.contains(emoji))
+    /// Returns the user's reactions, or `None` if they are not cached.
+    pub(super) fn reactions_of(&self, user: &UserId) -> Option<&BTreeSet<SmolStr>> {
+        self.by_user.get(user)
+    }
+
+    /// See [`Reacted::generation`].
+    pub(super) fn generation_of(&self, emoji: &str) -> u32 {
+        self.generations.get(emoji).copied().unwrap_or(0)
     }
 }
 
@@ -102,15 +110,21 @@ impl Targets {
         if generation != self.generation {
             return;
         }
-        let LoadedMessage { change, reactions, user_reactions, replies } = loaded;
+        let LoadedMessage { change, reactions, generations, mut user_reactions, replies } = loaded;
+        let generations: BTreeMap<SmolStr, u32> = generations.into_iter().collect();
         let target = self.cached.entry(seq).or_insert_with(|| Target {
             meta: change.map(Recorded::into_change).and_then(MessageMeta::from_change),
             reactions: reactions.into_iter().collect(),
+            generations: generations.clone(),
             by_user: BTreeMap::new(),
             replies,
             touched_ver: 0,
         });
         if let Some(user) = user {
+            // The rows may not reflect a removal of all reactions that is already cached.
+            user_reactions.retain(|emoji| {
+                generations.get(emoji).copied().unwrap_or(0) == target.generation_of(emoji)
+            });
             // If the user's reactions are already cached, they are newer than the loaded ones.
             target
                 .by_user
@@ -161,7 +175,14 @@ impl Targets {
         } else {
             target.reactions.insert(emoji.clone(), reacted.count);
         }
-        if let Some(user_reactions) = target.by_user.get_mut(&reacted.by) {
+        let Some(reactor) = reacted.reactor() else {
+            for user_reactions in target.by_user.values_mut() {
+                user_reactions.remove(&emoji);
+            }
+            target.generations.insert(emoji, reacted.generation);
+            return;
+        };
+        if let Some(user_reactions) = target.by_user.get_mut(reactor) {
             if reacted.active {
                 user_reactions.insert(emoji)
             } else {

@@ -69,6 +69,7 @@ fn context(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
         epoch: Epoch(epoch),
         starts: &NEVER_FORKED,
         edit_window_ms: None,
+        custom_reactions: &[],
         has_forks: false,
     }
 }
@@ -313,6 +314,7 @@ fn rows_of(conversation: &Conversation) -> LoadedConversation {
                 joined_seq: member.joined_seq,
                 gone: false,
                 at: AT,
+                removed_ver: 0,
             })
             .collect(),
         roles: (conversation.members().iter())

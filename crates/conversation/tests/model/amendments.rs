@@ -147,6 +147,7 @@ impl Amendments {
                 reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
                 user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
                 replies: 0,
+                generations: Vec::new(),
             };
             state.owner.load_message(state.owner.messages_generation(), &needed, loaded);
         }
@@ -161,6 +162,7 @@ impl Amendments {
             epoch,
             starts,
             edit_window_ms: None,
+            custom_reactions: &[],
             has_forks: false,
         };
         let decision = state.owner.decide(context, &actor, command, dedupe_entry.as_ref());

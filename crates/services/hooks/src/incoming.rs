@@ -222,7 +222,13 @@ impl Incoming {
             {
                 forbidden("the hook's creator is no longer an admin of the conversation")
             }
-            checked => checked.map(drop),
+            Err(refusal) => Err(refusal),
+            Ok(id) => match self.context.query(id, Some(creator), Query::MayPost).await {
+                Err(refusal) if refusal.code == ErrorCode::Forbidden => {
+                    forbidden("the hook's creator is muted")
+                }
+                checked => checked.map(drop),
+            },
         }
     }
 

@@ -119,6 +119,7 @@ async fn a_conversation_is_read_as_it_was_projected(fixture: &Fixture<'_>) {
             invite: None,
             restated: Vec::new(),
             recovered_from: None,
+            restriction: None,
         };
         put(&*fixture.store(1), shard, 1, 9, vec![change(id, 5, Event::MembersChanged(members))])
             .await;

@@ -129,6 +129,17 @@ pub trait Projections: Send + Sync {
         needed: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError>;
 
+    /// Returns at most `limit` users after `after` who have a reaction, ordered by id, and the cursor
+    /// for the next page. `reaction` is the message's seq, the emoji and its current
+    /// [generation](wire::change::Reacted::generation). A page may be short and still have a cursor.
+    async fn reactors(
+        &self,
+        id: ConversationId,
+        reaction: (u64, &str, u32),
+        after: Option<&UserId>,
+        limit: usize,
+    ) -> Result<(Vec<UserId>, Option<UserId>), StoreError>;
+
     /// Returns the reactions and thread replies of the messages from `from_seq` to `to_seq`
     /// inclusive, at most 200, as seen by `reader`. Messages with neither are omitted.
     async fn notes(

@@ -33,10 +33,14 @@ pub(super) async fn message(
         reactions,
     )
     .await?;
+    let own = own.into_iter().filter(|own| reactions.iter().any(|row| is_counted_in(own, row)));
+    let present = reactions.iter().filter(|row| row.count > 0);
+    let cleared = reactions.iter().filter(|row| row.generation > 0);
     Ok(LoadedMessage {
         change,
-        reactions: reactions.into_iter().map(|row| (row.emoji, row.count)).collect(),
-        user_reactions: own.into_iter().map(|row| row.emoji).collect(),
+        reactions: present.map(|row| (row.emoji.clone(), row.count)).collect(),
+        generations: cleared.map(|row| (row.emoji.clone(), row.generation)).collect(),
+        user_reactions: own.map(|row| row.emoji).collect(),
         replies: thread.map_or(0, |thread| thread.replies),
     })
 }
@@ -58,11 +62,13 @@ pub(super) async fn page_annotations(
             let entry = annotations_for(&mut annotations, seq);
             (entry.thread_replies, entry.thread_last_seq) = (replies, last_seq);
         }
-        let reactions = reactions(rows, &bucket, seqs).await?;
+        let mut reactions = reactions(rows, &bucket, seqs).await?;
+        reactions.retain(|row| row.count > 0);
         if !reactions.is_empty() {
             let own = reactions_of(rows, &bucket, reader, seqs).await?;
-            for ReactionRow { seq, emoji, count, .. } in reactions {
-                let me = own.iter().any(|own| (own.seq, &own.emoji) == (seq, &emoji));
+            for row in reactions {
+                let me = own.iter().any(|own| is_counted_in(own, &row));
+                let ReactionRow { seq, emoji, count, .. } = row;
                 annotations_for(&mut annotations, seq).reactions.push(Reaction {
                     emoji,
                     count,
@@ -84,7 +90,12 @@ fn annotations_for(
         .or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
 }
 
-/// Reads the reactions with a non-zero count.
+/// Returns whether a user's active reaction is one of those that `row` counts.
+fn is_counted_in(own: &ReactorRow, row: &ReactionRow) -> bool {
+    (own.seq, &own.emoji, own.generation) == (row.seq, &row.emoji, row.generation)
+}
+
+/// Reads the reactions, including those whose count has dropped to 0.
 async fn reactions(
     rows: &impl Rows,
     bucket: &Partition,
@@ -92,8 +103,7 @@ async fn reactions(
 ) -> Result<Vec<ReactionRow>, StoreError> {
     let keys = [from, to.saturating_add(1)].map(|seq| ClusteringKey::Number(seq).to_bytes());
     let found = rows.range_by_key(Kind::Reaction, bucket, keys, ROWS_MAX).await?;
-    let found = found.iter().map(|value| decode::<ReactionRow>(rows, value));
-    found.filter(|row| row.as_ref().is_ok_and(|row| row.count > 0) || row.is_err()).collect()
+    found.iter().map(|value| decode::<ReactionRow>(rows, value)).collect()
 }
 
 /// Reads the active reactions of one user.

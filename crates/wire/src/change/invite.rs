@@ -23,6 +23,10 @@ pub struct Invite {
     pub uses: u32,
     /// Whether the invite has been revoked.
     pub revoked: bool,
+    /// The `ver` at which the invite was created, or 0 if that is unknown. A user who was removed
+    /// after this `ver` cannot join with it.
+    #[serde(default)]
+    pub created_ver: u64,
 }
 
 /// See [`Event::InvitesChanged`](super::Event::InvitesChanged).

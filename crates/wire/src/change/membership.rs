@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invite, StreamPosition};
+use super::{Invite, Restriction, RestrictionKind, StreamPosition};
 use crate::ids::UserId;
 
 /// A member's role in a conversation.
@@ -46,6 +46,19 @@ pub struct MembersChanged {
     /// committed.
     #[serde(default)]
     pub recovered_from: Option<StreamPosition>,
+    /// The ban or mute that was imposed or lifted. The lists are then empty, except that `removed`
+    /// contains a banned member.
+    #[serde(default)]
+    pub restriction: Option<Box<Restriction>>,
+}
+
+impl MembersChanged {
+    /// Returns the user whom this change bans, who need not have been a member.
+    #[must_use]
+    pub fn banned(&self) -> Option<&UserId> {
+        let restriction = self.restriction.as_deref()?;
+        (restriction.kind == Some(RestrictionKind::Ban)).then_some(&restriction.user)
+    }
 }
 
 crate::record!(MembersChanged);

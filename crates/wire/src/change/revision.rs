@@ -42,7 +42,7 @@ pub struct Revised {
 pub struct Reacted {
     /// The `seq` of the message.
     pub seq: u64,
-    /// The user who reacted.
+    /// The user who made the request.
     pub by: UserId,
     /// The reaction.
     pub emoji: SmolStr,
@@ -63,6 +63,34 @@ pub struct Reacted {
     /// committed.
     #[serde(default)]
     pub recovered_from: Option<StreamPosition>,
+    /// How often all reactions of this kind have been removed from the message, including by this
+    /// change. Reactions of an earlier generation no longer count.
+    #[serde(default)]
+    pub generation: u32,
+    /// Whose reactions an admin or owner removed. `None` if `by` changed their own reaction.
+    #[serde(default)]
+    pub removed: Option<Reactors>,
+}
+
+impl Reacted {
+    /// Returns the user whose reaction changed, or `None` if everyone's was removed.
+    #[must_use]
+    pub fn reactor(&self) -> Option<&UserId> {
+        match &self.removed {
+            None => Some(&self.by),
+            Some(Reactors::User(user)) => Some(user),
+            Some(Reactors::All) => None,
+        }
+    }
+}
+
+/// The users whose reactions an admin or owner removes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reactors {
+    /// One user.
+    User(UserId),
+    /// Everyone who reacted with the emoji.
+    All,
 }
 
 /// See [`Event::Pinned`](super::Event::Pinned).

@@ -251,7 +251,7 @@ pub struct ReactionPayload {
     pub ver: u64,
     /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// The user who reacted.
+    /// The user whose reaction changed. With `all`, the user who removed the reactions.
     pub sender: String,
     /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
@@ -261,6 +261,12 @@ pub struct ReactionPayload {
     pub active: bool,
     /// Number of users with this reaction on the message after the change.
     pub count: u32,
+    /// The admin or owner who removed the reaction. Absent if users change their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed_by: Option<String>,
+    /// Whether this reaction was removed for all users. `count` is then 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
 }
 
 impl ReactionPayload {
@@ -271,11 +277,13 @@ impl ReactionPayload {
             seq: reacted.seq,
             ver: change.ver,
             epoch: change.epoch.0,
-            sender: reacted.by.to_string(),
+            sender: reacted.reactor().unwrap_or(&reacted.by).to_string(),
             ts_ms: change.ts_ms,
             emoji: reacted.emoji.to_string(),
             active: reacted.active,
             count: reacted.count,
+            removed_by: reacted.removed.as_ref().map(|_| reacted.by.to_string()),
+            all: reacted.reactor().is_none(),
         }
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Home, Recorded, Role, Setting, Stored, StreamPosition};
+use crate::change::{Home, Invite, Recorded, Restriction, Role, Setting, Stored, StreamPosition};
 use crate::code::ErrorCode;
 use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
@@ -243,7 +243,7 @@ pub enum Answer {
         /// The `ver` of the user stream's latest change. Live delivery continues after it.
         head_ver: u64,
     },
-    /// Response to a note: it is committed, now or earlier.
+    /// Response to a note, which is committed now or earlier, and to requests that return no data.
     Noted,
     /// Response to a watch. Changes with a higher `ver` follow on this stream.
     Watching {
@@ -292,6 +292,31 @@ pub enum Answer {
         /// The expiry time, in Unix milliseconds.
         expires_at_ms: u64,
     },
+    /// Response to [`Query::Restrictions`](super::Query::Restrictions).
+    Restrictions {
+        /// The bans and mutes in force.
+        restrictions: Vec<Restriction>,
+        /// The cursor for the next page.
+        next: Option<UserId>,
+    },
+    /// Response to [`Query::Invites`](super::Query::Invites).
+    Invites(Vec<Invite>),
+    /// Response to [`Query::InvitePreview`](super::Query::InvitePreview).
+    InvitePreview {
+        /// The name of the group.
+        name: SmolStr,
+        /// The number of members.
+        member_count: u32,
+        /// The creator of the link.
+        invited_by: UserId,
+    },
+    /// Response to [`Query::Reactors`](super::Query::Reactors).
+    Reactors {
+        /// The users.
+        users: Vec<UserId>,
+        /// The cursor for the next page.
+        next: Option<UserId>,
+    },
     /// Response to [`Query::Person`](super::Query::Person) and to a profile change.
     Person(Box<PersonView>),
     /// Response to [`UserCommand::Block`](super::UserCommand::Block).
@@ -330,6 +355,10 @@ kinds! {
     17 => ConversationCount(count),
     100 => Receipts { members, read_count },
     110 => Invited { expires_at_ms },
+    111 => Restrictions { restrictions, next },
+    112 => Invites(invites),
+    113 => InvitePreview { name, member_count, invited_by },
+    114 => Reactors { users, next },
     120 => Person(person),
     121 => Blocked { since },
     122 => Configured(settings),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::codec::{Unknown, kinds, numbered};
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ConversationId, InviteKey, UserId};
 
 /// A read request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +67,39 @@ pub enum Query {
         /// Maximum number of messages.
         limit: u16,
     },
+    /// A page of a group's bans and mutes, ordered by user id. For admins and owners.
+    Restrictions {
+        /// Exclusive lower bound.
+        after: Option<UserId>,
+        /// Maximum number of results.
+        limit: u16,
+    },
+    /// A group's usable invite links. For admins and owners.
+    Invites,
+    /// What the holder of an invite link may see before joining. Fails if joining would fail.
+    InvitePreview {
+        /// The hash of the invite code.
+        key: InviteKey,
+    },
+    /// A page of the users who reacted to a message with one emoji, ordered by id.
+    Reactors {
+        /// The `seq` of the message.
+        seq: u64,
+        /// The reaction.
+        emoji: SmolStr,
+        /// Exclusive lower bound.
+        after: Option<UserId>,
+        /// Maximum number of results.
+        limit: u16,
+    },
+    /// Whether the actor may send a message to a group. Fails like that send.
+    MayPost,
+    /// Whether the actor may add a user to a conversation. Sent to that user's stream, which fails
+    /// with `blocked` if the user has blocked the actor.
+    MayAdd {
+        /// The user whose stream is queried.
+        user: UserId,
+    },
     /// A user's profile. Anyone in the tenant may send this to that user's stream.
     Person {
         /// The user whose stream is queried.
@@ -121,6 +154,12 @@ kinds! {
     17 => ConversationCount,
     100 => Receipts { seq },
     110 => Thread { root, before, after, limit },
+    111 => Restrictions { after, limit },
+    112 => Invites,
+    113 => InvitePreview { key },
+    114 => Reactors { seq, emoji, after, limit },
+    115 => MayAdd { user },
+    116 => MayPost,
     120 => Person { user },
     121 => People { begins, limit },
     200 => Entries { prefix, after, limit },

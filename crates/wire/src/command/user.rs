@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 
-use crate::change::{Role, Setting, StreamPosition};
+use crate::change::{Reactors, RestrictionKind, Role, Setting, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ClientMsgId, ConversationId, InviteKey, UserId};
 use crate::message::Draft;
@@ -75,6 +75,26 @@ pub enum UserCommand {
         /// The hash of the invite code, or `None` for all of the group's invites.
         key: Option<InviteKey>,
     },
+    /// Bans or mutes a user in a group, or lifts that restriction.
+    Restrict {
+        /// The user, who need not be a member.
+        user: UserId,
+        /// The new restriction, or `None` to lift the current one.
+        kind: Option<RestrictionKind>,
+        /// The end in Unix milliseconds. `None` lasts until it is lifted.
+        until_ms: Option<u64>,
+    },
+    /// Removes other users' reactions from a message.
+    RemoveReactions {
+        /// The idempotency key, remembered like that of a send.
+        client_msg_id: ClientMsgId,
+        /// The `seq` of the message.
+        seq: u64,
+        /// The reaction.
+        emoji: SmolStr,
+        /// Whose reactions to remove.
+        of: Reactors,
+    },
     /// To the user stream: changes the user's profile and settings.
     ChangeProfile(ProfileChange),
     /// Blocks or unblocks another user. Sent first to the user stream, then to the direct
@@ -108,7 +128,7 @@ pub enum Amendment {
     Delete,
     /// Adds or removes a reaction.
     React {
-        /// The reaction, 1 to 64 bytes of UTF-8.
+        /// One emoji, or the `:name:` of one of the tenant's custom reactions.
         emoji: SmolStr,
         /// `true` adds the reaction, `false` removes it.
         active: bool,
@@ -136,6 +156,10 @@ impl UserCommand {
             Self::Invite { key, max_uses, ttl_ms } => pack(113, &(key, max_uses, ttl_ms), out),
             Self::Join { key } => pack(114, key, out),
             Self::RevokeInvites { key } => pack(115, key, out),
+            Self::Restrict { user, kind, until_ms } => pack(116, &(user, kind, until_ms), out),
+            Self::RemoveReactions { client_msg_id, seq, emoji, of } => {
+                pack(117, &(client_msg_id, seq, emoji, of), out)
+            }
             Self::ChangeProfile(change) => pack_record(120, change, out),
             Self::Block { user, active, since } => pack(121, &(user, active, since), out),
             Self::Configure { conversation, change } => pack(122, &(conversation, change), out),
@@ -183,6 +207,14 @@ impl UserCommand {
             }
             114 => Self::Join { key: fields.fields()? },
             115 => Self::RevokeInvites { key: fields.fields()? },
+            116 => {
+                let (user, kind, until_ms) = fields.fields()?;
+                Self::Restrict { user, kind, until_ms }
+            }
+            117 => {
+                let (client_msg_id, seq, emoji, of) = fields.fields()?;
+                Self::RemoveReactions { client_msg_id, seq, emoji, of }
+            }
             120 => Self::ChangeProfile(fields.record()?),
             121 => {
                 let (user, active, since) = fields.fields()?;

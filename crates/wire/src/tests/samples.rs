@@ -88,6 +88,8 @@ pub(super) fn reacted() -> Reacted {
         author: user("ann"),
         sent_as: ClientMsgId::new("m-1").unwrap(),
         recovered_from: None,
+        generation: 0,
+        removed: None,
     }
 }
 
@@ -149,6 +151,7 @@ pub(super) fn members_changed() -> MembersChanged {
         invite: Some(invite()),
         restated: Vec::new(),
         recovered_from: None,
+        restriction: None,
     }
 }
 
@@ -161,6 +164,7 @@ pub(super) fn invite() -> Invite {
         max_uses: Some(5),
         uses: 1,
         revoked: false,
+        created_ver: 0,
     }
 }
 

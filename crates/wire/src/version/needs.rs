@@ -18,6 +18,7 @@ impl UserCommand {
             // An older owner rejects it, and registration is retried with the user's next session.
             Self::Register => None,
             Self::Amend { .. } => Some(Feature::Amendments),
+            Self::Restrict { .. } | Self::RemoveReactions { .. } => Some(Feature::Safety),
             Self::ChangeSettings(_)
             | Self::Leave
             | Self::Pin { .. }
@@ -73,10 +74,12 @@ impl Query {
             // An older owner rejects these, and the edge falls back.
             | Self::Recent { .. }
             | Self::ConversationCount
+            | Self::MayAdd { .. }
             | Self::Receipts { .. }
             | Self::Unknown(_) => None,
             Self::Entries { .. } => Some(Feature::Services),
             Self::Thread { .. } => Some(Feature::Groups),
+            Self::Restrictions { .. } | Self::Invites | Self::MayPost | Self::InvitePreview { .. } | Self::Reactors { .. } => Some(Feature::Safety),
             Self::Person { .. } | Self::People { .. } => Some(Feature::People),
         }
     }

@@ -1,7 +1,8 @@
 //! Validates `[[tenant]]` sections.
 
-use config::Diagnostics;
+use config::{Diagnostics, Located};
 use wire::TenantId;
+use wire::limits::EMOJI_BYTES;
 
 use super::super::sections;
 use super::{Names, issuer, unknown_name};
@@ -41,6 +42,8 @@ pub(super) fn tenant(
     }
     let own_name = raw.name.as_ref().map_or("", |name| &name.value);
     let provider = issuer::from_tenant(own_name, raw.issuer, raw.keys, raw.client, errors);
+    let custom_reactions = raw.custom_reactions.iter();
+    let custom_reactions = custom_reactions.filter_map(|it| custom_reaction(it, errors)).collect();
     let name = raw.name?;
     let id = TenantId::new(&name.value).map_err(|error| {
         errors.add(name.line, error.to_string(), "choose a name of 1 to 128 bytes")
@@ -55,5 +58,18 @@ pub(super) fn tenant(
         directory: raw.directory,
         limits: raw.limits,
         edit_window_s: raw.edit_window_s,
+        custom_reactions,
     })
+}
+
+/// Validates the name of a custom reaction, with or without its colons, and returns `:name:`.
+fn custom_reaction(text: &Located<String>, errors: &Diagnostics) -> Option<String> {
+    let name = text.value.trim_matches(':');
+    let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"_-+".contains(&c);
+    if name.is_empty() || name.len() + 2 > EMOJI_BYTES || !name.bytes().all(is_allowed) {
+        let problem = format!("\"{}\" is not a valid name for a custom reaction", text.value);
+        errors.add(text.line, problem, "use 1 to 62 ASCII letters, digits, `_`, `-` and `+`");
+        return None;
+    }
+    Some(format!(":{name}:"))
 }

@@ -71,7 +71,7 @@ fn a_channel_is_limited_to_a_million_members() {
     let conversation = channel.id();
     let row = |n| {
         let user = user(&format!("u{n:07}"));
-        MemberRow { conversation, user, joined_seq: 1, gone: false, at: at(1, 1) }
+        MemberRow { conversation, user, joined_seq: 1, gone: false, at: at(1, 1), removed_ver: 0 }
     };
     let members = (channel.members().len() + 1..CHANNEL_MEMBERS).map(row).collect();
     channel.load_segment(LoadedSegment { members, roles: Vec::new() });

@@ -201,6 +201,7 @@ impl Shard {
             epoch: self.epoch,
             starts: &self.starts,
             edit_window_ms: None,
+            custom_reactions: &[],
             has_forks: false,
         }
     }

@@ -1,0 +1,220 @@
+//! Bans and mutes.
+//!
+//! A restriction belongs to a user and not to a membership, so it outlasts leaving and rejoining.
+//! Whoever may remove a user may restrict them. A ban and the removal that it causes are one change.
+//! A timed restriction ends by the shard owner's clock, without a further change.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use wire::change::{MembersChanged, Restriction, RestrictionKind, Role, StreamPosition};
+use wire::command::{Actor, Answer, Refusal};
+use wire::limits::{RESTRICTIONS, USERS_PAGE_MAX};
+use wire::{ErrorCode, UserId};
+
+use super::{Conversation, Decision, Outcome};
+use crate::moving::DecisionContext;
+use crate::projection::RestrictionRow;
+use crate::roles;
+
+/// Upper estimate of the size of one restriction, in bytes.
+const RESTRICTION_BYTES: usize = 640;
+
+/// A group's restrictions. Those that have ended are kept until their number is reused.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Restrictions {
+    by_user: BTreeMap<UserId, Restriction>,
+    /// Numbers are assigned without gaps, starting at 0.
+    user_by_number: BTreeMap<u16, UserId>,
+}
+
+impl Restrictions {
+    pub(super) fn load(rows: Vec<RestrictionRow>) -> Self {
+        let mut restrictions = Self::default();
+        rows.into_iter().for_each(|row| restrictions.apply(&row.restriction));
+        restrictions
+    }
+
+    pub(super) fn apply(&mut self, restriction: &Restriction) {
+        let Restriction { number, user, .. } = restriction;
+        if let Some(previous) = self.user_by_number.insert(*number, user.clone()) {
+            self.by_user.remove(&previous);
+        }
+        self.by_user.insert(user.clone(), restriction.clone());
+    }
+
+    pub(super) fn in_force(&self, user: &UserId, now_ms: u64) -> Option<RestrictionKind> {
+        self.by_user.get(user)?.in_force(now_ms)
+    }
+
+    /// Returns the user's number, or else an unused one, or else that of the oldest restriction
+    /// that has ended.
+    fn number_for(&self, user: &UserId, now_ms: u64) -> Option<u16> {
+        if let Some(own) = self.by_user.get(user) {
+            return Some(own.number);
+        }
+        if self.user_by_number.len() < RESTRICTIONS {
+            return u16::try_from(self.user_by_number.len()).ok();
+        }
+        let ended = self.by_user.values().filter(|it| it.in_force(now_ms).is_none());
+        ended.min_by_key(|it| it.since).map(|it| it.number)
+    }
+
+    pub(super) fn estimated_bytes(&self) -> usize {
+        self.by_user.len() * RESTRICTION_BYTES
+    }
+}
+
+fn forbidden(message: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::Forbidden, message)
+}
+
+impl Conversation {
+    pub(super) fn is_banned(&self, user: &UserId, now_ms: u64) -> bool {
+        self.restrictions.in_force(user, now_ms) == Some(RestrictionKind::Ban)
+    }
+
+    /// Checks that the user is neither muted nor banned at the wall-clock time `now_ms`.
+    ///
+    /// # Errors
+    /// Returns `forbidden`.
+    pub fn check_not_muted(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
+        match self.restrictions.in_force(user, now_ms.max(self.last_ts_ms)) {
+            Some(RestrictionKind::Mute) => Err(forbidden("you are muted in this group")),
+            Some(RestrictionKind::Ban) => Err(forbidden("you are banned from this group")),
+            None => Ok(()),
+        }
+    }
+
+    /// Handles [`Query::MayPost`](wire::command::Query::MayPost).
+    ///
+    /// # Errors
+    /// Fails unless the actor may send a message to this group.
+    pub fn check_may_post(&self, actor: &Actor, now_ms: u64) -> Result<(), Refusal> {
+        self.may_post(self.role_in_group(actor)?)?;
+        self.check_not_muted(&actor.user, now_ms)
+    }
+
+    /// Checks that a membership change adds no banned user.
+    pub(super) fn check_none_banned(
+        &self,
+        changed: &MembersChanged,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        match changed.added.iter().find(|(user, _)| self.is_banned(user, now_ms)) {
+            Some((user, _)) => Err(forbidden(format!("{user} is banned from this group"))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn decide_restrict(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        user: UserId,
+        (kind, until_ms): (Option<RestrictionKind>, Option<u64>),
+    ) -> Result<Decision, Refusal> {
+        self.role_in_group(actor)?;
+        self.check_may_restrict(&actor.user, &user, kind)?;
+        let now_ms = self.ts_ms(context);
+        if until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
+            return Err(Refusal::new(ErrorCode::BadRequest, "until_ms: must be in the future"));
+        }
+        let known = self.restrictions.by_user.get(&user);
+        let is_unchanged =
+            known.map_or(kind.is_none(), |it| (it.kind, it.until_ms) == (kind, until_ms));
+        // While a salvage is pending, the request is recorded so that it supersedes stranded ones.
+        if is_unchanged && !context.has_forks {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        let Some(number) = self.restrictions.number_for(&user, now_ms) else {
+            if kind.is_none() {
+                return Ok(Decision::AlreadyApplied(Outcome::Noted));
+            }
+            let message = format!("this group has {RESTRICTIONS} bans and mutes: lift some");
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+        };
+        let since = StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 };
+        let restriction =
+            Restriction { number, user, kind, until_ms, by: actor.user.clone(), since };
+        Ok(self.commit_members(context, self.restricted(restriction)))
+    }
+
+    /// Checks the role hierarchy. Nobody can ban themselves, so a group always keeps an owner.
+    fn check_may_restrict(
+        &self,
+        by: &UserId,
+        user: &UserId,
+        kind: Option<RestrictionKind>,
+    ) -> Result<(), Refusal> {
+        let role_of = |user: &UserId| self.members.get(user).map(|member| member.role);
+        match (role_of(by).ok_or_else(roles::not_a_member)?, role_of(user)) {
+            (Role::Member, _) => Err(forbidden("only admins and owners can ban and mute")),
+            (Role::Admin | Role::Owner, _) if user == by && kind.is_some() => {
+                Err(Refusal::new(ErrorCode::BadRequest, "you cannot ban or mute yourself"))
+            }
+            (Role::Admin, Some(Role::Admin | Role::Owner)) => {
+                Err(forbidden("only owners can change the bans and mutes of admins and owners"))
+            }
+            (Role::Admin, None | Some(Role::Member)) | (Role::Owner, _) => Ok(()),
+        }
+    }
+
+    /// Builds the change that records a restriction and removes a banned member.
+    fn restricted(&self, restriction: Restriction) -> MembersChanged {
+        let is_removed = restriction.kind == Some(RestrictionKind::Ban)
+            && self.members.contains_key(&restriction.user);
+        let member_count = self.members.len() - usize::from(is_removed);
+        MembersChanged {
+            by: restriction.by.clone(),
+            added: Vec::new(),
+            removed: is_removed.then(|| restriction.user.clone()).into_iter().collect(),
+            roles: Vec::new(),
+            head_seq: self.head_seq,
+            member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
+            invite: None,
+            restated: Vec::new(),
+            recovered_from: None,
+            restriction: Some(Box::new(restriction)),
+        }
+    }
+
+    /// Reapplies a stranded restriction if its requester is still authorized and the user's
+    /// restriction has not changed since (R7).
+    pub(super) fn recover_restriction(
+        &self,
+        stranded: &Restriction,
+        now_ms: u64,
+    ) -> Option<MembersChanged> {
+        let Restriction { user, by, kind, since, .. } = stranded;
+        self.check_may_restrict(by, user, *kind).ok()?;
+        if self.restrictions.by_user.get(user).is_some_and(|known| known.since >= *since) {
+            return None;
+        }
+        let number = self.restrictions.number_for(user, now_ms)?;
+        Some(self.restricted(Restriction { number, ..stranded.clone() }))
+    }
+
+    /// Handles [`Query::Restrictions`](wire::command::Query::Restrictions).
+    ///
+    /// # Errors
+    /// Fails unless the actor is an admin or owner of the group.
+    pub fn list_restrictions(
+        &self,
+        actor: &Actor,
+        (after, limit): (Option<&UserId>, u16),
+        now_ms: u64,
+    ) -> Result<Answer, Refusal> {
+        if self.role_in_group(actor)? < Role::Admin {
+            return Err(forbidden("only admins and owners can list bans and mutes"));
+        }
+        let now_ms = now_ms.max(self.last_ts_ms);
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.restrictions.by_user.range::<UserId, _>((from, Bound::Unbounded));
+        let mut rest = rest.map(|(_, it)| it).filter(|it| it.in_force(now_ms).is_some());
+        let limit = usize::from(limit.clamp(1, USERS_PAGE_MAX));
+        let restrictions: Vec<Restriction> = rest.by_ref().take(limit).cloned().collect();
+        let next = rest.next().and(restrictions.last()).map(|last| last.user.clone());
+        Ok(Answer::Restrictions { restrictions, next })
+    }
+}

@@ -1,0 +1,68 @@
+//! Bans and mutes in groups and channels.
+
+use std::sync::Arc;
+
+use axum::Json as JsonResponse;
+use axum::extract::State;
+use http::StatusCode;
+use wire::change::RestrictionKind;
+use wire::client::rights::{BanEntry, BansResponse, PutBan};
+use wire::command::{Answer, Query, UserCommand};
+
+use crate::admission::rates::RequestKind;
+use crate::extract::{
+    Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation, user_id,
+};
+use crate::problem::{Refused, internal};
+use crate::shared::Shared;
+
+/// `GET /v1/groups/{id}/bans`
+pub(crate) async fn list(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, page): UserQuery<UsersPage>,
+    path: PathParam,
+) -> Result<JsonResponse<BansResponse>, Refused> {
+    let id = path.conversation(&shared, &user)?;
+    let (after, limit) = page.bounds()?;
+    let query = Query::Restrictions { after, limit };
+    let Answer::Restrictions { restrictions, next } =
+        shared.route.query(id, Some(user.actor), query).await?
+    else {
+        return Err(internal().into());
+    };
+    let bans = restrictions.iter().filter_map(BanEntry::new).collect();
+    Ok(JsonResponse(BansResponse { bans, next: next.map(|user| user.to_string()) }))
+}
+
+/// `PUT /v1/groups/{id}/bans/{user}`
+pub(crate) async fn impose(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    PathParams([id, target]): PathParams<2>,
+    Json(PutBan { kind, until_ms }): Json<PutBan>,
+) -> Result<StatusCode, Refused> {
+    restrict(&shared, user, (&id, &target), Some(kind), until_ms).await
+}
+
+/// `DELETE /v1/groups/{id}/bans/{user}`
+pub(crate) async fn lift(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    PathParams([id, target]): PathParams<2>,
+) -> Result<StatusCode, Refused> {
+    restrict(&shared, user, (&id, &target), None, None).await
+}
+
+async fn restrict(
+    shared: &Shared,
+    user: User,
+    (id, target): (&str, &str),
+    kind: Option<RestrictionKind>,
+    until_ms: Option<u64>,
+) -> Result<StatusCode, Refused> {
+    let id = conversation(shared, &user, id)?;
+    let command = UserCommand::Restrict { user: user_id(target)?, kind, until_ms };
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
+    shared.route.command(id, user.actor, command).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
