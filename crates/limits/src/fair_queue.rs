@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 /// Bytes that a group, or a member within a group, may be served per round.
-const QUANTUM_BYTES: usize = 16 * 1024;
+pub(crate) const QUANTUM_BYTES: usize = 16 * 1024;
 
 /// A fair queue of items from members `M` of groups `G`, such as the users of tenants.
 pub struct FairQueue<G, M, T> {

@@ -4,6 +4,7 @@
 //! | item | purpose |
 //! |---|---|
 //! | [`Pool`] | shares slots or bytes between tenants and their users |
+//! | [`FairSemaphore`] | limits concurrent short work, and serves waiting tenants and users in turn |
 //! | [`KeyedSemaphore`] | limits concurrent use per key |
 //! | [`ByteRateLimiter`] | delays work to a byte rate per key |
 //! | [`ExpiringMap`] | bounded per-key state that is swept periodically |
@@ -17,11 +18,13 @@
 mod byte_rate;
 mod expiring_map;
 pub mod fair_queue;
+mod fair_semaphore;
 pub mod overload;
 mod pool;
 mod semaphore;
 
 pub use byte_rate::ByteRateLimiter;
 pub use expiring_map::ExpiringMap;
+pub use fair_semaphore::{FairPermit, FairSemaphore};
 pub use pool::{Capacity, Exhausted, Pool, PoolPermit, Usage};
 pub use semaphore::{KeyedSemaphore, Permit};
