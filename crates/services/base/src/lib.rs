@@ -11,6 +11,7 @@
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
+//! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
 //! | `worker` | runs consumers outside the cores, with one lease per shard |
 
@@ -23,6 +24,7 @@ pub mod context;
 pub mod egress;
 pub mod journal;
 mod owners;
+pub mod pools;
 pub mod server;
 pub mod suspensions;
 pub mod table;

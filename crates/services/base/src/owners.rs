@@ -9,21 +9,24 @@ use mesh::Mesh;
 use parking_lot::Mutex;
 use shard_client::{Response, ShardClient};
 use tasks::{Backoff, Tasks};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use topology::World;
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::stream::ToOwner;
 use wire::version::{self, Feature};
-use wire::{ConversationId, ErrorCode, ShardId};
+use wire::{ConversationId, ErrorCode, ShardId, TenantId, UserId};
+
+use crate::pools::FairSemaphore;
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of outstanding requests per shard. Further requests wait until their timeout.
+/// Maximum number of outstanding requests per shard. Further requests wait until their timeout,
+/// and are served in turn across tenants and users.
 const IN_FLIGHT_MAX: usize = 256;
 
 pub(crate) struct Owners {
     mesh: Mesh,
     client: ShardClient,
-    permits: Mutex<HashMap<ShardId, Arc<Semaphore>>>,
+    permits: Mutex<HashMap<ShardId, FairSemaphore<Option<TenantId>, Option<UserId>>>>,
 }
 
 impl Owners {
@@ -38,8 +41,9 @@ impl Owners {
         actor: Actor,
         command: Command,
     ) -> Result<Answer, Refusal> {
+        let holder = actor.clone();
         let frame = move |rid| ToOwner::Command { rid, actor, conversation, command };
-        Box::pin(self.request(conversation, frame)).await
+        Box::pin(self.request(conversation, Some(&holder), frame)).await
     }
 
     pub(crate) async fn query(
@@ -48,13 +52,15 @@ impl Owners {
         actor: Option<Actor>,
         query: Query,
     ) -> Result<Answer, Refusal> {
+        let holder = actor.clone();
         let frame = move |rid| ToOwner::Query { rid, actor, conversation, query };
-        Box::pin(self.request(conversation, frame)).await
+        Box::pin(self.request(conversation, holder.as_ref(), frame)).await
     }
 
     async fn request(
         &self,
         conversation: ConversationId,
+        actor: Option<&Actor>,
         frame: impl FnOnce(u64) -> ToOwner + Clone + Send + Sync + 'static,
     ) -> Result<Answer, Refusal> {
         // An older core could not read a log that contains a table's id.
@@ -65,7 +71,7 @@ impl Owners {
         let mut shard = conversation.shard;
         let answer = async {
             loop {
-                match self.request_in(shard, conversation, frame.clone()).await? {
+                match self.request_in(shard, conversation, actor, frame.clone()).await? {
                     Response::Moved(home) => shard = home.shard,
                     Response::Answered(Err(refusal)) if refusal.code.is_retryable() => {
                         backoff.pause().await
@@ -83,13 +89,15 @@ impl Owners {
         &self,
         shard: ShardId,
         conversation: ConversationId,
+        actor: Option<&Actor>,
         frame: impl FnOnce(u64) -> ToOwner + Send + Sync + 'static,
     ) -> Option<Response> {
         let permits = {
             let mut permits = self.permits.lock();
-            permits.entry(shard).or_insert_with(|| Arc::new(Semaphore::new(IN_FLIGHT_MAX))).clone()
+            permits.entry(shard).or_insert_with(|| FairSemaphore::new(IN_FLIGHT_MAX)).clone()
         };
-        let permit = permits.acquire_owned().await.ok()?;
+        let (tenant, user) = actor.map(|it| (it.tenant.clone(), it.user.clone())).unzip();
+        let permit = permits.acquire(tenant, user).await;
         let (tx, rx) = oneshot::channel();
         let respond = Box::new(move |response| {
             drop(permit);

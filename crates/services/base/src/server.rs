@@ -7,25 +7,24 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use limits::{KeyedSemaphore, Permit};
 use mesh::{Channel, Receiver, Sender};
+use parking_lot::Mutex;
 use shard_client::calls::{self, Body, Chunks};
 use topology::{ServeDecision, World};
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::stream::CallFrame;
-use wire::{ErrorCode, NodeId, NodeRole, RegionId};
+use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId};
 
 use crate::call::{Call, Handler, Reply};
 use crate::context::ServiceContext;
+use crate::pools::{self, Capacity, Pool, PoolPermit};
 
-/// Maximum number of concurrent authenticated calls per node, per tenant and per user. Further
-/// calls fail with `overloaded`.
-const CALLS_MAX: [u32; 3] = [512, 256, 64];
-/// Maximum number of concurrent calls without a user, for each operation, per node and per tenant.
-/// They are counted separately, so that unauthenticated clients cannot starve users and neither can
-/// starve an edge's poll for suspensions.
-const OPERATION_CALLS_MAX: [u32; 2] = [128, 64];
+/// The concurrent calls of one operation on a node. Calls cannot be evicted, because a handler runs
+/// to completion.
+const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
+/// When there are this many pools, the unused ones are removed.
+const POOLS_MAX: usize = 256;
 
 /// The channel of a call, used first by the request body and then by the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
@@ -33,13 +32,16 @@ type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 struct Server {
     context: ServiceContext,
     handlers: HashMap<&'static str, Arc<dyn Handler>>,
-    permits: KeyedSemaphore<String>,
+    slots: Slots,
 }
+
+/// The calls in progress. Each operation has its own pool, so that a slow one delays no other.
+#[derive(Default)]
+struct Slots(Mutex<HashMap<String, Pool<TenantId, String>>>);
 
 /// Serves calls until the context's tasks are stopped.
 pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
-    let server =
-        Arc::new(Server { context: context.clone(), handlers, permits: KeyedSemaphore::default() });
+    let server = Arc::new(Server { context: context.clone(), handlers, slots: Slots::default() });
     context.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.context.mesh.accept_call().await {
             server.context.tasks.spawn_until_stop("call", server.clone().serve(channel));
@@ -81,7 +83,7 @@ impl Server {
         let handler = handler.ok_or_else(|| {
             Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
         })?;
-        let _permits = admit(&self.permits, head)?;
+        let _slot = self.slots.acquire(head)?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
@@ -89,20 +91,24 @@ impl Server {
     }
 }
 
-fn admit(
-    permits: &KeyedSemaphore<String>,
-    head: &CallHead,
-) -> Result<Vec<Permit<String>>, Refusal> {
-    let CallHead { tenant, service, operation, .. } = head;
-    let overloaded = || Refusal::new(ErrorCode::Overloaded, "too many concurrent requests");
-    let acquire = |(key, max)| permits.try_acquire(key, max).ok_or_else(overloaded);
-    let Some(caller) = &head.caller else {
-        let keys = [format!("{service}/{operation}"), format!("{service}/{operation}/{tenant}")];
-        return keys.into_iter().zip(OPERATION_CALLS_MAX).map(acquire).collect();
-    };
-    let user = &caller.actor.user;
-    let keys = [String::new(), format!("tenant/{tenant}"), format!("user/{tenant}/{user}")];
-    keys.into_iter().zip(CALLS_MAX).map(acquire).collect()
+impl Slots {
+    fn acquire(&self, head: &CallHead) -> Result<PoolPermit<TenantId, String>, Refusal> {
+        let CallHead { tenant, service, operation, caller, path, .. } = head;
+        // Without a token, the secret in the path identifies the caller. Calls with neither are
+        // made by nodes.
+        let holder = caller.as_ref().map(|it| it.actor.user.to_string());
+        let holder = holder.or_else(|| path.first().cloned());
+        let bound = if holder.is_some() { CALLS.per_user } else { CALLS.total };
+        let mut by_operation = self.0.lock();
+        if by_operation.len() >= POOLS_MAX {
+            by_operation.retain(|_, pool| pool.usage().held > 0);
+        }
+        by_operation
+            .entry(format!("{service}/{operation}"))
+            .or_insert_with(|| Pool::reserving(CALLS))
+            .try_acquire_within(tenant.clone(), holder.unwrap_or_default(), 1, bound)
+            .map_err(|bound| pools::rejected("calls", bound))
+    }
 }
 
 fn check_zone(
@@ -162,7 +168,9 @@ async fn send_reply(reply: Reply, channel: &SharedChannel) -> Result<(), Refusal
 
 #[cfg(test)]
 mod tests {
-    use wire::TenantId;
+    use wire::UserId;
+    use wire::command::Actor;
+    use wire::service::Caller;
 
     use super::*;
 
@@ -178,23 +186,23 @@ mod tests {
     }
 
     #[test]
-    fn unauthenticated_calls_user_calls_and_suspension_polls_have_separate_limits() {
-        let permits = KeyedSemaphore::default();
-        let head = |operation, tenant: usize| {
-            CallHead::new("any", operation, TenantId::new(format!("t{tenant}")).unwrap())
+    fn users_who_hold_calls_open_leave_room_for_other_users_tenants_and_operations() {
+        let slots = Slots::default();
+        let head = |operation, tenant: usize, user: usize| {
+            let tenant = TenantId::new(format!("t{tenant}")).unwrap();
+            let user = UserId::new(format!("u{user}")).unwrap();
+            let actor = Actor { tenant: tenant.clone(), user, device: None };
+            let caller = Some(Caller { actor, roles: Vec::new() });
+            CallHead { caller, ..CallHead::new("any", operation, tenant) }
         };
         let fill =
-            |head: CallHead| Vec::from_iter(std::iter::from_fn(|| admit(&permits, &head).ok()));
-        let user_head = |tenant| {
-            let caller =
-                wire::service::Caller { actor: shard_client::system_actor(), roles: Vec::new() };
-            CallHead { caller: Some(caller), ..head("test", tenant) }
-        };
-        let _anonymous: Vec<_> = (0..9).map(|tenant| fill(head("post", tenant))).collect();
-        let users: Vec<_> = (0..9).flat_map(|tenant| fill(user_head(tenant))).collect();
-        assert_eq!(users.len(), 512);
-        assert!(admit(&permits, &head("poll_suspensions", 0)).is_ok());
-        drop(users);
-        assert_eq!(fill(user_head(0)).len(), 64);
+            |head: CallHead| Vec::from_iter(std::iter::from_fn(|| slots.acquire(&head).ok()));
+        let mut held: Vec<_> = (0..8).map(|user| fill(head("slow", 0, user))).collect();
+        assert_eq!(held[0].len(), CALLS.per_user);
+        assert_eq!(slots.acquire(&head("slow", 0, 0)).unwrap_err().code, ErrorCode::RateLimited);
+        assert!(slots.acquire(&head("slow", 0, 8)).is_ok());
+        held.extend((8..999).map(|user| fill(head("slow", 0, user))));
+        assert!(slots.acquire(&head("slow", 1, 0)).is_ok());
+        assert!(slots.acquire(&head("other", 0, 0)).is_ok());
     }
 }

@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use service::pools::{Capacity, UserPermit, UserPool};
 use service::{EgressError, ServiceContext, UrlSource};
 use tasks::Backoff;
 use tasks::clock::unix_time;
-use tokio::sync::Semaphore;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
@@ -33,9 +33,13 @@ pub(crate) use dispatcher::Dispatcher;
 use retry::{Attempt, Policy};
 use subscriptions::{Subscription, Subscriptions};
 
-/// Maximum number of changes that a node buffers in their original form. Further changes are
-/// delivered as they appear in history.
-const ORIGINALS_MAX: usize = 1_024;
+/// The changes that a node buffers in their original form. Further changes are delivered as they
+/// appear in history.
+const ORIGINALS: Capacity = Capacity::new(1_024).per_user(256);
+/// The deliveries of a node that are reading or posting. An evicted one retries later.
+const DELIVERIES: Capacity = Capacity::new(2_048).per_user(256);
+/// The test events of a node that are waiting for a response.
+const TESTS: Capacity = Capacity::new(128).per_tenant(64).per_user(4);
 /// Backoff for retrying requests to the mesh.
 const MESH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
@@ -45,7 +49,9 @@ pub(crate) struct Outgoing {
     policy: Policy,
     accounts: Arc<Accounts>,
     subscriptions: Subscriptions,
-    originals: Arc<Semaphore>,
+    originals: UserPool,
+    deliveries: UserPool,
+    tests: UserPool,
 }
 
 impl Outgoing {
@@ -54,7 +60,9 @@ impl Outgoing {
             policy: Policy::new(config),
             accounts,
             subscriptions: Subscriptions::new(context.clone()),
-            originals: Arc::new(Semaphore::new(ORIGINALS_MAX)),
+            originals: UserPool::reserving(ORIGINALS),
+            deliveries: UserPool::evicting(DELIVERIES),
+            tests: UserPool::evicting(TESTS),
             context,
         }
     }
@@ -67,13 +75,15 @@ impl Outgoing {
             .ok_or_else(|| not_found("tenant"))
     }
 
-    /// Makes one delivery attempt. The response body is never exposed.
+    /// Makes one delivery attempt, and abandons it if `slot` is evicted. The response body is never
+    /// exposed.
     async fn attempt(
         &self,
         zone: ZoneId,
         subscription: &Subscription,
         id: &str,
         body: String,
+        slot: &UserPermit,
     ) -> Attempt {
         let now_s = unix_time().as_secs();
         let request = http::Request::post(&subscription.url)
@@ -83,7 +93,12 @@ impl Outgoing {
             .header("webhook-signature", subscription.secret.sign(id, now_s, &body))
             .body(Bytes::from(body));
         let Ok(request) = request else { return Attempt::Forbidden };
-        match self.context.egress.send(zone, UrlSource::User, request).await {
+        let response = tokio::select! {
+            biased;
+            () = slot.evicted() => return Attempt::Unreachable,
+            response = self.context.egress.send(zone, UrlSource::User, request) => response,
+        };
+        match response {
             Ok(response) => Attempt::Answered {
                 status: response.status().as_u16(),
                 retry_after: service::retry_after(response.headers()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use service::ConsumerContext;
+use service::{ConsumerContext, pools};
 use tasks::clock::unix_ms;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -90,14 +90,29 @@ impl RoundRunner<'_> {
     ) where
         F: Future<Output = Result<(), Refusal>> + Send + 'static,
     {
-        let permits = self.shared.permits(tenant).users;
+        let permits = self.shared.permits(tenant);
         let running = watch::Sender::new(());
         for (user, input) in users {
-            let guards =
-                (permits.clone().acquire_owned().await, self.hold.clone(), running.subscribe());
+            // A push beyond its user's share waits in its own task, where it delays no other member.
+            let acquire =
+                |pool: &pools::UserPool| pool.try_acquire(tenant.clone(), user.clone(), 1);
+            let (slot, permit) = match acquire(&self.shared.prompt) {
+                Ok(slot) => (Ok(slot), permits.users.clone().acquire_owned().await.ok()),
+                Err(_) => (acquire(&self.shared.excess), None),
+            };
+            if let Err(bound) = slot {
+                abandon(&pools::rejected("pushes", bound));
+                continue;
+            }
+            let excess = permit.is_none().then(|| (permits.excess.clone(), user.clone()));
+            let guards = (slot, permit, self.hold.clone(), running.subscribe());
             let actor = Actor { tenant: tenant.clone(), user, device: None };
             let work = Box::pin(work(Recipient::new(self.shared.clone(), actor), input));
             self.shared.context.tasks.spawn_unboxed_until_stop("push", async move {
+                let _turn = match excess {
+                    Some((turns, user)) => Some(turns.acquire((), user).await),
+                    None => None,
+                };
                 work.await.unwrap_or_else(|refusal| abandon(&refusal));
                 drop(guards);
             });

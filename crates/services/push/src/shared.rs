@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use service::pools::{Capacity, FairSemaphore, UserPool};
 use service::suspensions::Suspensions;
 use service::{Cache, ServiceContext};
 use store::StoreError;
@@ -31,6 +32,13 @@ use crate::roster::Rosters;
 /// Maximum number of users per tenant that a node notifies concurrently. At the limit, that
 /// tenant's rounds wait.
 const CONCURRENT_USERS_MAX: usize = 1_024;
+/// One user's share of [`CONCURRENT_USERS_MAX`]. Users choose their Web Push server, and therefore
+/// how long a push takes.
+const PROMPT: Capacity = Capacity::new(usize::MAX).per_user(8);
+/// The pushes of a node beyond their user's share. Further ones are dropped.
+const EXCESS: Capacity = Capacity::new(16_384).per_user(1_024);
+/// Maximum number of a tenant's excess pushes that a node sends concurrently.
+const CONCURRENT_EXCESS_MAX: usize = 256;
 /// A separate limit for retries, so that dead endpoints cannot starve new pushes.
 const CONCURRENT_RETRIES_MAX: usize = 256;
 /// Time for which a lookup is retried. Longer than a region failover.
@@ -50,11 +58,14 @@ pub(crate) struct Shared {
     configured_vapid: Option<Arc<WebPush>>,
     generated_vapid: Cache<TenantId, Arc<WebPush>>,
     permits: Mutex<HashMap<TenantId, Permits>>,
+    pub(crate) prompt: UserPool,
+    pub(crate) excess: UserPool,
 }
 
 #[derive(Clone)]
 pub(crate) struct Permits {
     pub(crate) users: Arc<Semaphore>,
+    pub(crate) excess: FairSemaphore<(), UserId>,
     pub(crate) retries: Arc<Semaphore>,
 }
 
@@ -114,6 +125,8 @@ impl Shared {
             configured_vapid: vapid.transpose()?.map(Arc::new),
             generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
             permits: Mutex::default(),
+            prompt: UserPool::reserving(PROMPT),
+            excess: UserPool::reserving(EXCESS),
             context,
             config,
         })
@@ -136,6 +149,7 @@ impl Shared {
     pub(crate) fn permits(&self, tenant: &TenantId) -> Permits {
         let new = || Permits {
             users: Arc::new(Semaphore::new(CONCURRENT_USERS_MAX)),
+            excess: FairSemaphore::new(CONCURRENT_EXCESS_MAX),
             retries: Arc::new(Semaphore::new(CONCURRENT_RETRIES_MAX)),
         };
         self.permits.lock().entry(tenant.clone()).or_insert_with(new).clone()

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use service::pools::{self, Exhausted};
 use service::{Call, Reply, UrlSource};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
@@ -185,6 +186,9 @@ impl Outgoing {
     /// `POST /v1/subscriptions/{id}/test`: makes one delivery attempt, unordered relative to real
     /// events.
     pub(crate) async fn test(&self, call: Call) -> Result<Reply, Refusal> {
+        let rejected = |bound| pools::rejected("subscription tests", bound);
+        let actor = call.actor()?;
+        let slot = self.tests.try_acquire(actor.tenant, actor.user, 1).map_err(rejected)?;
         let (tenant, subscription) = self.lookup(call).await?;
         let id = format!("evt_{}", names::random::<16>());
         let envelope = Envelope {
@@ -193,7 +197,10 @@ impl Outgoing {
             ..Envelope::new("subscription.test", json!({"subscription_id": subscription.id}))
         };
         let attempt =
-            self.attempt(self.zone(&tenant)?, &subscription, &id, envelope.to_json()).await;
+            self.attempt(self.zone(&tenant)?, &subscription, &id, envelope.to_json(), &slot).await;
+        if slot.is_evicted() {
+            return Err(rejected(Exhausted::Total));
+        }
         let (status, error) = (attempt.status(), attempt.error());
         Ok(Reply::json(200, &SubscriptionTest { delivered: error.is_none(), status, error }))
     }

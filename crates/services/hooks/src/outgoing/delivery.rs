@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use service::pools::UserPermit;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::change::Change;
 use wire::command::{Actor, Answer, Query, Refusal};
-use wire::{ErrorCode, TenantId};
+use wire::{ErrorCode, TenantId, UserId};
 
 use super::cursor::{Cursor, Write};
 use super::dead_letters::{DeadLetter, DeadLetters};
@@ -31,8 +32,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a busy delivery stores its cursor. After a crash, the events since the last
 /// checkpoint are delivered again.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
-/// One delivery's share of the node's [`super::ORIGINALS_MAX`].
+/// One delivery's share of the node's [`super::ORIGINALS`].
 const ORIGINALS_MAX: usize = 64;
+/// Delay before a delivery tries again to get one of the node's [`super::DELIVERIES`].
+const SLOT_PAUSE: Duration = Duration::from_secs(1);
+
+/// A change that a subscription wants.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) change: &'a Change,
+    pub(super) tenant: &'a TenantId,
+    /// The subscription's owner.
+    pub(super) owner: &'a UserId,
+}
 
 /// Resolves when the delivery's cursor is durable. Until then, only the shard's cursor prevents the
 /// loss of the event.
@@ -52,11 +64,11 @@ impl Handle {
         outgoing: &Arc<Outgoing>,
         tenant: &TenantId,
         cursor: Cursor,
-        first: Option<&Change>,
+        first: Option<Wanted<'_>>,
     ) -> (Self, Claimed) {
         let mailbox = Arc::new(Mailbox::default());
-        if let Some(change) = first {
-            mailbox.put(outgoing, change);
+        if let Some(wanted) = first {
+            mailbox.put(outgoing, wanted);
         }
         let delivery = Delivery {
             outgoing: outgoing.clone(),
@@ -69,15 +81,16 @@ impl Handle {
         };
         let (claim, claimed) = oneshot::channel();
         let task = outgoing.context.tasks.spawn_until_stop("webhook", delivery.run(claim));
-        let woken_ver = first.map(|change| change.ver);
+        let woken_ver = first.map(|wanted| wanted.change.ver);
         (Self { mailbox, woken_ver, task: AbortOnDropHandle::new(task) }, claimed)
     }
 
     /// Notifies the delivery of a change. Returns `false` if a new delivery must handle the change,
     /// because this one has ended or its cursor may include changes that were lost with a region.
-    pub(super) fn wake(&mut self, outgoing: &Outgoing, change: &Change) -> bool {
+    pub(super) fn wake(&mut self, outgoing: &Outgoing, wanted: Wanted<'_>) -> bool {
+        let change = wanted.change;
         let is_newer = self.woken_ver.replace(change.ver).is_some_and(|ver| ver < change.ver);
-        is_newer && !self.has_ended() && self.mailbox.put(outgoing, change)
+        is_newer && !self.has_ended() && self.mailbox.put(outgoing, wanted)
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -99,17 +112,18 @@ struct MailboxState {
     is_retrying: bool,
     /// Changes in their original form, by `ver`. History returns only the current state of a
     /// message.
-    originals: BTreeMap<u64, (Box<Change>, OwnedSemaphorePermit)>,
+    originals: BTreeMap<u64, (Box<Change>, UserPermit)>,
 }
 
 impl Mailbox {
     /// Adds a change and wakes the delivery. Returns `false` if the mailbox is closed.
-    fn put(&self, outgoing: &Outgoing, change: &Change) -> bool {
+    fn put(&self, outgoing: &Outgoing, wanted: Wanted<'_>) -> bool {
+        let Wanted { change, tenant, owner } = wanted;
         let mut state = self.state.lock();
         state.is_unread = true;
         if !state.is_retrying
             && state.originals.len() < ORIGINALS_MAX
-            && let Ok(permit) = outgoing.originals.clone().try_acquire_owned()
+            && let Ok(permit) = outgoing.originals.try_acquire(tenant.clone(), owner.clone(), 1)
         {
             state.originals.insert(change.ver, (Box::new(change.clone()), permit));
         }
@@ -227,6 +241,10 @@ impl Delivery {
         if let Some(next) = self.check_owner(subscription).await? {
             return Ok(next);
         }
+        let (tenant, owner) = (self.tenant.clone(), subscription.owner.clone());
+        let Ok(slot) = self.outgoing.deliveries.try_acquire(tenant, owner, 1) else {
+            return Ok(Next::Retry(SLOT_PAUSE));
+        };
         let (changes, head_ver) = match self.read(subscription).await {
             Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
             Ok(_) => return Err(unexpected_answer()),
@@ -247,7 +265,7 @@ impl Delivery {
                 if let Some(next) = self.check_owner(&current.subscription).await? {
                     return Ok(next);
                 }
-                match self.post(subscription, change).await {
+                match self.post(subscription, change, &slot).await {
                     Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
                     Verdict::Retry(pause) => return Ok(Next::Retry(pause)),
                     Verdict::Gone => return self.disable(subscription, State::Gone).await,
@@ -288,9 +306,19 @@ impl Delivery {
         self.outgoing.context.query(self.cursor.conversation, reader, query).await
     }
 
-    async fn post(&mut self, subscription: &Subscription, change: &Change) -> Verdict {
+    async fn post(
+        &mut self,
+        subscription: &Subscription,
+        change: &Change,
+        slot: &UserPermit,
+    ) -> Verdict {
         let (id, body) = (event::id(&subscription.id, change), event::body(change));
-        let attempt = self.outgoing.attempt(self.cursor.shard.zone, subscription, &id, body).await;
+        let zone = self.cursor.shard.zone;
+        let attempt = self.outgoing.attempt(zone, subscription, &id, body, slot).await;
+        // An eviction is not the receiver's failure, so it never causes a dead letter.
+        if slot.is_evicted() && attempt.status().is_none() {
+            return Verdict::Retry(SLOT_PAUSE);
+        }
         let age = Duration::from_millis(unix_ms().saturating_sub(change.ts_ms));
         let verdict = self.outgoing.policy.decide(attempt, age, self.backoff.next_pause());
         metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);

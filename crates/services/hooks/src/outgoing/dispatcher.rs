@@ -16,7 +16,7 @@ use wire::command::Refusal;
 use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 
 use super::cursor::Cursor;
-use super::delivery::{Claimed, Handle};
+use super::delivery::{Claimed, Handle, Wanted};
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, retry_until_final};
 
@@ -56,12 +56,13 @@ impl Dispatcher {
             active.receivers(conversation).filter(|it| it.subscription.created_ms < at_ms);
         for receiver in existing.filter(|it| it.subscription.wants(change)) {
             let key = (receiver.subscription.id.clone(), conversation);
-            if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, change)) {
+            let wanted = Wanted { change, tenant: &tenant, owner: &receiver.subscription.owner };
+            if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, wanted)) {
                 continue;
             }
             let (subscription, ver) = (key.0.clone(), change.ver.saturating_sub(1));
             let cursor = Cursor { subscription, conversation, shard, holder: 0, ver };
-            let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(change));
+            let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(wanted));
             // Remove finished deliveries before the map has to grow.
             if deliveries.len() == deliveries.capacity() {
                 deliveries.retain(|_, delivery| !delivery.has_ended());

@@ -62,7 +62,8 @@ impl Check {
             "body": text,
         });
         let request = request.to_string().into();
-        let score = tenant.classifier.score(&tenant.context, &tenant.id, classifier, request).await;
+        let sender = (&tenant.id, &message.sender);
+        let score = tenant.classifier.score(&tenant.context, sender, classifier, request).await;
         if score.is_none() {
             count_unchecked("classifier");
         }

@@ -8,11 +8,11 @@ use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use service::pools::FairSemaphore;
 use service::{ServiceContext, UrlSource};
 use tasks::Backoff;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
-use wire::TenantId;
+use wire::{TenantId, UserId};
 
 use crate::rules::Classifier;
 
@@ -27,7 +27,8 @@ const FAILURES_MAX: u32 = 16;
 const PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) struct ClassifierClient {
-    requests: Semaphore,
+    /// Serves senders in turn, so that one sender's flood does not make others' messages time out.
+    requests: FairSemaphore<(), UserId>,
     failures: Mutex<Failures>,
 }
 
@@ -44,14 +45,14 @@ struct Score {
 
 impl ClassifierClient {
     pub(super) fn new() -> Self {
-        Self { requests: Semaphore::new(REQUESTS_MAX), failures: Mutex::default() }
+        Self { requests: FairSemaphore::new(REQUESTS_MAX), failures: Mutex::default() }
     }
 
     /// Returns the message's score, or `None` if the classifier did not provide one.
     pub(crate) async fn score(
         &self,
         context: &ServiceContext,
-        tenant: &TenantId,
+        (tenant, sender): (&TenantId, &UserId),
         classifier: &Classifier,
         body: Bytes,
     ) -> Option<f64> {
@@ -59,7 +60,7 @@ impl ClassifierClient {
             return None;
         }
         let tries = async {
-            let _permit = self.requests.acquire().await.ok()?;
+            let _permit = self.requests.acquire((), sender.clone()).await;
             let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(1));
             for _ in 0..TRIES {
                 if let Some(score) = request_score(context, tenant, classifier, body.clone()).await
