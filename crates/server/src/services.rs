@@ -69,8 +69,19 @@ impl Services {
 
     /// Returns the configuration for one core of `hearth up`. Each region needs one search index,
     /// so only its first core runs search.
-    pub(crate) fn for_local_core(&self, dir: PathBuf, is_first: bool) -> Self {
-        Self { dir: Some(dir), search: self.search.clone().filter(|_| is_first), ..self.clone() }
+    pub(crate) fn for_local_core(
+        &self,
+        dir: PathBuf,
+        is_first: bool,
+        store_reserve_bytes: u64,
+    ) -> Self {
+        let mut services = self.clone();
+        services.dir = Some(dir);
+        services.search = services.search.take().filter(|_| is_first);
+        if let Some(media) = &mut services.media {
+            media.share_disk_with(store_reserve_bytes);
+        }
+        services
     }
 
     /// Advertises the enabled services to other nodes.

@@ -136,7 +136,7 @@ impl Resources {
         let first =
             self.identities.keys().find(|it| (it.region, it.role) == (core.region, core.role));
         let dir = self.data_dir.join(self.world.region_name(core.region)).join("services");
-        self.services.for_local_core(dir, first == Some(core))
+        self.services.for_local_core(dir, first == Some(core), self.limits.reserve.bytes)
     }
 
     /// Returns the network for a region's nodes, with simulated latency, loss and cut links.

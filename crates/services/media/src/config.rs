@@ -17,12 +17,21 @@ config::section! {
         image_bytes_max: u64 = default("67108864"),
         /// Maximum width times height of an image.
         image_pixels_max: u64 = default("64000000"),
+        /// Maximum width, and maximum height, of an image.
+        image_side_max: u32 = default("32768"),
+        /// Maximum estimated memory for decoding one image. A node decodes two at a time.
+        image_memory_bytes: u64 = default("335544320"),
         /// Rejects a file if its detected media type starts with one of these strings.
         denied_types: Vec<String> = default("[]"),
         /// Storage quota for each tenant that is not in `quotas`. Unlimited if unset.
         quota_bytes: Option<u64> = optional("107374182400"),
         /// Storage quota in bytes by tenant.
         quotas: BTreeMap<TenantId, u64> = default("{}"),
+        /// Storage quota for each user.
+        user_quota_bytes: u64 = default("10737418240"),
+        /// Space that uploads leave free on the disk of the local directory, but at most 20 % of
+        /// that disk. `hearth up` raises it to twice the store's reserve.
+        reserve_bytes: u64 = default("1073741824"),
         /// Maximum number of uploads that a user can start at one node per day (UTC).
         user_files_per_day: u32 = default("5000"),
         /// Maximum total size of those uploads.
@@ -42,6 +51,12 @@ config::section! {
 }
 
 impl Config {
+    /// Makes uploads stop well before a store on the same disk, which rejects writes when less than
+    /// `store_reserve_bytes` is free.
+    pub fn share_disk_with(&mut self, store_reserve_bytes: u64) {
+        self.reserve_bytes = self.reserve_bytes.max(store_reserve_bytes.saturating_mul(2));
+    }
+
     pub(crate) fn check(&self, world: &World) -> Result<(), String> {
         if [self.url_ttl_s, self.orphan_ttl_s, self.sweep_interval_s].contains(&0) {
             return Err("url_ttl_s, orphan_ttl_s and sweep_interval_s must be at least 1".into());

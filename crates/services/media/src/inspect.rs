@@ -1,6 +1,7 @@
 //! Detects a file's type from its content and decides how a browser may present it.
 
 pub(crate) mod image;
+mod memory;
 mod metadata;
 
 /// Number of bytes at the start of a file that are used to detect its type.

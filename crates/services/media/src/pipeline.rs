@@ -15,11 +15,11 @@ use ring::digest::{Context, SHA256, digest};
 use service::Body;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use wire::ErrorCode;
 use wire::client::media::CreateMedia;
 use wire::command::Refusal;
+use wire::{ErrorCode, UserId};
 
-use crate::inspect::image::{PrepareError, Prepared};
+use crate::inspect::image::{Bounds, PrepareError, Prepared};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
 use crate::record::{Content, Reason, Record, State};
 use crate::shared::{File, random_hex};
@@ -27,22 +27,19 @@ use crate::storage::{Storage, Writer};
 use crate::ticket::Variant;
 use crate::{quota, scanner};
 
-/// Maximum number of running or waiting checks per tenant. When the queue is full, a file stays in
-/// `scanning` until a later sweep.
-const QUEUED_MAX: usize = 256;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts the check in a task that outlives the call. Returns `None` if the file is already queued
-/// or the queue is full.
-pub(crate) fn begin(file: &File) -> Option<JoinHandle<()>> {
-    let mut queued = file.limiters.queued.lock();
-    if queued.len() >= QUEUED_MAX || !queued.insert(file.id) {
+/// or the queue is full. `user` is `None` for the sweeper.
+pub(crate) fn begin(file: &File, user: Option<UserId>) -> Option<JoinHandle<()>> {
+    let slot = file.shared.checks.try_acquire(file.tenant.clone(), user.clone(), 1).ok()?;
+    if !file.limiters.queued.lock().insert(file.id) {
         return None;
     }
     let (tasks, file) = (&file.shared.context.tasks, file.clone());
     Some(tasks.spawn_until_stop("media check", async move {
-        let _running = file.limiters.running.acquire().await;
+        let _permits = (slot, file.limiters.running.acquire((), user).await);
         if let Err(error) = Box::pin(run(&file)).await {
             tracing::warn!(%error, media = %file.id, "media check failed, retrying in a later sweep");
             metrics::counter!("hearth_media_checks_total", "outcome" => "failed").increment(1);
@@ -117,7 +114,7 @@ impl Attempt<'_> {
         }
         metrics::counter!("hearth_media_checks_total", "outcome" => outcome).increment(1);
         if let State::Rejected(_) = verdict {
-            quota::release(file, self.record.declared.bytes).await?;
+            quota::release(file, self.record).await?;
         }
         Ok(())
     }
@@ -179,13 +176,14 @@ impl Attempt<'_> {
         if copy.bytes > shared.config.image_bytes_max {
             return Err(CheckError::Rejected(Reason::ImageTooLarge));
         }
-        let permit = shared.images.clone().acquire_owned().await;
+        let permit =
+            shared.images.acquire(self.file.tenant.clone(), self.record.owner.clone()).await;
         let original = object_store::collect_bytes(self.read_copy(), Some(copy.bytes)).await?;
-        let pixels_max = shared.config.image_pixels_max;
+        let bounds = Bounds::new(&shared.config);
         let decoding = tokio::task::spawn_blocking(move || {
             // A blocking thread cannot be cancelled, so it keeps the permit after the timeout.
             let _permit = permit;
-            inspect::image::prepare(&original, format, pixels_max)
+            inspect::image::prepare(&original, format, bounds)
         });
         let Prepared { full, thumbnail, info } = match timeout(DECODE_TIMEOUT, decoding).await {
             Ok(Ok(Ok(prepared))) => prepared,
@@ -213,8 +211,8 @@ impl Attempt<'_> {
     }
 }
 
-/// Ends the stream after the chunk that reaches `bytes`. A presigned URL does not limit the size of
-/// an upload.
+/// Ends the stream after the chunk that reaches `bytes`. A bucket may ignore the length that a
+/// presigned URL was signed with.
 fn limited(body: Body, mut bytes: u64) -> Body {
     body.try_take_while(move |chunk| {
         let is_wanted = bytes > 0;

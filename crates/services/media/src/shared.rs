@@ -3,12 +3,12 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use limits::KeyedSemaphore;
 use parking_lot::Mutex;
+use service::pools::{Capacity, FairSemaphore, Pool};
 use service::{ServiceContext, Table};
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 use wire::command::Refusal;
-use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
 use crate::allowance::Allowances;
 use crate::config::Config;
@@ -20,6 +20,11 @@ use crate::storage::{Keys, Storage, open_buckets};
 const CHECKS_PER_TENANT: usize = 4;
 /// Maximum number of images that a node holds in memory at the same time.
 const IMAGES_MAX: usize = 2;
+/// The checks of a node that are running or waiting. Any other file stays in `scanning` until its
+/// owner calls `complete` again, or until a later sweep.
+const CHECKS: Capacity = Capacity::new(4_096).per_tenant(512).per_user(128);
+/// The uploads and long downloads of a node. Clients control how long they last.
+const TRANSFERS: Capacity = Capacity::new(192).per_tenant(128).per_user(24);
 
 pub(crate) struct Shared {
     pub(crate) context: ServiceContext,
@@ -29,25 +34,25 @@ pub(crate) struct Shared {
     local: OnceCell<Storage>,
     /// Limits are per tenant, so that a slow scan does not delay other tenants.
     limiters_by_tenant: Mutex<HashMap<TenantId, Arc<TenantLimiters>>>,
-    pub(crate) images: Arc<Semaphore>,
+    pub(crate) images: FairSemaphore<TenantId, UserId>,
+    pub(crate) checks: Pool<TenantId, Option<UserId>>,
+    /// Transfers in progress, by ticket holder.
+    pub(crate) transfers: Pool<TenantId, u32>,
 }
 
-/// The limits on one tenant's checks, transfers and uploads on this node.
+/// The limits on one tenant's checks and uploads on this node.
 pub(crate) struct TenantLimiters {
-    pub(crate) running: Semaphore,
+    pub(crate) running: FairSemaphore<(), Option<UserId>>,
     /// Files whose check is running or waiting.
     pub(crate) queued: Mutex<HashSet<MediaId>>,
-    /// Transfers in progress, by ticket holder.
-    pub(crate) transfers: KeyedSemaphore<String>,
     pub(crate) allowances: Mutex<Allowances>,
 }
 
 impl Default for TenantLimiters {
     fn default() -> Self {
         Self {
-            running: Semaphore::new(CHECKS_PER_TENANT),
+            running: FairSemaphore::new(CHECKS_PER_TENANT),
             queued: Mutex::default(),
-            transfers: KeyedSemaphore::default(),
             allowances: Mutex::default(),
         }
     }
@@ -57,9 +62,16 @@ impl Shared {
     pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
         config.check(&context.world)?;
         let buckets = open_buckets(&context, &config.buckets)?;
-        let limiters_by_tenant = Mutex::default();
-        let images = Arc::new(Semaphore::new(IMAGES_MAX));
-        Ok(Self { context, config, buckets, local: OnceCell::new(), limiters_by_tenant, images })
+        Ok(Self {
+            context,
+            config,
+            buckets,
+            local: OnceCell::new(),
+            limiters_by_tenant: Mutex::default(),
+            images: FairSemaphore::new(IMAGES_MAX),
+            checks: Pool::reserving(CHECKS),
+            transfers: Pool::evicting(TRANSFERS),
+        })
     }
 
     /// Returns a handle to a file. Every access goes through this check, so no file is stored
@@ -84,7 +96,8 @@ impl Shared {
     }
 
     async fn local_storage(&self) -> Result<&Storage, Refusal> {
-        self.local.get_or_try_init(|| Storage::local(self.context.dir.join("media"))).await
+        let open = || Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
+        self.local.get_or_try_init(open).await
     }
 }
 

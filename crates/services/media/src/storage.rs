@@ -8,6 +8,7 @@
 
 #[cfg(feature = "cloud-storage")]
 mod bucket;
+mod space;
 mod writer;
 
 use std::collections::{BTreeMap, HashMap};
@@ -32,6 +33,7 @@ use crate::id::MediaId;
 use crate::shared::not_found;
 use crate::ticket::Variant;
 
+use space::Disk;
 pub(crate) use writer::Writer;
 
 pub(crate) const SCAN_MARKERS: &str = "scan";
@@ -81,24 +83,23 @@ pub(crate) struct Storage {
 }
 
 pub(crate) enum Backend {
-    Local(PathBuf),
+    Local(Disk),
     #[cfg_attr(not(feature = "cloud-storage"), expect(dead_code))]
-    Bucket {
-        signer: Arc<dyn UrlSigner>,
-        /// Headers that the provider requires in a presigned PUT.
-        put_headers: &'static [(&'static str, &'static str)],
-    },
+    Bucket(Arc<dyn UrlSigner>),
 }
 
 /// Creates presigned URLs for the objects of a bucket.
 #[async_trait]
 pub(crate) trait UrlSigner: Send + Sync {
-    async fn sign(
+    async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url>;
+
+    /// Returns a URL that accepts exactly `bytes`, or `None` if the provider cannot enforce that.
+    async fn sign_put(
         &self,
-        method: http::Method,
         key: &Path,
+        bytes: u64,
         ttl: Duration,
-    ) -> object_store::Result<Url>;
+    ) -> object_store::Result<Option<Url>>;
 }
 
 /// Opens the buckets of the zones that this node belongs to.
@@ -117,21 +118,37 @@ pub(crate) fn open_buckets(
 }
 
 impl Storage {
-    pub(crate) async fn local(root: PathBuf) -> Result<Self, Refusal> {
+    pub(crate) async fn local(root: PathBuf, reserve_bytes: u64) -> Result<Self, Refusal> {
         tokio::fs::create_dir_all(&root).await.map_err(|error| unavailable(&error))?;
         let objects = LocalFileSystem::new_with_prefix(&root).map_err(failed)?.with_fsync(true);
-        Ok(Self { objects: Arc::new(objects), backend: Backend::Local(root) })
+        Ok(Self {
+            objects: Arc::new(objects),
+            backend: Backend::Local(Disk { root, reserve_bytes }),
+        })
+    }
+
+    /// Returns `quota_exceeded` if a folder's disk has no space for `bytes`. It reserves nothing.
+    pub(crate) async fn check_space(&self, bytes: u64) -> Result<(), Refusal> {
+        let Some(disk) = self.disk() else { return Ok(()) };
+        disk.check(bytes).await
+    }
+
+    fn disk(&self) -> Option<&Disk> {
+        match &self.backend {
+            Backend::Local(disk) => Some(disk),
+            Backend::Bucket(_) => None,
+        }
     }
 
     /// Returns a writer for one object. A bucket serves the object with the two given headers; a
     /// folder does not store them.
     pub(crate) fn writer(&self, key: Path, content_type: &str, disposition: &str) -> Writer {
         let mut attributes = Attributes::new();
-        if let Backend::Bucket { .. } = self.backend {
+        if let Backend::Bucket(_) = self.backend {
             attributes.insert(Attribute::ContentType, content_type.to_owned().into());
             attributes.insert(Attribute::ContentDisposition, disposition.to_owned().into());
         }
-        Writer::new(self.objects.clone(), key, attributes)
+        Writer::new(self.objects.clone(), key, attributes, self.disk().cloned())
     }
 
     /// Streams the concatenation of the objects.
@@ -167,7 +184,7 @@ impl Storage {
     }
 
     pub(crate) async fn delete_under(&self, prefix: &Path) -> Result<(), Refusal> {
-        if let Backend::Local(root) = &self.backend {
+        if let Some(Disk { root, .. }) = self.disk() {
             // Remove the directory itself, because a listing omits the staging files that a crash
             // leaves behind.
             return match tokio::fs::remove_dir_all(root.join(prefix.as_ref())).await {

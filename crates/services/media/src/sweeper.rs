@@ -50,7 +50,7 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
         |area, age_s| marked_files(shared, storage, &tenant.id, area, cutoff_ms(age_s));
     let mut unfinished = older_than(SCAN_MARKERS, shared.config.sweep_interval_s);
     while let Some(file) = unfinished.try_next().await? {
-        pipeline::begin(&file);
+        pipeline::begin(&file, None);
     }
     let due = older_than(DUE_MARKERS, shared.config.orphan_ttl_s);
     due.try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, |file| async move {
@@ -178,7 +178,7 @@ async fn delete_record(file: &File, expected: &Record) -> Result<bool, Refusal> 
     metrics::counter!("hearth_media_removed_total").increment(1);
     // The quota of a rejected file has already been released.
     if !matches!(expected.state, State::Rejected(_)) {
-        quota::release(file, expected.declared.bytes).await?;
+        quota::release(file, expected).await?;
     }
     Ok(true)
 }

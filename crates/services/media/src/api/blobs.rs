@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use limits::Permit;
 use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
+use service::pools::{self, Exhausted, PoolPermit};
 use service::{Body, Call, Reply};
 use tasks::clock::unix_ms;
-use wire::ErrorCode;
 use wire::command::Refusal;
 use wire::service::{CallHead, parse_locator};
+use wire::{ErrorCode, TenantId};
 
 use super::uploads::check_open;
 use crate::inspect::{OPAQUE, disposition};
@@ -19,17 +19,12 @@ use crate::shared::{File, Shared, not_found};
 use crate::storage::{self, failed};
 use crate::ticket::{Action, Ticket, Variant};
 
-/// Maximum number of concurrent transfers per user on one node. Further ones fail with
-/// `overloaded`. The client controls how long a transfer lasts, so one user must not be able to
-/// occupy all of the tenant's calls.
-const TRANSFERS_MAX: u32 = 24;
-
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (file, record, ticket) = authorize(shared, &call.head).await?;
     let Action::Write(part) = ticket.action else { return Err(invalid()) };
     check_open(&record)?;
-    let _permit = begin_transfer(&file, ticket)?;
-    let mut body = require_length(call.body, record.part_bytes(part).ok_or_else(invalid)?);
+    let body = require_length(call.body, record.part_bytes(part).ok_or_else(invalid)?);
+    let mut body = until_evicted(body, begin_transfer(&file, ticket)?);
     let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
     writer.put_stream(&mut body).await?;
     Ok(Reply::stream(200, stream::empty().boxed()))
@@ -60,11 +55,10 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
     let options = GetOptions { range: Some(span.clone().into()), ..GetOptions::default() };
     let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
-    let body = body
-        .inspect(move |_| {
-            let _permit = &permit;
-        })
-        .boxed();
+    let body = match permit {
+        Some(permit) => until_evicted(body, permit),
+        None => body,
+    };
     let reply = match range {
         Some(_) => Reply::stream(206, body)
             .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),
@@ -95,9 +89,22 @@ async fn authorize(
     Ok((file, record, ticket))
 }
 
-fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit<String>, Refusal> {
-    let permit = file.limiters.transfers.try_acquire(ticket.holder.to_string(), TRANSFERS_MAX);
-    permit.ok_or_else(|| Refusal::new(ErrorCode::Overloaded, "too many concurrent requests"))
+fn begin_transfer(file: &File, ticket: Ticket) -> Result<PoolPermit<TenantId, u32>, Refusal> {
+    let permit = file.shared.transfers.try_acquire(file.tenant.clone(), ticket.holder, 1);
+    permit.map_err(|bound| pools::rejected("transfers", bound))
+}
+
+/// Wraps a body so that it holds the permit, and fails when the permit is evicted.
+fn until_evicted(body: Body, permit: PoolPermit<TenantId, u32>) -> Body {
+    stream::try_unfold((body, permit), |(mut body, permit)| async move {
+        let chunk = tokio::select! {
+            biased;
+            () = permit.evicted() => Err(pools::rejected("transfers", Exhausted::Total)),
+            chunk = body.try_next() => chunk,
+        };
+        chunk.map(|chunk| chunk.map(|chunk| (chunk, (body, permit))))
+    })
+    .boxed()
 }
 
 fn invalid() -> Refusal {

@@ -7,6 +7,7 @@ use http::Method;
 use serde::Deserialize;
 use service::Call;
 use tasks::clock::unix_ms;
+use url::Url;
 use wire::client::media::{MediaPayload, MediaState, Upload, UploadPart, UploadResponse};
 use wire::command::Refusal;
 use wire::service::locator;
@@ -62,10 +63,7 @@ impl<'a> Links<'a> {
                 uploaded: uploaded.get(&number) == Some(&bytes),
             });
         }
-        let mut headers = BTreeMap::from([("content-type".to_owned(), OPAQUE.to_owned())]);
-        if let Some(Backend::Bucket { put_headers, .. }) = self.direct {
-            headers.extend(put_headers.iter().map(|&(name, value)| (name.into(), value.into())));
-        }
+        let headers = BTreeMap::from([("content-type".to_owned(), OPAQUE.to_owned())]);
         let (url, expires_at_ms) =
             (self.url(record, Action::Write(WHOLE)).await?, self.expires_at_ms);
         let upload = Upload { method: Method::PUT.to_string(), url, headers, expires_at_ms, parts };
@@ -105,23 +103,31 @@ impl<'a> Links<'a> {
     }
 
     async fn url(&self, record: &Record, action: Action) -> Result<String, Refusal> {
-        let File { shared, tenant, zone, id, keys, .. } = self.file;
-        let Some(Backend::Bucket { signer, .. }) = self.direct else {
+        let File { shared, tenant, zone, id, .. } = self.file;
+        let Some(url) = self.presigned_url(record, action).await? else {
             let ticket =
                 Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
             let ticket = locator(tenant, self.file.storage_region(), &ticket.sign(&record.key));
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };
-        let (method, key) = match action {
-            Action::Write(part) => (Method::PUT, keys.part(part)),
-            Action::Read(variant) => (
-                Method::GET,
-                keys.object(&record.content().ok_or_else(not_found)?.attempt, variant),
-            ),
-        };
-        let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
-        let url = signer.sign(method, &key, ttl).await.map_err(failed)?;
         shared.context.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
         Ok(url.into())
+    }
+
+    /// Returns the bucket's own URL, or `None` if the client must go through the edge.
+    async fn presigned_url(&self, record: &Record, action: Action) -> Result<Option<Url>, Refusal> {
+        let Some(Backend::Bucket(signer)) = self.direct else { return Ok(None) };
+        let File { shared, keys, .. } = self.file;
+        let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
+        match action {
+            Action::Write(part) => {
+                let bytes = record.part_bytes(part).ok_or_else(not_found)?;
+                signer.sign_put(&keys.part(part), bytes, ttl).await.map_err(failed)
+            }
+            Action::Read(variant) => {
+                let key = keys.object(&record.content().ok_or_else(not_found)?.attempt, variant);
+                signer.sign_get(&key, ttl).await.map(Some).map_err(failed)
+            }
+        }
     }
 }

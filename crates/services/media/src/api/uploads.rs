@@ -43,11 +43,14 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
 /// Reserves quota and stores the record. The marker is written before the record, so that the
 /// sweeper finds every file.
 async fn register(file: &File, record: &Record) -> Result<(), Refusal> {
-    file.storage().await?.mark(&file.keys.due_marker).await?;
-    quota::reserve(file, record.declared.bytes).await?;
+    let storage = file.storage().await?;
+    // The upload and its checked copy exist together for a while.
+    storage.check_space(record.declared.bytes.saturating_mul(2)).await?;
+    storage.mark(&file.keys.due_marker).await?;
+    quota::reserve(file, record).await?;
     let stored = file.table().put(&file.id.to_string(), record).await;
     if stored.is_err() {
-        quota::release(file, record.declared.bytes).await?;
+        quota::release(file, record).await?;
     }
     stored
 }
@@ -68,6 +71,7 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
     if record.state == State::Uploading {
         let storage = file.storage().await?;
         if record.source_parts(&storage.uploaded_parts(&file.keys).await?).is_none() {
+            delete_oversized(&file, &record).await?;
             return Err(Refusal::new(ErrorCode::Conflict, "the upload is incomplete; resume it"));
         }
         storage.mark(&file.keys.scan_marker).await?;
@@ -80,12 +84,23 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
         record = file.update(close).await?.ok_or_else(not_found)?;
     }
     if record.state == State::Scanning
-        && let Some(check) = pipeline::begin(&file)
+        && let Some(check) = pipeline::begin(&file, Some(record.owner.clone()))
         && tokio::time::timeout(VERDICT_WAIT, check).await.is_ok()
     {
         record = owned_record(&file, actor).await?;
     }
     Ok(Reply::json(200, &links.describe(&record).await?))
+}
+
+/// Deletes the parts that are larger than announced, in case a bucket ignores the signed length.
+async fn delete_oversized(file: &File, record: &Record) -> Result<(), Refusal> {
+    let storage = file.storage().await?;
+    for (part, bytes) in storage.uploaded_parts(&file.keys).await? {
+        if record.part_bytes(part).is_none_or(|announced| bytes > announced) {
+            storage.delete(&file.keys.part(part)).await?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn check_open(record: &Record) -> Result<(), Refusal> {

@@ -7,12 +7,30 @@ use image::codecs::jpeg::JpegEncoder;
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder as _, ImageError, ImageFormat, ImageReader, Limits};
 
-use super::metadata;
+use super::{memory, metadata};
+use crate::config::Config;
 use crate::record::ImageInfo;
 
 /// Maximum length of a thumbnail's longer side.
 const THUMBNAIL_PIXELS: u32 = 480;
 const JPEG_QUALITY: u8 = 88;
+/// Limit on a PNG decoder's row buffers and decompressed metadata.
+const PNG_BUFFER_BYTES: u64 = 32 << 20;
+
+/// The limits on one image.
+#[derive(Clone, Copy)]
+pub(crate) struct Bounds {
+    pixels: u64,
+    side: u32,
+    memory_bytes: u64,
+}
+
+impl Bounds {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (pixels, side) = (config.image_pixels_max, config.image_side_max);
+        Self { pixels, side, memory_bytes: config.image_memory_bytes }
+    }
+}
 
 pub(crate) struct Prepared {
     pub(crate) full: Vec<u8>,
@@ -42,21 +60,35 @@ pub(crate) fn format(content_type: &str) -> Option<ImageFormat> {
 pub(crate) fn prepare(
     file: &[u8],
     format: ImageFormat,
-    pixels_max: u64,
+    bounds: Bounds,
 ) -> Result<Prepared, PrepareError> {
-    let bytes_max = pixels_max.saturating_mul(4);
     let mut limits = Limits::default();
-    limits.max_alloc = Some(bytes_max);
+    // A GIF's frame may be larger than the image, so only this limit bounds its buffer.
+    let buffer_bytes = if format == ImageFormat::Png { PNG_BUFFER_BYTES } else { u64::MAX };
+    limits.max_alloc = Some(buffer_bytes.min(bounds.memory_bytes / 2));
+    (limits.max_image_width, limits.max_image_height) = (Some(bounds.side), Some(bounds.side));
     let mut reader = ImageReader::with_format(Cursor::new(file), format);
     reader.limits(limits);
     let mut decoder = reader.into_decoder()?;
     let (width, height) = decoder.dimensions();
-    if u64::from(width) * u64::from(height) > pixels_max || decoder.total_bytes() > bytes_max {
+    let pixels = u64::from(width) * u64::from(height);
+    if pixels > bounds.pixels || width.max(height) > bounds.side {
         return Err(PrepareError::TooLarge);
     }
     // A truncated JPEG decodes without an error, but fails here.
     let mut full = metadata::strip(format, file).ok_or(PrepareError::Damaged)?;
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
+    // Rotation needs a copy, and a lossless encoder's output can be as large again.
+    let copies = match (orientation, format) {
+        (Orientation::NoTransforms, _) => 0,
+        (_, ImageFormat::Jpeg) => 1,
+        (_, _) => 2,
+    };
+    let decoded = decoder.total_bytes();
+    let working = memory::working_bytes(format, file, pixels).max(decoded.saturating_mul(copies));
+    if decoded.saturating_add(working) > bounds.memory_bytes {
+        return Err(PrepareError::TooLarge);
+    }
     let mut image = DynamicImage::from_decoder(decoder)?;
     if orientation != Orientation::NoTransforms {
         // The orientation tag is removed with the EXIF data, so it must be applied to the pixels.
@@ -94,7 +126,7 @@ mod tests {
 
     const FORMATS: [ImageFormat; 3] = [ImageFormat::Jpeg, ImageFormat::Png, ImageFormat::WebP];
     const SECRET: &[u8] = b"52.52N 13.40E";
-    const PIXELS_MAX: u64 = 1_000_000;
+    const BOUNDS: Bounds = Bounds { pixels: 1_000_000, side: 1_000, memory_bytes: 1 << 24 };
 
     /// Returns a 600 by 20 pixel image with the secret in its EXIF data.
     fn photo(format: ImageFormat, orientation: u8) -> Vec<u8> {
@@ -127,7 +159,7 @@ mod tests {
     fn metadata_and_trailers_are_removed_and_pixels_are_preserved() {
         for format in FORMATS {
             let file = [&photo(format, 1)[..], SECRET].concat();
-            let prepared = prepare(&file, format, PIXELS_MAX).unwrap();
+            let prepared = prepare(&file, format, BOUNDS).unwrap();
             assert!(!has_secret(&prepared.full) && !has_secret(&prepared.thumbnail), "{format:?}");
             assert!(decoded(&prepared.full) == decoded(&file), "{format:?}");
             assert_eq!(decoded(&prepared.thumbnail).width(), THUMBNAIL_PIXELS);
@@ -137,10 +169,29 @@ mod tests {
     #[test]
     fn the_orientation_is_applied_before_it_is_removed() {
         for format in FORMATS {
-            let Prepared { full, info, .. } =
-                prepare(&photo(format, 6), format, PIXELS_MAX).unwrap();
+            let Prepared { full, info, .. } = prepare(&photo(format, 6), format, BOUNDS).unwrap();
             assert_eq!((info.width, info.height, decoded(&full).height()), (20, 600, 600));
             assert!(!has_secret(&full), "{format:?}");
+        }
+    }
+
+    #[test]
+    fn each_side_and_the_memory_are_bounded_in_every_format() {
+        for format in FORMATS.into_iter().chain([ImageFormat::Gif]) {
+            let error = |(width, height), bounds| {
+                let file = encode(&DynamicImage::new_rgb8(width, height), format).unwrap();
+                prepare(&file, format, bounds).err()
+            };
+            let small = Bounds { memory_bytes: 29_999, ..BOUNDS };
+            for (size, bounds) in [((1_001, 1), BOUNDS), ((1, 1_001), BOUNDS), ((100, 100), small)]
+            {
+                assert_eq!(
+                    error(size, bounds),
+                    Some(PrepareError::TooLarge),
+                    "{format:?} {size:?}"
+                );
+            }
+            assert_eq!(error((1_000, 1), BOUNDS), None, "{format:?}");
         }
     }
 
@@ -148,8 +199,11 @@ mod tests {
     fn an_oversized_or_truncated_image_is_rejected() {
         for format in FORMATS {
             let file = photo(format, 1);
-            assert_eq!(prepare(&file, format, 11_999).err(), Some(PrepareError::TooLarge));
-            let half = prepare(&file[..file.len() / 2], format, PIXELS_MAX);
+            assert_eq!(
+                prepare(&file, format, Bounds { pixels: 11_999, ..BOUNDS }).err(),
+                Some(PrepareError::TooLarge)
+            );
+            let half = prepare(&file[..file.len() / 2], format, BOUNDS);
             assert_eq!(half.err(), Some(PrepareError::Damaged));
             assert!((0..file.len()).all(|end| metadata::strip(format, &file[..end]).is_none()));
         }

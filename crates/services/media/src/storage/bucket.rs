@@ -1,14 +1,17 @@
 //! Buckets on S3, GCS and Azure. Every request goes through the egress client and is subject to the
 //! rules of the bucket's zone.
 
+mod length;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use http::Method;
 use http_body_util::BodyExt as _;
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -62,34 +65,56 @@ pub(super) fn open_all(
 fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage, OpenError> {
     // A macro is needed because the builders have the same methods but no common trait.
     macro_rules! build {
-        ($builder:ty, $put_headers:expr) => {{
+        ($builder:ty, $signer:ident) => {{
             let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
             let mut builder = <$builder>::from_env().with_url(&config.url).with_retry(retry);
             for (key, value) in &config.options {
                 builder = builder.with_config(key.parse()?, value);
             }
             let store = Arc::new(builder.with_http_connector(connector).build()?);
-            let backend = Backend::Bucket { signer: store.clone(), put_headers: $put_headers };
+            let backend = Backend::Bucket(Arc::new($signer(store.clone())));
             Ok(Storage { objects: store, backend })
         }};
     }
     match config.url.split_once("://") {
-        Some(("s3", _)) => build!(AmazonS3Builder, &[]),
-        Some(("gs", _)) => build!(GoogleCloudStorageBuilder, &[]),
-        Some(("az", _)) => build!(MicrosoftAzureBuilder, &[("x-ms-blob-type", "BlockBlob")]),
+        Some(("s3", _)) => build!(AmazonS3Builder, S3Signer),
+        Some(("gs", _)) => build!(GoogleCloudStorageBuilder, DownloadSigner),
+        Some(("az", _)) => build!(MicrosoftAzureBuilder, DownloadSigner),
         _ => Err("url must start with s3://, gs:// or az://".into()),
     }
 }
 
+struct S3Signer(Arc<AmazonS3>);
+
 #[async_trait]
-impl<S: Signer> UrlSigner for S {
-    async fn sign(
+impl UrlSigner for S3Signer {
+    async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url> {
+        self.0.signed_url(Method::GET, key, ttl).await
+    }
+
+    async fn sign_put(
         &self,
-        method: http::Method,
         key: &Path,
+        bytes: u64,
         ttl: Duration,
-    ) -> object_store::Result<Url> {
-        self.signed_url(method, key, ttl).await
+    ) -> object_store::Result<Option<Url>> {
+        let url = self.0.signed_url(Method::PUT, key, ttl).await?;
+        let credential = self.0.credentials().get_credential().await?;
+        Ok(length::sign(url, &credential, bytes))
+    }
+}
+
+/// Signs only downloads. Uploads go through an edge, which enforces their length.
+struct DownloadSigner<S>(Arc<S>);
+
+#[async_trait]
+impl<S: Signer> UrlSigner for DownloadSigner<S> {
+    async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url> {
+        self.0.signed_url(Method::GET, key, ttl).await
+    }
+
+    async fn sign_put(&self, _: &Path, _: u64, _: Duration) -> object_store::Result<Option<Url>> {
+        Ok(None)
     }
 }
 

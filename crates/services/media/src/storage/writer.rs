@@ -9,6 +9,7 @@ use object_store::{Attributes, MultipartUpload, ObjectStore};
 use wire::command::Refusal;
 
 use super::failed;
+use super::space::{Claim, Disk};
 
 /// The minimum part size of S3. Some providers require all parts except the last to have the same
 /// size.
@@ -18,16 +19,24 @@ pub(crate) struct Writer {
     objects: Arc<dyn ObjectStore>,
     key: Path,
     attributes: Attributes,
+    /// The disk of a folder, or `None` for a bucket.
+    disk: Option<Disk>,
     /// The multipart upload, started when the first part is full.
     upload: Option<Box<dyn MultipartUpload>>,
 }
 
 impl Writer {
-    pub(super) fn new(objects: Arc<dyn ObjectStore>, key: Path, attributes: Attributes) -> Self {
-        Self { objects, key, attributes, upload: None }
+    pub(super) fn new(
+        objects: Arc<dyn ObjectStore>,
+        key: Path,
+        attributes: Attributes,
+        disk: Option<Disk>,
+    ) -> Self {
+        Self { objects, key, attributes, disk, upload: None }
     }
 
     pub(crate) async fn put(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+        let _claim = claim(self.disk.as_ref(), bytes.len()).await?;
         let options = self.attributes.clone().into();
         self.objects.put_opts(&self.key, bytes.into(), options).await.map(drop).map_err(failed)
     }
@@ -59,11 +68,13 @@ impl Writer {
             }
         }
         let Some(upload) = &mut self.upload else { return self.put(buffer.into()).await };
+        let _claim = claim(self.disk.as_ref(), buffer.len()).await?;
         upload.put_part(buffer.into()).await.map_err(failed)?;
         upload.complete().await.map(drop).map_err(failed)
     }
 
     async fn put_part(&mut self, part: Vec<u8>) -> Result<(), Refusal> {
+        let _claim = claim(self.disk.as_ref(), part.len()).await?;
         let upload = match self.upload.take() {
             Some(upload) => upload,
             None => {
@@ -73,4 +84,9 @@ impl Writer {
         };
         self.upload.insert(upload).put_part(part.into()).await.map_err(failed)
     }
+}
+
+async fn claim(disk: Option<&Disk>, bytes: usize) -> Result<Option<Claim>, Refusal> {
+    let Some(disk) = disk else { return Ok(None) };
+    disk.claim(bytes as u64).await.map(Some)
 }
