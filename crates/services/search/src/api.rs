@@ -2,15 +2,18 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::json;
 use service::{Call, Handler, Reply, ServiceContext, bad_request};
 use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId, ZoneId};
 
+use crate::budget::Budgets;
 use crate::config::Config;
 use crate::document::tag;
 use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
@@ -32,6 +35,7 @@ pub(crate) struct Api {
     pub(crate) context: ServiceContext,
     pub(crate) config: Arc<Config>,
     pub(crate) zones: HashMap<ZoneId, Arc<Zone>>,
+    pub(crate) budgets: Budgets,
 }
 
 #[async_trait]
@@ -56,6 +60,8 @@ impl Api {
         let only =
             parameters.conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let only = only.transpose()?;
+        let cost = request.query.cost();
+        self.budgets.admit(&actor, cost, Instant::now())?;
         let index = zone.index().await?;
         let (rights, is_current) =
             tokio::join!(Rights::load(&self.context, &actor), index.refresh());
@@ -70,7 +76,10 @@ impl Api {
                 request.scope.insert(tag(conversation), Readable { conversation, from_seq });
             }
         }
-        let mut page = Page::find(&self.context, &actor, &index, request).await?;
+        let mut busy = Duration::ZERO;
+        let page = Page::find(&self.context, &actor, (zone, &*index), request, &mut busy).await;
+        self.budgets.settle(&actor, cost, busy, Instant::now());
+        let mut page = page?;
         page.complete &= is_current && rights.are_current;
         let outcome = if page.complete { "complete" } else { "partial" };
         metrics::counter!("hearth_search_queries_total", "outcome" => outcome).increment(1);

@@ -1,6 +1,7 @@
 //! The `[search]` section of `services.toml`.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use wire::TenantId;
@@ -23,6 +24,10 @@ config::section! {
         before_joining: bool = default("false"),
         /// Seconds until the terms of an edited or deleted message are purged from the index files.
         purge_after_s: u32 = default("86400"),
+        /// Cost that one user's searches may have per minute at one node. A search costs 1, plus 4
+        /// for each prefix and 1 for every four words, or 1 for each 10 ms in the index if that is
+        /// more.
+        user_cost_per_minute: NonZeroU32 = default("1200"),
         /// Change this number to rebuild the indexes.
         revision: u32 = default("0"),
         opensearch: BTreeMap<String, Cluster> = nested(),

@@ -12,11 +12,13 @@
 //! | [`engine`], [`embedded`], `opensearch` | store the index |
 //! | `index`, `zone` | select the serving index, track its freshness and run rebuilds |
 //! | `api`, [`query`], `rights` | convert a request to a search |
+//! | `budget` | charges each search by its cost |
 //! | `page`, `snippet` | convert ranks to verified hits |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
+mod budget;
 mod checkpoint;
 mod config;
 pub mod document;
@@ -36,14 +38,19 @@ mod zone;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use service::pools::FairSemaphore;
 use service::{Service, ServiceContext, StartError};
 
+use crate::budget::Budgets;
 pub use crate::config::{Cluster, Config};
 use crate::embedded::Embedded;
 use crate::engine::Engine;
 use crate::feed::Feed;
 use crate::opensearch::OpenSearch;
 use crate::zone::Zone;
+
+/// Maximum number of concurrent searches that a node sends to one OpenSearch cluster.
+const REMOTE_SEARCHES_MAX: usize = 32;
 
 /// Adds the JSON Schemas of the API types to the generators.
 #[cfg(feature = "schema")]
@@ -61,13 +68,22 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let config = Arc::new(config);
     // Several nodes may share `context.dir`, so the path includes the node id.
     let dir = context.dir.join("search").join(context.node.to_string().replace('/', "-"));
+    // Searches leave half of the processors to the messages.
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let local_turns = FairSemaphore::new(processors.div_ceil(2));
     let mut zones = HashMap::new();
     for zone in context.world.zones_of(context.node.region) {
         let engine: Box<dyn Engine> = match config.opensearch.get(&zone.name) {
             Some(cluster) => Box::new(OpenSearch::new(&context, zone.id, cluster)?),
             None => Box::new(Embedded::new(dir.join(format!("z{}", zone.id.0)))),
         };
-        zones.insert(zone.id, Zone::start(Feed::new(&context, &config, zone), engine));
+        let turns = if engine.is_local() {
+            local_turns.clone()
+        } else {
+            FairSemaphore::new(REMOTE_SEARCHES_MAX)
+        };
+        zones.insert(zone.id, Zone::start(Feed::new(&context, &config, zone), engine, turns));
     }
-    Ok(Service::new().handler(api::Api { context, config, zones }))
+    let budgets = Budgets::new(config.user_cost_per_minute);
+    Ok(Service::new().handler(api::Api { context, config, zones, budgets }))
 }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -17,6 +18,7 @@ use crate::engine::{Rank, Request};
 use crate::index::{Index, search_unavailable};
 use crate::rights::OWNER_TIMEOUT;
 use crate::snippet::Snippet;
+use crate::zone::Zone;
 
 /// Maximum number of index queries used to fill one page.
 const ROUNDS_MAX: usize = 4;
@@ -52,11 +54,13 @@ struct Hit {
 type Messages = HashMap<(u64, u64), Recorded>;
 
 impl Page {
+    /// Adds the time that the search spends in the index to `busy`.
     pub(crate) async fn find(
         context: &ServiceContext,
         actor: &Actor,
-        index: &Index,
+        (zone, index): (&Zone, &Index),
         mut request: Request,
+        busy: &mut Duration,
     ) -> Result<Self, Refusal> {
         let mut page = Self { hits: Vec::new(), next: None, complete: true };
         let (limit, started) = (request.limit, Instant::now());
@@ -67,7 +71,12 @@ impl Page {
             if request.scope.is_empty() || request.query.clauses.is_empty() {
                 return Ok(page);
             }
-            let ranks = index.search(Arc::clone(&request)).await?;
+            let turn = zone.turns.acquire(actor.tenant.clone(), actor.user.clone()).await;
+            let turn_started = Instant::now();
+            let ranks = index.search(Arc::clone(&request)).await;
+            *busy += turn_started.elapsed();
+            drop(turn);
+            let ranks = ranks?;
             let is_last = ranks.len() < request.limit;
             let (messages, failed) = read(context, actor, &request, &ranks).await;
             for (tag, code) in failed {

@@ -1,5 +1,6 @@
 //! The syntax of `q`: words, `"phrases"` and `prefixes*`. A message must match all of them.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
 use wire::ErrorCode;
@@ -11,6 +12,10 @@ const CHARS_MAX: usize = 256;
 const CLAUSES_MAX: usize = 32;
 /// A shorter prefix would match much of the index, so it is treated as a plain word.
 const PREFIX_CHARS_MIN: usize = 2;
+/// Maximum number of prefixes that an engine expands for one query.
+const PREFIXES_INDEXED_MAX: usize = 3;
+const PREFIX_COST: usize = 4;
+const WORDS_PER_COST: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Clause {
@@ -55,6 +60,27 @@ impl Query {
             }
         }
         if clauses.len() > CLAUSES_MAX { Err(invalid()) } else { Ok(Self { clauses, language }) }
+    }
+
+    /// Returns the estimated cost of the query. A search for a few words costs 1.
+    pub(crate) fn cost(&self) -> u32 {
+        let prefixes = self.clauses.iter().filter(|it| matches!(it, Clause::Prefix(_))).count();
+        let words: usize = self.clauses.iter().map(Clause::word_count).sum();
+        u32::try_from(1 + prefixes * PREFIX_COST + words / WORDS_PER_COST).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the clauses that select the candidates: all words and phrases, and the longest
+    /// prefixes. [`Self::find`] checks the other prefixes against each candidate's text.
+    pub(crate) fn indexed_clauses(&self) -> Vec<&Clause> {
+        let length = |clause: &Clause| match clause {
+            Clause::Prefix(prefix) => Some(prefix.chars().count()),
+            Clause::Word { .. } | Clause::Phrase(_) => None,
+        };
+        let (mut prefixes, mut indexed): (Vec<&Clause>, Vec<&Clause>) =
+            self.clauses.iter().partition(|clause| length(clause).is_some());
+        prefixes.sort_by_key(|clause| Reverse(length(clause)));
+        indexed.extend(prefixes.into_iter().take(PREFIXES_INDEXED_MAX));
+        indexed
     }
 
     /// Returns the phrases that each add one to a message's score: every word exactly as typed, and
@@ -159,6 +185,15 @@ mod tests {
         assert_eq!(found("“big dogs” dog big", "big, dogs").unwrap(), "big, dogs");
         assert_eq!(found("\"big dog", "big dogs"), None);
         assert_eq!(found("本日", "日本語"), None);
+    }
+
+    #[test]
+    fn every_prefix_is_charged_and_only_the_longest_are_expanded() {
+        let query = Query::parse("aa* bbbb* word ccc* dd* eeeee*", Language::default()).unwrap();
+        let prefixes = ["eeeee", "bbbb", "ccc"].map(|it| Clause::Prefix(it.into()));
+        assert_eq!(query.indexed_clauses()[1..], prefixes.each_ref());
+        assert_eq!(query.cost(), 22);
+        assert_eq!(query.find("bbbb word ccc dd eeeee"), None);
     }
 
     #[test]

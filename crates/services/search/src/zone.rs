@@ -5,10 +5,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use service::pools::FairSemaphore;
 use tasks::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use wire::command::Refusal;
+use wire::{TenantId, UserId};
 
 use crate::engine::{Engine, EngineError, unavailable};
 use crate::feed::Feed;
@@ -23,13 +25,19 @@ const REMOVE_AFTER: Duration = Duration::from_secs(20);
 pub(crate) struct Zone {
     feed: Feed,
     pub(crate) engine: Box<dyn Engine>,
+    /// One permit for each search that runs in the engine.
+    pub(crate) turns: FairSemaphore<TenantId, UserId>,
     /// The index that serves queries. It keeps serving while its indexer is down.
     serving: watch::Sender<Option<Arc<Index>>>,
 }
 
 impl Zone {
-    pub(crate) fn start(feed: Feed, engine: Box<dyn Engine>) -> Arc<Self> {
-        let zone = Arc::new(Self { feed, engine, serving: watch::Sender::new(None) });
+    pub(crate) fn start(
+        feed: Feed,
+        engine: Box<dyn Engine>,
+        turns: FairSemaphore<TenantId, UserId>,
+    ) -> Arc<Self> {
+        let zone = Arc::new(Self { feed, engine, turns, serving: watch::Sender::new(None) });
         zone.feed.context.tasks.spawn_until_stop("search index", Arc::clone(&zone).supervise());
         zone
     }

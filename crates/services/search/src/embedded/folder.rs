@@ -9,7 +9,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tantivy::directory::error::{OpenDirectoryError, OpenReadError};
 use tantivy::{Index, IndexReader, IndexSettings, ReloadPolicy, TantivyError};
-use tokio::sync::Semaphore;
 
 use super::schema::FIELDS;
 use crate::engine::{EngineError, unavailable};
@@ -18,8 +17,6 @@ use crate::engine::{EngineError, unavailable};
 pub(super) struct IndexDir {
     path: PathBuf,
     state: Arc<Mutex<State>>,
-    /// One permit per processor. Further searches wait without occupying a thread.
-    pub(super) searches: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -35,8 +32,7 @@ impl IndexDir {
     pub(super) fn check(path: PathBuf) -> Result<(Self, Option<String>), EngineError> {
         let exists = path.try_exists().map_err(unavailable)?;
         let state = Arc::new(Mutex::new(State { exists, reader: None }));
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let dir = Self { path, state, searches: Arc::new(Semaphore::new(processors)) };
+        let dir = Self { path, state };
         if !exists {
             return Ok((dir, None));
         }

@@ -18,13 +18,15 @@ use super::schema::FIELDS;
 use crate::engine::{EngineError, Order, Rank, Reader, Request, blocking};
 use crate::query::Clause;
 
+/// Maximum number of terms, over all segments, to which a prefix is expanded. A broader prefix is
+/// checked only against the text of the candidates.
+pub(super) const PREFIX_TERMS_MAX: usize = 16_384;
+
 #[async_trait]
 impl Reader for IndexDir {
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
         let dir = self.clone();
-        let permit = Arc::clone(&self.searches).acquire_owned().await;
         blocking(move || {
-            let _permit = permit;
             let Some(reader) = dir.reader()? else { return Ok(Vec::new()) };
             Ok(top_ranks(&reader.searcher(), &request)?)
         })
@@ -33,9 +35,18 @@ impl Reader for IndexDir {
 }
 
 fn top_ranks(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>> {
+    let mut clauses = Vec::new();
+    for candidate in request.query.indexed_clauses() {
+        if !is_too_broad(searcher, candidate)? {
+            clauses.push(clause(candidate));
+        }
+    }
+    let filter = filter(request, clauses);
     let weight = match request.order {
-        Order::Newest => filter(request).weight(EnableScoring::disabled_from_searcher(searcher))?,
-        Order::Best => scored(request).weight(EnableScoring::enabled_from_searcher(searcher))?,
+        Order::Newest => filter.weight(EnableScoring::disabled_from_searcher(searcher))?,
+        Order::Best => {
+            scored(request, filter).weight(EnableScoring::enabled_from_searcher(searcher))?
+        }
     };
     let mut top = BinaryHeap::<Reverse<Rank>>::new();
     for segment in searcher.segment_readers() {
@@ -75,16 +86,31 @@ fn matches_filters(request: &Request, rank: Rank) -> bool {
         && request.scope.get(&rank.tag).is_some_and(|readable| rank.seq >= readable.from_seq)
 }
 
-fn scored(request: &Request) -> BooleanQuery {
+fn is_too_broad(searcher: &Searcher, clause: &Clause) -> tantivy::Result<bool> {
+    let Clause::Prefix(prefix) = clause else { return Ok(false) };
+    let (last, mut count) = (format!("{prefix}{}", char::MAX), 0);
+    for segment in searcher.segment_readers() {
+        let words = segment.inverted_index(FIELDS.words)?;
+        let mut terms = words.terms().range().ge(prefix).le(&last).into_stream()?;
+        while terms.advance() {
+            count += 1;
+            if count > PREFIX_TERMS_MAX {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn scored(request: &Request, filter: BooleanQuery) -> BooleanQuery {
     let one = |query| Box::new(ConstScoreQuery::new(query, 1.0)) as Box<dyn Query>;
-    let mut clauses = vec![(Occur::Must, one(Box::new(filter(request))))];
+    let mut clauses = vec![(Occur::Must, one(Box::new(filter)))];
     clauses.extend(request.query.boosts().iter().map(|words| (Occur::Should, one(phrase(words)))));
     BooleanQuery::new(clauses)
 }
 
-fn filter(request: &Request) -> BooleanQuery {
-    let mut all: Vec<_> =
-        request.query.clauses.iter().map(|it| (Occur::Must, clause(it))).collect();
+fn filter(request: &Request, clauses: Vec<Box<dyn Query>>) -> BooleanQuery {
+    let mut all: Vec<_> = clauses.into_iter().map(|clause| (Occur::Must, clause)).collect();
     let tags = request.scope.keys().map(|tag| Term::from_field_u64(FIELDS.tag, *tag));
     all.push((Occur::Must, Box::new(TermSetQuery::new(tags))));
     all.extend(request.sender.iter().map(|it| (Occur::Must, term(FIELDS.sender, it.as_str()))));

@@ -73,7 +73,7 @@ fn scored(request: &Request) -> Value {
 }
 
 fn filter(request: &Request) -> Value {
-    let mut all: Vec<Value> = request.query.clauses.iter().map(clause).collect();
+    let mut all: Vec<Value> = request.query.indexed_clauses().into_iter().map(clause).collect();
     let (from, to) = (request.sent_ms.start(), request.sent_ms.end());
     all.extend([scope(request), json!({"range": {"ts_ms": {"gte": from, "lte": to}}})]);
     all.extend(request.sender.iter().map(|sender| json!({"term": {"sender": sender}})));

@@ -1,0 +1,90 @@
+//! Charges searches by their cost, with a token bucket for each user (GCRA, ITU-T I.371).
+//!
+//! A search pays its [estimated cost](crate::query::Query::cost) in advance. If it then occupies
+//! the index for longer, it pays the difference, which delays the user's later searches.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use limits::ExpiringMap;
+use tokio::time::Instant;
+use wire::command::{Actor, Refusal};
+use wire::{ErrorCode, TenantId, UserId};
+
+/// The time in the index that one unit of cost pays for.
+const TIME_PER_UNIT: Duration = Duration::from_millis(10);
+/// A full bucket holds the budget of this period.
+const PERIOD: Duration = Duration::from_secs(60);
+const USERS_MAX: usize = 65_536;
+
+pub(crate) struct Budgets {
+    /// The time in which one unit is refilled.
+    refill: Duration,
+    /// When each user's bucket is full again.
+    full_at: ExpiringMap<(TenantId, UserId), Instant>,
+}
+
+impl Budgets {
+    pub(crate) fn new(cost_per_minute: NonZeroU32) -> Self {
+        Self { refill: PERIOD / cost_per_minute.get(), full_at: ExpiringMap::new(USERS_MAX) }
+    }
+
+    /// Charges the estimated cost, or returns `rate_limited` and charges nothing. A full bucket
+    /// admits a search of any cost.
+    pub(crate) fn admit(&self, actor: &Actor, cost: u32, now: Instant) -> Result<(), Refusal> {
+        if self.full_at.len() >= USERS_MAX {
+            self.full_at.evict(|full_at| *full_at <= now);
+        }
+        let price = self.refill * cost;
+        let charge = |full_at: &mut Instant| {
+            let debt = full_at.saturating_duration_since(now);
+            let wait = debt.saturating_sub(PERIOD.saturating_sub(price));
+            if wait.is_zero() {
+                *full_at = now + debt + price;
+            }
+            wait
+        };
+        let wait = self.full_at.update(key(actor), || now, charge).unwrap_or_default();
+        if wait.is_zero() {
+            return Ok(());
+        }
+        metrics::counter!("hearth_search_queries_total", "outcome" => "rate_limited").increment(1);
+        let message = "too many searches, or too expensive ones; use fewer prefixes";
+        let retry_after_ms = u64::try_from(wait.as_millis() + 1).ok();
+        Err(Refusal { retry_after_ms, ..Refusal::new(ErrorCode::RateLimited, message) })
+    }
+
+    /// Charges the part of a search's time in the index that its estimated cost did not cover.
+    pub(crate) fn settle(&self, actor: &Actor, paid: u32, busy: Duration, now: Instant) {
+        let cost = u32::try_from(busy.as_micros() / TIME_PER_UNIT.as_micros()).unwrap_or(u32::MAX);
+        let price = self.refill.saturating_mul(cost.saturating_sub(paid)).min(PERIOD);
+        self.full_at.update(key(actor), || now, |full_at| *full_at = now.max(*full_at) + price);
+    }
+}
+
+fn key(actor: &Actor) -> (TenantId, UserId) {
+    (actor.tenant.clone(), actor.user.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expensive_and_slow_searches_use_up_only_their_users_budget() {
+        let (budgets, now) = (Budgets::new(NonZeroU32::new(600).unwrap()), Instant::now());
+        let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| Actor {
+            tenant: TenantId::new("demo").unwrap(),
+            user: UserId::new(name).unwrap(),
+            device: None,
+        });
+        let admitted =
+            |actor, cost, at| (0..999).filter(|_| budgets.admit(actor, cost, at).is_ok()).count();
+        assert_eq!([admitted(&eve, 60, now), admitted(&ann, 1, now)], [10, 600]);
+        assert_eq!(budgets.admit(&eve, 60, now).unwrap_err().retry_after_ms, Some(6_001));
+        assert_eq!(admitted(&eve, 60, now + Duration::from_secs(6)), 1);
+        budgets.admit(&bob, 1, now).unwrap();
+        budgets.settle(&bob, 1, Duration::from_secs(5), now);
+        assert_eq!(admitted(&bob, 1, now), 100);
+    }
+}
