@@ -5,6 +5,7 @@
 //! The owner task has already authorized the read and set its upper bound.
 
 pub(crate) mod inbox;
+mod later;
 pub(crate) mod reactors;
 mod receipts;
 pub(crate) mod thread;
@@ -12,19 +13,19 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::log::change_bytes;
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
-use wire::change::{Change, Recorded};
-use wire::command::{Answer, Delivery, InboxItem, Refusal, View};
+use wire::change::Recorded;
+use wire::command::{Answer, Delivery, InboxItem, MessageAnnotations, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
-use wire::{ConversationId, ErrorCode, Slot, UserId};
+use wire::{ConversationId, ErrorCode, Slot, UserId, codec};
 
 use self::inbox::Recent;
+use self::later::{Bounds, LaterChanges};
 use self::reactors::ReactorsRead;
 use self::thread::ThreadPage;
 use crate::outbox::{Outbox, Outcome};
-use consumer::Projected;
+use consumer::log_tail::CommittedLog;
 use consumer::retry::retry_within;
 use shard_client::ShardClient;
 
@@ -32,12 +33,8 @@ use shard_client::ShardClient;
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of a response in bytes: a mesh frame minus room for the envelope.
 const RESPONSE_BYTES_MAX: usize = MESH_FRAME_BYTES - 64 * 1024;
-/// Upper estimate of the size of the group view attached to a change, in bytes.
-const VIEW_BYTES: usize = 2_560;
-/// Upper estimate of the size of an inbox line, in bytes.
-const LINE_BYTES: usize = 360;
-/// Maximum number of inbox lines per response.
-pub(crate) const LINES_MAX: usize = RESPONSE_BYTES_MAX / LINE_BYTES;
+/// Maximum number of inbox lines per response, which is also limited by size.
+pub(crate) const LINES_MAX: usize = 2_730;
 
 /// A read from the projections. All heads in it are committed.
 pub(crate) enum Read {
@@ -80,7 +77,7 @@ pub(crate) enum Read {
 #[derive(Clone)]
 pub(crate) struct Reads {
     pub(crate) pages: Pages,
-    projected: Projected,
+    log: CommittedLog,
     /// One permit per read that is running or waiting.
     admitted: Arc<Semaphore>,
 }
@@ -95,16 +92,12 @@ pub(crate) struct Pages {
 }
 
 impl Reads {
-    /// Creates the reader for a shard whose projection progress is tracked by `projected`.
-    pub(crate) fn new(
-        store: Arc<dyn Store>,
-        projected: Projected,
-        shard_client: ShardClient,
-        concurrency: usize,
-    ) -> Self {
+    /// Creates the reader for the shard and term of `log`.
+    pub(crate) fn new(log: CommittedLog, shard_client: ShardClient, concurrency: usize) -> Self {
+        let store = log.store.clone();
         let pages =
             Pages { store, shard_client, read_permits: Arc::new(Semaphore::new(concurrency)) };
-        Self { pages, projected, admitted: Arc::new(Semaphore::new(concurrency * 16)) }
+        Self { pages, log, admitted: Arc::new(Semaphore::new(concurrency * 16)) }
     }
 
     /// Returns a future that waits until all slots before `committed` are projected, then reads and
@@ -122,19 +115,46 @@ impl Reads {
             to.reply(rid, Err(refusal));
             return None;
         };
-        let mut this = self.clone();
+        let (pages, mut projected) = (self.pages.clone(), self.log.projected.clone());
+        let (later, term_ended) = (self.later_changes(&read), self.log.term_ended.clone());
         Some(async move {
-            match tokio::time::timeout(READ_TIMEOUT, this.projected.wait_for(committed)).await {
-                Ok(Ok(())) => {
-                    let outcome = this.pages.read(read).await;
-                    to.reply(rid, outcome);
-                }
-                // The term has ended, and the stream is notified separately.
-                Ok(Err(_)) => {}
-                Err(_) => to.reply(rid, Err(unavailable())),
+            let mut is_stopped = false;
+            let reading = async {
+                let waited = tokio::time::timeout(READ_TIMEOUT, projected.wait_for(committed));
+                let waited = waited.await.map_err(|_| unavailable())?;
+                is_stopped = waited.is_err();
+                if is_stopped { Err(unavailable()) } else { pages.read(read).await }
+            };
+            let outcome = match later {
+                Some(later) => later.apply_to(reading).await,
+                None => reading.await,
+            };
+            // When the term ends, the stream is notified, and the edge asks the next owner.
+            if outcome.is_ok() || !(is_stopped || term_ended.is_cancelled()) {
+                to.reply(rid, outcome);
             }
             drop(permit);
         })
+    }
+
+    /// Starts collecting the changes that a page of messages could show beyond its heads.
+    fn later_changes(&self, read: &Read) -> Option<LaterChanges> {
+        let (conversation, bounds, reader) = match read {
+            Read::History { conversation, page, reader, .. } => {
+                (*conversation, page.bounds, reader.clone())
+            }
+            Read::Thread(thread) => {
+                (thread.conversation, thread.bounds(), Some(thread.reader.clone()))
+            }
+            Read::Changes { .. }
+            | Read::Reactors(_)
+            | Read::Heads { .. }
+            | Read::Recent(_)
+            | Read::Receipts { .. } => {
+                return None;
+            }
+        };
+        Some(LaterChanges { frames: self.log.subscribe()?, conversation, bounds, reader })
     }
 }
 
@@ -186,9 +206,7 @@ impl Pages {
             retry_within(READ_TIMEOUT, || self.store.notes(conversation, from, to, reader)).await
         };
         let (mut messages, mut notes) = tokio::try_join!(messages, notes)?;
-        let truncated = page.truncate(&mut messages);
-        // A deleted message has no annotations and no thread.
-        notes.retain(|notes| !messages.iter().any(|change| is_deleted(change, notes.seq)));
+        let truncated = truncate(page.bounds.forwards, &mut messages, &mut notes);
         Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || truncated, notes })
     }
 
@@ -201,25 +219,58 @@ impl Pages {
         view: Option<Box<View>>,
     ) -> Result<Answer, StoreError> {
         let limit = usize::from(limit.clamp(1, HISTORY_PAGE_MAX));
-        let mut bytes = 0;
         let mut changes = Vec::new();
         let page =
             retry_within(READ_TIMEOUT, || self.store.changes(conversation, after_ver, limit))
                 .await?;
         for change in page {
             let view = change.event.view_needed().then(|| view.clone()).flatten();
-            bytes += change_bytes(&change) + view.as_ref().map_or(0, |_| VIEW_BYTES);
-            if change.ver > head_ver || (bytes > RESPONSE_BYTES_MAX && !changes.is_empty()) {
+            if change.ver > head_ver {
                 break;
             }
             changes.push(Delivery { change, view });
         }
+        changes.truncate(count_fitting(changes.iter().map(codec::size)));
         Ok(Answer::Changes { changes, head_ver })
     }
 }
 
-fn is_deleted(change: &Change, seq: u64) -> bool {
-    change.event.message().is_some_and(|message| message.seq == seq && message.is_deleted())
+/// Returns how many items with these encoded sizes fit into one response. The first always does, so
+/// that paging makes progress.
+pub(crate) fn count_fitting(sizes: impl Iterator<Item = usize>) -> usize {
+    let mut bytes = 0;
+    let fits = |(index, size): &(usize, usize)| {
+        bytes += size;
+        *index == 0 || bytes <= RESPONSE_BYTES_MAX
+    };
+    sizes.enumerate().take_while(fits).count()
+}
+
+/// Truncates the far end of a page so that its messages and their annotations fit into one
+/// response, and drops the annotations that it does not show. Returns whether a message was removed.
+fn truncate(
+    forwards: bool,
+    messages: &mut Vec<Recorded>,
+    notes: &mut Vec<MessageAnnotations>,
+) -> bool {
+    let size = |change: &Recorded| {
+        let seq = change.event.message().map_or(0, |message| message.seq);
+        let own = notes.binary_search_by_key(&seq, |notes| notes.seq).ok();
+        codec::size(change) + own.map_or(0, |index| codec::size(&notes[index]))
+    };
+    let before = messages.len();
+    if forwards {
+        messages.truncate(count_fitting(messages.iter().map(size)));
+    } else {
+        let fitting = count_fitting(messages.iter().rev().map(size));
+        messages.drain(..before - fitting);
+    }
+    // A deleted message has no annotations and no thread.
+    notes.retain(|notes| {
+        let mut messages = messages.iter().filter_map(|change| change.event.message());
+        messages.any(|message| message.seq == notes.seq && !message.is_deleted())
+    });
+    messages.len() < before
 }
 
 fn unavailable() -> Refusal {
@@ -243,23 +294,25 @@ pub(crate) struct Page {
     to: u64,
     /// Whether there are more messages in the paging direction.
     has_more: bool,
-    /// Whether paging goes from older to newer messages.
-    forwards: bool,
+    bounds: Bounds,
 }
 
 impl Page {
     pub(crate) fn new(before: Option<u64>, after: Option<u64>, limit: u16, head_seq: u64) -> Self {
-        let limit = u64::from(page_limit(limit));
+        let limit = page_limit(limit);
+        let bounds =
+            Bounds { thread: None, before, limit: limit.into(), forwards: after.is_some() };
+        let limit = u64::from(limit);
         let end = before.map_or(head_seq, |before| before.saturating_sub(1)).min(head_seq);
         match after {
             Some(after) => {
                 let from = after.saturating_add(1);
                 let to = end.min(after.saturating_add(limit));
-                Self { from, to, has_more: to < end && from <= end, forwards: true }
+                Self { from, to, has_more: to < end && from <= end, bounds }
             }
             None => {
                 let from = end.saturating_sub(limit) + 1;
-                Self { from, to: end, has_more: from > 1 && end > 0, forwards: false }
+                Self { from, to: end, has_more: from > 1 && end > 0, bounds }
             }
         }
     }
@@ -273,30 +326,11 @@ impl Page {
     /// truncation at the far end.
     pub(crate) fn is_contiguous(self, messages: &[Recorded]) -> bool {
         let seqs = messages.iter().filter_map(|change| Some(change.event.message()?.seq));
-        if self.forwards {
+        if self.bounds.forwards {
             seqs.eq((self.from..=self.to).take(messages.len()))
         } else {
             seqs.rev().eq((self.from..=self.to).rev().take(messages.len()))
         }
-    }
-
-    /// Truncates the far end of the page so that it fits into one response. Returns whether
-    /// anything was removed.
-    fn truncate(self, messages: &mut Vec<Recorded>) -> bool {
-        let mut bytes = 0;
-        let mut fits = |change: &Recorded| {
-            bytes += change_bytes(change);
-            bytes <= RESPONSE_BYTES_MAX
-        };
-        let before = messages.len();
-        if self.forwards {
-            let fitting = messages.iter().take_while(|change| fits(change)).count();
-            messages.truncate(fitting);
-        } else {
-            let fitting = messages.iter().rev().take_while(|change| fits(change)).count();
-            messages.drain(..before - fitting);
-        }
-        messages.len() < before
     }
 }
 

@@ -27,7 +27,7 @@ use crate::feed::Feed;
 use crate::feed::replay::{self, After};
 use crate::input::{Input, OwnerRequest};
 use crate::reads::Reads;
-use consumer::Projected;
+use consumer::log_tail::CommittedLog;
 
 pub(super) struct Dispatch {
     pub(super) decider: Decider,
@@ -48,19 +48,15 @@ impl Dispatch {
         options: &OwnerOptions,
         term: &Term,
         relocation: Relocation,
-        projected: Projected,
+        log: CommittedLog,
         replays: mpsc::Sender<replay::Done>,
     ) -> Self {
         let OwnerOptions { shard, store, limits, tasks, .. } = options;
         let region = options.node.region;
         let last = term.tail.last().and_then(|row| LogFrame::from_row(row).ok());
         let last_ts_ms = last.map_or(0, |frame| frame.ts_ms);
-        let reads = Reads::new(
-            store.clone(),
-            projected.clone(),
-            options.shard_client.clone(),
-            limits.reads_at_once,
-        );
+        let projected = log.projected.clone();
+        let reads = Reads::new(log, options.shard_client.clone(), limits.reads_at_once);
         Self {
             decider: Decider {
                 region,

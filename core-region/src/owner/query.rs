@@ -6,14 +6,14 @@ use conversation::sequencer::Conversation;
 use tasks::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
-use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};
+use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId, codec};
 
 use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{LINES_MAX, Page, Read, Reads};
+use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting};
 
 pub(super) struct Queries {
     pub(super) region: RegionId,
@@ -68,7 +68,10 @@ impl Queries {
             Query::Inbox { after, limit } => {
                 let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 let page = if limit == 0 { LINES_MAX } else { limit.min(INBOX_PAGE_MAX).into() };
-                let (lines, more) = entry.conversation.inbox_items(after.as_ref(), page);
+                let (mut lines, more) = entry.conversation.inbox_items(after.as_ref(), page);
+                let fitting = count_fitting(lines.iter().map(codec::size));
+                let more = more || fitting < lines.len();
+                lines.truncate(fitting);
                 let next = lines.last().filter(|_| more).map(|line| line.conversation);
                 if limit == 0 {
                     return to.reply(Ok(Answer::Inbox { lines, next, head_ver }));

@@ -75,7 +75,7 @@ impl OwnerTask {
             *shard,
             (term.starts.clone(), term.epoch),
             projector.committed(),
-            projected.clone(),
+            projected,
         );
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);
         let moves =
@@ -86,7 +86,7 @@ impl OwnerTask {
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark);
-        let dispatch = Dispatch::new(&options, term, relocation, projected.clone(), replays);
+        let dispatch = Dispatch::new(&options, term, relocation, log, replays);
         let OwnerOptions { shard, store, limits, progress, wall_clock, timed_lease, .. } = options;
         let cache =
             ConversationCache::new(limits.conversations_cached, limits.cached_bytes_per_shard);

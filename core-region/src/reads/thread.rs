@@ -8,7 +8,7 @@ use wire::command::{Answer, MessageAnnotations};
 use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
-use super::{Page, Pages, READ_TIMEOUT, page_limit};
+use super::{Bounds, Pages, READ_TIMEOUT, page_limit, truncate};
 use consumer::retry::retry_within;
 
 /// Initial number of seqs searched for replies, backward from the end of a page. The window grows
@@ -19,15 +19,16 @@ const REPLIES_MAX: usize = 1_024;
 
 /// See [`wire::command::Query::Thread`].
 pub(crate) struct ThreadPage {
-    conversation: ConversationId,
+    pub(super) conversation: ConversationId,
     /// The seq of the root message, which is known to exist.
     root: u64,
     /// The page starts after this seq. If `None`, the page ends at `end`.
     after: Option<u64>,
     /// The last seq of the range, inclusive.
     end: u64,
+    before: Option<u64>,
     limit: usize,
-    reader: UserId,
+    pub(super) reader: UserId,
     head_seq: u64,
     head_ver: u64,
 }
@@ -43,7 +44,22 @@ impl ThreadPage {
         let end = before.map_or(head_seq, |before| before.saturating_sub(1)).min(head_seq);
         let limit = usize::from(page_limit(limit));
         let exists = (1..=head_seq).contains(&root);
-        exists.then_some(Self { conversation, root, after, end, limit, reader, head_seq, head_ver })
+        exists.then_some(Self {
+            conversation,
+            root,
+            after,
+            end,
+            before,
+            limit,
+            reader,
+            head_seq,
+            head_ver,
+        })
+    }
+
+    pub(super) fn bounds(&self) -> Bounds {
+        let Self { root, after, before, limit, .. } = *self;
+        Bounds { thread: Some(root), before, limit, forwards: after.is_some() }
     }
 }
 
@@ -66,14 +82,8 @@ impl Pages {
             let message = change.event.message();
             message.is_some_and(|it| it.seq == thread.root || it.draft.thread == Some(thread.root))
         });
-        let page = Page { from: 0, to: 0, has_more, forwards: after.is_some() };
-        let is_truncated = page.truncate(&mut messages);
-        let notes = self.annotations_of(thread, &seqs).await?;
-        let is_visible = |notes: &MessageAnnotations| {
-            let mut messages = messages.iter().filter_map(|change| change.event.message());
-            messages.any(|message| message.seq == notes.seq && !message.is_deleted())
-        };
-        let notes = notes.into_iter().filter(is_visible).collect();
+        let mut notes = self.annotations_of(thread, &seqs).await?;
+        let is_truncated = truncate(after.is_some(), &mut messages, &mut notes);
         Ok(Answer::History {
             messages,
             head_seq,

@@ -81,7 +81,9 @@ impl Replica {
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, expected))) => {
                 let answer = self.pages.read(read).await?;
-                expected.accepts(&answer, as_of).then_some(answer)
+                let is_overtaken = self.pages.is_overtaken(conversation, &answer).await;
+                (matches!(is_overtaken, Ok(false)) && expected.accepts(&answer, as_of))
+                    .then_some(answer)
             }
             Ok(None) => None,
             Err(error) => {

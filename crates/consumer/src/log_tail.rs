@@ -55,6 +55,15 @@ pub struct CommittedLog {
     ring: broadcast::WeakSender<Arc<LogFrame>>,
 }
 
+impl CommittedLog {
+    /// Subscribes to the frames that are committed from now on. Returns `None` if the term has
+    /// ended.
+    #[must_use]
+    pub fn subscribe(&self) -> Option<broadcast::Receiver<Arc<LogFrame>>> {
+        self.ring.upgrade().map(|ring| ring.subscribe())
+    }
+}
+
 /// The owner's side of a [`CommittedLog`]. Dropping it ends the term for all readers.
 pub struct Publisher {
     ring: broadcast::Sender<Arc<LogFrame>>,
@@ -138,7 +147,7 @@ impl LogTail {
     pub async fn open(name: &'static str, log: CommittedLog) -> Self {
         let mark = Mark::Consumer(SmolStr::new_static(name));
         // Subscribe before reading the cursor, so that no frame is missed in between.
-        let frames = log.ring.upgrade().map(|ring| ring.subscribe());
+        let frames = log.subscribe();
         let written = retry_read(|| log.store.mark(log.shard, &mark)).await;
         Self { mark: Some(mark), written, frames, ..Self::at_cursor(log, written) }
     }

@@ -165,6 +165,13 @@ pub fn write<T: Serialize + ?Sized>(fields: &T, out: &mut Vec<u8>) {
     *out = extended.expect("serializing to memory cannot fail");
 }
 
+/// Returns the number of bytes that [`write()`] appends for `fields`.
+#[must_use]
+pub fn size<T: Serialize + ?Sized>(fields: &T) -> usize {
+    let size = postcard::serialize_with_flavor(fields, postcard::ser_flavors::Size::default());
+    size.expect("counting bytes cannot fail")
+}
+
 /// Decodes the fields of a struct. Trailing fields from a newer version are skipped, and missing
 /// fields marked `#[serde(default)]` take their default.
 ///

@@ -5,14 +5,19 @@ use std::sync::Arc;
 
 use wire::ConversationId;
 use wire::command::{Actor, Answer, Query, Refusal};
+use wire::limits::{ATTACHMENTS, BODY_BYTES, MEDIA_NAME_BYTES, MENTIONS, META_BYTES, NAME_BYTES};
 
 use super::Backfills;
 use super::gap::Gap;
 use super::shared_pages::{self, fetch, size_of_page};
 use crate::admission::page_memory::Reservation;
 
-/// The approximate maximum size of a change: two maximum-size bodies.
-const CHANGE_BYTES_MAX: usize = 2 * wire::limits::BODY_BYTES;
+/// The maximum size of a message with its `meta`, mentions and attachments, and 2 KiB for the rest.
+const CHANGE_BYTES_MAX: usize = BODY_BYTES
+    + META_BYTES
+    + MENTIONS * (NAME_BYTES + 2)
+    + ATTACHMENTS * 3 * MEDIA_NAME_BYTES
+    + 2 * 1024;
 
 /// Reserves memory for `limit` changes, then fetches a shared page if possible. Otherwise queries
 /// the home, on behalf of `actor` if `as_user` is set.

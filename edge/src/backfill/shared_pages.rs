@@ -11,7 +11,7 @@ use region_cache::PageKey;
 use tokio::sync::watch;
 use wire::command::{Answer, Query, Refusal};
 use wire::stream::FromOwner;
-use wire::{ConversationId, TenantId};
+use wire::{ConversationId, TenantId, codec};
 
 use super::Backfills;
 use super::flights::{Flight, Key, Page};
@@ -163,15 +163,11 @@ async fn cache_put(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: 
     }
 }
 
-/// Estimates the size of a page in bytes.
+/// Returns the encoded size of a page in bytes.
 pub(super) fn size_of_page(answer: &Answer) -> usize {
     match answer {
-        Answer::History { messages, .. } => {
-            messages.iter().map(|message| message.bytes().len()).sum()
-        }
-        Answer::Changes { changes, .. } => {
-            changes.iter().map(|delivery| delivery.change.bytes().len() + 256).sum()
-        }
+        Answer::History { messages, notes, .. } => codec::size(&(messages, notes)),
+        Answer::Changes { changes, .. } => codec::size(changes),
         _ => 0,
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conversation::projection::{
-    ClusteringKey, MessageRow, Partition, ReactionRow, ReactorRow, ThreadRow,
+    ClusteringKey, MessageRow, Partition, Projection, ReactionRow, ReactorRow, ThreadRow,
 };
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use futures_util::future::try_join3;
@@ -102,8 +102,7 @@ async fn reactions(
     (from, to): (u64, u64),
 ) -> Result<Vec<ReactionRow>, StoreError> {
     let keys = [from, to.saturating_add(1)].map(|seq| ClusteringKey::Number(seq).to_bytes());
-    let found = rows.range_by_key(Kind::Reaction, bucket, keys, ROWS_MAX).await?;
-    found.iter().map(|value| decode::<ReactionRow>(rows, value)).collect()
+    scan(rows, bucket, keys, |_| true).await
 }
 
 /// Reads the active reactions of one user.
@@ -115,7 +114,28 @@ async fn reactions_of(
 ) -> Result<Vec<ReactorRow>, StoreError> {
     let key = |seq| ClusteringKey::Reactor(user.clone(), seq, "".into()).to_bytes();
     let keys = [key(from), key(to.saturating_add(1))];
-    let found = rows.range_by_key(Kind::Reactor, bucket, keys, ROWS_MAX).await?;
-    let found = found.iter().map(|value| decode::<ReactorRow>(rows, value));
-    found.filter(|row| row.as_ref().is_ok_and(|row| row.active) || row.is_err()).collect()
+    scan(rows, bucket, keys, |row: &ReactorRow| row.active).await
+}
+
+/// Reads the rows in a range of keys that satisfy `is_wanted`. Withdrawn reactions keep their rows,
+/// so the range can exceed the limit of one read.
+async fn scan<T: Projection<Read = T>>(
+    rows: &impl Rows,
+    bucket: &Partition,
+    [mut from, to]: [Vec<u8>; 2],
+    is_wanted: impl Fn(&T) -> bool,
+) -> Result<Vec<T>, StoreError> {
+    let mut wanted = Vec::new();
+    loop {
+        let keys = [from.clone(), to.clone()];
+        let found = rows.range_by_key(T::KIND, bucket, keys, ROWS_MAX).await?;
+        for value in &found {
+            wanted.extend(Some(decode::<T>(rows, value)?).filter(&is_wanted));
+        }
+        let Some(last) = found.last().filter(|_| found.len() == ROWS_MAX) else {
+            return Ok(wanted);
+        };
+        from = decode::<T>(rows, last)?.key().to_bytes();
+        from.push(0);
+    }
 }
