@@ -61,7 +61,13 @@ pub(crate) enum Read {
         view: Option<Box<View>>,
     },
     /// Adds heads and read cursors to inbox lines.
-    Heads { user: UserId, lines: Vec<InboxItem>, next: Option<ConversationId>, head_ver: u64 },
+    Heads {
+        user: UserId,
+        blocked: Vec<UserId>,
+        lines: Vec<InboxItem>,
+        next: Option<ConversationId>,
+        head_ver: u64,
+    },
     /// See [`wire::command::Query::Recent`].
     Recent(Box<Recent>),
     /// See [`wire::command::Query::Receipts`].
@@ -173,8 +179,8 @@ impl Pages {
             Read::Changes { conversation, after_ver, limit, head_ver, view } => {
                 self.changes(conversation, after_ver, limit, head_ver, view).await
             }
-            Read::Heads { user, lines, next, head_ver } => {
-                let lines = self.with_heads(&user, lines).await;
+            Read::Heads { user, blocked, lines, next, head_ver } => {
+                let lines = self.with_heads(&user, &blocked, lines).await;
                 lines.map(|lines| Answer::Inbox { lines, next, head_ver })
             }
             Read::Recent(recent) => self.recent(*recent).await,
@@ -265,10 +271,14 @@ fn truncate(
         let fitting = count_fitting(messages.iter().rev().map(size));
         messages.drain(..before - fitting);
     }
-    // A deleted message has no annotations and no thread.
-    notes.retain(|notes| {
+    notes.retain_mut(|notes| {
         let mut messages = messages.iter().filter_map(|change| change.event.message());
-        messages.any(|message| message.seq == notes.seq && !message.is_deleted())
+        let Some(message) = messages.find(|message| message.seq == notes.seq) else { return false };
+        // A deleted message loses its reactions but keeps its thread.
+        if message.is_deleted() {
+            notes.reactions.clear();
+        }
+        notes.thread_replies > 0 || !notes.reactions.is_empty()
     });
     messages.len() < before
 }

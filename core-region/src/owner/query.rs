@@ -76,14 +76,16 @@ impl Queries {
                 if limit == 0 {
                     return to.reply(Ok(Answer::Inbox { lines, next, head_ver }));
                 }
-                Read::Heads { user: actor.user, lines, next, head_ver }
+                let blocked = entry.conversation.person().blocked();
+                Read::Heads { user: actor.user, blocked, lines, next, head_ver }
             }
             Query::Recent { after, limit } => {
                 let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
                 let inbox = entry.conversation.inbox().clone();
                 let search = Search::new(inbox, after, limit);
-                Read::Recent(Box::new(Recent { stream: conversation, actor, search, now_ms }))
+                let (stream, blocked) = (conversation, entry.conversation.person().blocked());
+                Read::Recent(Box::new(Recent { stream, actor, blocked, search, now_ms }))
             }
             Query::ConversationCount => {
                 let count = entry.conversation.inbox().count();

@@ -21,6 +21,8 @@ const SAVE_ACTIVITY_MIN: usize = 32;
 pub(crate) struct Recent {
     pub(crate) stream: ConversationId,
     pub(crate) actor: Actor,
+    /// The users whom the actor has blocked, ordered by id.
+    pub(crate) blocked: Vec<UserId>,
     pub(crate) search: Search,
     /// The time of the request, in milliseconds since the Unix epoch.
     pub(crate) now_ms: u64,
@@ -28,7 +30,7 @@ pub(crate) struct Recent {
 
 impl Pages {
     pub(super) async fn recent(&self, recent: Recent) -> Result<Answer, StoreError> {
-        let Recent { stream, actor, mut search, now_ms } = recent;
+        let Recent { stream, actor, blocked, mut search, now_ms } = recent;
         let mut read = HashMap::new();
         loop {
             let wanted = search.heads_to_read();
@@ -51,7 +53,7 @@ impl Pages {
             }
         }
         let (mut lines, next) = search.page(now_ms);
-        self.fill(&actor.user, &mut lines, read).await?;
+        self.fill(&actor.user, &blocked, &mut lines, read).await?;
         self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
     }
@@ -109,11 +111,12 @@ impl Pages {
     pub(super) async fn with_heads(
         &self,
         user: &UserId,
+        blocked: &[UserId],
         mut lines: Vec<InboxItem>,
     ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
         let read = self.lines(user, &ids).await?;
-        self.fill(user, &mut lines, ids.into_iter().zip(read).collect()).await?;
+        self.fill(user, blocked, &mut lines, ids.into_iter().zip(read).collect()).await?;
         Ok(lines)
     }
 
@@ -122,6 +125,7 @@ impl Pages {
     async fn fill(
         &self,
         user: &UserId,
+        blocked: &[UserId],
         items: &mut [InboxItem],
         mut read: HashMap<ConversationId, InboxLine>,
     ) -> Result<(), StoreError> {
@@ -141,7 +145,7 @@ impl Pages {
             lines.push(line);
         }
         let previews =
-            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, &lines)).await?;
+            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, blocked, &lines)).await?;
         for (item, preview) in filled.into_iter().zip(previews) {
             item.preview = preview;
         }

@@ -142,7 +142,9 @@ impl Replica {
                 let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
                 let search = Search::new(stream.inbox().clone(), after, limit);
                 let now_ms = self.wall_clock.unix_ms();
-                let recent = Recent { stream: conversation, actor: reader, search, now_ms };
+                let blocked = stream.person().blocked();
+                let recent =
+                    Recent { stream: conversation, actor: reader, blocked, search, now_ms };
                 Some((Read::Recent(Box::new(recent)), ExpectedContent::Others))
             }
             Query::View { .. }

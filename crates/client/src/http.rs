@@ -12,6 +12,7 @@ mod media;
 mod moderation;
 mod people;
 mod push;
+mod read_state;
 mod search;
 mod transport;
 

@@ -151,7 +151,8 @@ impl Person {
     }
 
     /// Returns the users who are blocked now, ordered by id.
-    pub(crate) fn blocked(&self) -> Vec<UserId> {
+    #[must_use]
+    pub fn blocked(&self) -> Vec<UserId> {
         let blocked = self.blocks.iter().filter(|(_, block)| block.active);
         blocked.map(|(user, _)| user.clone()).collect()
     }

@@ -39,6 +39,7 @@ mod setting;
 mod summary;
 mod table;
 mod thread;
+mod uncounted;
 mod value;
 
 use std::borrow::Borrow;
@@ -84,6 +85,7 @@ pub use self::setting::SettingRow;
 pub use self::summary::{LastMentionRow, PreviewRow, SummaryRow, preview_of};
 pub use self::table::EntryRow;
 pub use self::thread::{ReplyRow, ThreadRow};
+pub use self::uncounted::{DeletedReplyRow, LastDeletedRow, LastReplyRow};
 
 /// Returns the rows of a frame.
 #[must_use]
@@ -258,8 +260,7 @@ impl RowBuilder {
         let (seq, ts_ms) = (message.seq, change.ts_ms);
         self.put(&LastMessageRow { conversation, seq, ts_ms, at }, at);
         self.dedupe(change, (seq, fingerprint_of_message(message)), at);
-        let user = message.sender.clone();
-        self.put(&ReadCursorRow { conversation, user, read_seq: seq }, at);
+        self.sent(conversation, message, at);
         self.mentions(conversation, message, at);
         if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
             self.put(&ThreadRow { conversation, root, replies, last_seq: seq }, at);
@@ -301,6 +302,9 @@ impl RowBuilder {
         // frame.
         self.put_newest(StampedRow::new(&row, at));
         self.mentions(conversation, &revised.message, at);
+        if revised.message.is_deleted() {
+            self.deleted(conversation, &revised.message, at);
+        }
         if let Some(pins) = &revised.pins {
             self.pins(conversation, pins, at);
         }

@@ -172,7 +172,7 @@ layer! {
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
-        fn inbox_previews(user: ref & UserId, lines: ref & [InboxLine]) -> Vec<InboxPreview>;
+        fn inbox_previews(user: ref & UserId, blocked: ref & [UserId], lines: ref & [InboxLine]) -> Vec<InboxPreview>;
         fn inbox_lines(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<InboxLine>;
     }
 }

@@ -8,6 +8,7 @@ mod notes;
 mod reactors;
 mod receipts;
 pub(crate) mod segments;
+mod unread;
 
 use std::ops::RangeInclusive;
 
@@ -441,10 +442,11 @@ impl<S: Rows> Projections for S {
     async fn inbox_previews(
         &self,
         user: &UserId,
+        blocked: &[UserId],
         lines: &[InboxLine],
     ) -> Result<Vec<InboxPreview>, StoreError> {
         let reads: Vec<_> =
-            lines.iter().map(|line| inbox::inbox_preview(self, user, line)).collect();
+            lines.iter().map(|line| inbox::inbox_preview(self, user, blocked, line)).collect();
         stream::iter(reads).buffered(CONCURRENT_LINES_MAX).try_collect().await
     }
 }

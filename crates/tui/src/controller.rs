@@ -103,6 +103,7 @@ impl Controller {
         };
         controller.opening += 1;
         controller.spawn_request(|http| async move { Outcome::Inbox(http.inbox().await) });
+        controller.spawn_request(|http| async move { Outcome::Blocks(http.blocks().await) });
         (controller, events)
     }
 
@@ -418,6 +419,7 @@ impl Controller {
                 self.model.on_updated(conversation, &update);
                 self.watch_members();
             }
+            Event::Blocked(change) => self.model.on_blocked(change),
             Event::Presence(presence) => self.model.on_presence(presence),
             Event::Edited { conversation, edit } => self.model.on_edit(conversation, &edit),
             Event::Deleted { conversation, deletion } => {

@@ -24,7 +24,7 @@ mod receipts;
 mod search;
 mod settings;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use cli_io::text::sanitize;
@@ -58,6 +58,8 @@ pub(super) struct Model {
     output: VecDeque<OutputLine>,
     /// Presence of the current room's members and of the user's direct contacts.
     presences: BTreeMap<String, PresenceState>,
+    /// The users whom the user has blocked. Their messages do not count as unread.
+    pub(super) blocked: BTreeSet<String>,
 }
 
 /// The state of the connection.
@@ -122,6 +124,7 @@ impl Model {
             bell: bell::Bell::default(),
             output: VecDeque::new(),
             presences: BTreeMap::new(),
+            blocked: BTreeSet::new(),
         }
     }
 

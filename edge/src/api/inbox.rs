@@ -113,7 +113,7 @@ impl FromStr for Cursor {
 fn entry(item: InboxItem) -> InboxEntry {
     let unread = item.unread();
     let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
-    let InboxPreview { last, mentions, counterpart } = item.preview;
+    let InboxPreview { last, mentions, counterpart, .. } = item.preview;
     let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
         seq,
         sender: sender.to_string(),

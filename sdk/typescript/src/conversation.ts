@@ -1,9 +1,9 @@
-/** Shortcuts for reading the history of one conversation. `Http` provides all other routes. */
+/** Shortcuts for one conversation, which need no session. `Http` provides all other routes. */
 
 import type { Http } from "./http.ts";
-import type { HistoryResponse, operations } from "./types.gen.ts";
+import type { HistoryResponse, operations, ReceiptKind } from "./types.gen.ts";
 
-/** Page parameters. Without `before` and `after`, the newest page is returned. */
+/** Page parameters. Without `before`, `after`, `around` and `at_ms`, the newest page is returned. */
 export type Page = NonNullable<operations["readHistory"]["parameters"]["query"]> & {
   signal?: AbortSignal;
 };
@@ -12,7 +12,11 @@ export interface Conversation {
   /** Returns messages in their current state, oldest first. */
   history(page?: Page): Promise<HistoryResponse>;
   /** Returns the message `root` and its replies. */
-  thread(root: number, page?: Page): Promise<HistoryResponse>;
+  thread(root: number, page?: Omit<Page, "around" | "at_ms">): Promise<HistoryResponse>;
+  /** Marks all messages up to `seq` as read or delivered. With a session, prefer `Client.read`. */
+  sendReceipt(kind: ReceiptKind, seq: number): Promise<void>;
+  /** Signals that the user has started typing, or has stopped if `active` is false. */
+  sendTyping(active?: boolean): Promise<void>;
 }
 
 export function conversationOf(http: Http, id: string): Conversation {
@@ -25,5 +29,12 @@ export function conversationOf(http: Http, id: string): Conversation {
         query,
         signal,
       }),
+    sendReceipt: async (kind, seq) => {
+      await http.post("/v1/conversations/{id}/receipts", { path: { id }, body: { kind, seq } });
+    },
+    sendTyping: async (active = true) => {
+      const state = active ? "start" : "stop";
+      await http.post("/v1/conversations/{id}/typing", { path: { id }, body: { state } });
+    },
   };
 }

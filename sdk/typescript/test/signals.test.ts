@@ -13,6 +13,14 @@ test("only the highest receipt in each second is sent, and read implies delivere
   expect(receipts.due(1_000)).toMatchObject([{ payload: { kind: "read", seq: 5 } }]);
 });
 
+test("a repeated read receipt is sent again", () => {
+  const receipts = new Receipts();
+  for (const now of [0, 1_000]) {
+    receipts.add("a", "read", 7);
+    expect(receipts.due(now)).toMatchObject([{ payload: { kind: "read", seq: 7 } }]);
+  }
+});
+
 test("the next session resends only the receipts that may have been lost", () => {
   const receipts = new Receipts();
   receipts.add("old", "read", 1);

@@ -56,6 +56,8 @@ impl Receipts {
         cursors.delivered.recorded = cursors.delivered.recorded.max(seq);
         if kind == ReceiptKind::Read {
             cursors.read.recorded = cursors.read.recorded.max(seq);
+            // A read receipt is sent even if it does not advance, because it clears `marked_unread`.
+            cursors.read.sent = 0;
             cursors.delivered.sent = cursors.delivered.sent.max(seq);
         }
         drop(all);
@@ -115,6 +117,16 @@ mod tests {
                 other => panic!("{other:?}"),
             })
             .collect()
+    }
+
+    #[test]
+    fn a_repeated_read_receipt_is_sent_again() {
+        let (receipts, start) = (Receipts::default(), Instant::now());
+        let id = ConversationId::from_bytes(&[0x11; 23]).unwrap();
+        for now in [start, start + INTERVAL] {
+            receipts.record(id, ReceiptKind::Read, 7);
+            assert_eq!(taken(&receipts, now), [(ReceiptKind::Read, 7)]);
+        }
     }
 
     #[test]

@@ -44,6 +44,9 @@ impl LoadedConversation {
             | Kind::Summary
             | Kind::Preview
             | Kind::LastMention
+            | Kind::LastDeleted
+            | Kind::LastReply
+            | Kind::DeletedReply
             | Kind::Mention => {}
         }
         Some(())

@@ -3,7 +3,8 @@ use wire::{ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// The seq up to which a user has read a conversation. Sending a message also advances it.
+/// The seq up to which a user has read a conversation. Sending a message outside a thread
+/// advances it.
 ///
 /// The row is keyed by conversation, because user names are unique only within a tenant and a frame
 /// of messages does not include the tenant.

@@ -85,6 +85,9 @@ pub enum Kind {
     Summary = 103,
     Preview = 104,
     LastMention = 105,
+    LastDeleted = 106,
+    LastReply = 107,
+    DeletedReply = 108,
     Setting = 110,
     Pins = 111,
     Invite = 112,
@@ -98,7 +101,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 35] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -121,6 +124,9 @@ impl Kind {
         Self::Summary,
         Self::Preview,
         Self::LastMention,
+        Self::LastDeleted,
+        Self::LastReply,
+        Self::DeletedReply,
         Self::Setting,
         Self::Pins,
         Self::Invite,
@@ -169,7 +175,10 @@ impl Kind {
             | Self::Mention
             | Self::Summary
             | Self::Preview
+            | Self::LastDeleted
             | Self::LastMention
+            | Self::LastReply
+            | Self::DeletedReply
             | Self::Setting
             | Self::Pins
             | Self::Invite
@@ -193,6 +202,7 @@ impl Kind {
             | Self::Pins
             | Self::Summary
             | Self::Preview
+            | Self::LastDeleted
             | Self::Profile => true,
             Self::Member
             | Self::Role
@@ -210,6 +220,8 @@ impl Kind {
             | Self::Delivered
             | Self::Mention
             | Self::LastMention
+            | Self::LastReply
+            | Self::DeletedReply
             | Self::Setting
             | Self::Invite
             | Self::Restriction

@@ -141,6 +141,9 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let invites = InvitesChanged { by: user("ann"), invites: vec![invite], revokes_all: false };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };
     let reply = Message { draft: thread, reply_no: Some(3), ..sent };
+    let deletion = Revision { by: user("ann"), ts_ms: 1_001, deleted: true, sent_fingerprint: 7 };
+    let deleted_reply = Message { revision: Some(deletion), ..without_content(reply.clone()) };
+    let deleted = Revised { message: deleted_reply, ..revised.clone() };
     let since = StreamPosition { epoch: Epoch(4), ver: 1 };
     let user_settings = UserSettings::default();
     let profile = Profile { display_name: "Ann".into(), ..Profile::default() };
@@ -190,6 +193,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("configured", frame(stream, vec![Event::Configured(configured)])),
         ("listed", frame(ConversationKind::People, vec![Event::Listed(listed)])),
         ("stored", frame(ConversationKind::Registry, vec![Event::Stored(stored)])),
+        ("deleted-reply", frame(group, vec![Event::Revised(deleted)])),
     ]
 }
 

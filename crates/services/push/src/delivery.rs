@@ -114,7 +114,8 @@ async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notifica
         recipient.has_received(conversation, seq)
     )?;
     let Some(message) = message.filter(|_| !is_received) else { return Ok(None) };
-    let missed = [Candidate { seq, sender: message.sender, mentions: message.draft.mentions }];
+    let (mentions, is_reply) = (message.draft.mentions, message.draft.thread.is_some());
+    let missed = [Candidate { seq, sender: message.sender, mentions, is_reply }];
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
     recipient.compose(&chosen).await
 }

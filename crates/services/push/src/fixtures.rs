@@ -15,5 +15,6 @@ pub(crate) fn conversation(number: usize) -> ConversationId {
 }
 
 pub(crate) fn candidate(seq: u64, sender: &str, mentions: &[&str]) -> Candidate {
-    Candidate { seq, sender: user(sender), mentions: mentions.iter().map(|it| user(it)).collect() }
+    let mentions = mentions.iter().map(|it| user(it)).collect();
+    Candidate { seq, sender: user(sender), mentions, is_reply: false }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Candidate {
     pub(crate) seq: u64,
     pub(crate) sender: UserId,
     pub(crate) mentions: Vec<UserId>,
+    /// Whether it is a reply in a thread, which does not move its sender's read cursor.
+    pub(crate) is_reply: bool,
 }
 
 /// The due work of one conversation.
@@ -30,8 +32,8 @@ pub(crate) struct Round {
     pub(crate) candidates: Vec<Candidate>,
     /// The highest seq that each member has received or read.
     pub(crate) delivered: HashMap<UserId, u64>,
-    /// The read cursors that have advanced since the last round. Sending a message advances the
-    /// sender's cursor.
+    /// The read cursors that have advanced since the last round. Sending a message outside a
+    /// thread advances the sender's cursor.
     pub(crate) reads: HashMap<UserId, u64>,
     /// Membership changes since the last round: the first seq of a member who joined, or `None` for
     /// one who left.
@@ -105,7 +107,8 @@ impl<H: Clone> Pending<H> {
     pub(crate) fn event(&mut self, event: &Event) {
         if let Event::Message(message) = event {
             let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
-            self.message(Candidate { seq: message.seq, sender, mentions });
+            let is_reply = message.draft.thread.is_some();
+            self.message(Candidate { seq: message.seq, sender, mentions, is_reply });
         } else if let Event::Revised(revised) = event
             && revised.message.is_deleted()
         {
@@ -156,7 +159,9 @@ impl<H: Clone> Pending<H> {
         }
         let mut round = take(&mut self.next);
         for (_, candidate) in self.candidates.drain(..due) {
-            advance(&mut round.reads, &candidate.sender, candidate.seq);
+            if !candidate.is_reply {
+                advance(&mut round.reads, &candidate.sender, candidate.seq);
+            }
             round.candidates.push(candidate);
         }
         if let Some((_, waiting)) = self.candidates.front() {
@@ -188,6 +193,16 @@ mod tests {
 
     fn missed(round: &Round, name: &str) -> Vec<u64> {
         round.missed_by(&user(name), 1).iter().map(|it| it.seq).collect()
+    }
+
+    #[test]
+    fn a_reply_in_a_thread_is_not_a_read() {
+        let (mut schedule, id) = (Schedule::new(1), conversation(1));
+        schedule.entry(id, 0, &()).message(candidate(1, "ann", &[]));
+        let reply = Candidate { is_reply: true, ..candidate(2, "bob", &[]) };
+        schedule.entry(id, 0, &()).message(reply);
+        let (_, round, ()) = schedule.due(9).remove(0);
+        assert_eq!(round.reads, HashMap::from([(user("ann"), 1)]));
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub struct InboxLine {
     pub last: Option<LastMessage>,
     /// No message after this seq mentions the user.
     pub last_mention_seq: u64,
+    /// No message after this seq is deleted, or is one of the user's own replies in a thread.
+    pub last_uncounted_seq: u64,
     /// The other user of a direct conversation, or `None` if its members must be read.
     pub counterpart: Option<UserId>,
 }
@@ -241,10 +243,12 @@ pub trait Projections: Send + Sync {
     ) -> Result<Vec<InboxLine>, StoreError>;
 
     /// Returns the previews of these inbox lines, in the given order. Reads the store only for
-    /// lines that have unread mentions or lack a part of their preview.
+    /// lines that have unread mentions, lack a part of their preview, or may have unread messages
+    /// that do not count. `blocked` lists the users whom `user` has blocked, ordered by id.
     async fn inbox_previews(
         &self,
         user: &UserId,
+        blocked: &[UserId],
         lines: &[InboxLine],
     ) -> Result<Vec<InboxPreview>, StoreError>;
 }

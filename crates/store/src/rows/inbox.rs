@@ -5,30 +5,25 @@
 
 use bytes::Bytes;
 use conversation::projection::{
-    ClusteringKey, Kind, LastMentionRow, MemberRow, MentionRow, MessageRow, Partition, PreviewRow,
-    ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
+    ClusteringKey, Kind, LastDeletedRow, LastMentionRow, LastReplyRow, MemberRow, MessageRow,
+    Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
 };
 use conversation::sequencer::LoadedConversation;
 use futures_util::future::{try_join, try_join3};
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use wire::change::{Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
-use wire::limits::MENTIONS_COUNTED;
 use wire::{ConversationId, ConversationKind, UserId};
 
-use super::{CONCURRENT_READS_MAX, Rows, decode, decode_error, heads_of, load, read_one};
+use super::unread::{self, Counts};
+use super::{Rows, decode, decode_error, heads_of, load, read_one};
 use crate::contract::{InboxLine, StoreError};
 
-/// Number of buckets searched for mentions, starting at the newest mention. For a user who is
-/// thousands of messages behind, only the latest mentions are counted.
-const BUCKETS_MAX: usize = 4;
-
 /// The rows of a line that all members share, besides the name.
-const SHARED_KINDS: [Kind; 5] =
-    [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Summary, Kind::Preview];
+const SHARED_KINDS: [Kind; 6] =
+    [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Summary, Kind::Preview, Kind::LastDeleted];
 /// The rows of a line that belong to the user.
-const MEMBER_KINDS: [Kind; 4] =
-    [Kind::Member, Kind::ReadCursor, Kind::ReadReceipt, Kind::LastMention];
+const MEMBER_KINDS: [Kind; 5] =
+    [Kind::Member, Kind::ReadCursor, Kind::ReadReceipt, Kind::LastMention, Kind::LastReply];
 
 async fn line_rows(
     rows: &impl Rows,
@@ -57,7 +52,7 @@ pub(super) async fn line(
 ) -> Result<InboxLine, StoreError> {
     let mut loaded = LoadedConversation::default();
     let (mut read_seq, mut has_left, mut last_mention_seq) = (0, false, 0);
-    let (mut summary, mut last) = (None, None);
+    let (mut summary, mut last, mut deleted_seq, mut reply_seq) = (None, None, 0, 0);
     for (kind, value) in line_rows(rows, user, id).await? {
         match kind {
             Kind::Member => has_left = decode::<MemberRow>(rows, &value)?.gone,
@@ -68,6 +63,8 @@ pub(super) async fn line(
                 read_seq = decode::<ReadReceiptRow>(rows, &value)?.seq.max(read_seq);
             }
             Kind::LastMention => last_mention_seq = decode::<LastMentionRow>(rows, &value)?.seq,
+            Kind::LastDeleted => deleted_seq = decode::<LastDeletedRow>(rows, &value)?.seq,
+            Kind::LastReply => reply_seq = decode::<LastReplyRow>(rows, &value)?.seq,
             Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
             Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?.message),
             kind => loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?,
@@ -81,6 +78,7 @@ pub(super) async fn line(
         has_left,
         last: last.filter(|last| last.seq == head_seq),
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
+        last_uncounted_seq: deleted_seq.max(reply_seq),
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
     })
 }
@@ -88,16 +86,20 @@ pub(super) async fn line(
 pub(super) async fn inbox_preview(
     rows: &impl Rows,
     user: &UserId,
+    blocked: &[UserId],
     line: &InboxLine,
 ) -> Result<InboxPreview, StoreError> {
     // The user's own stream may not reflect yet that the user has left.
     if line.has_left {
         return Ok(InboxPreview::default());
     }
-    let (last, mentions, counterpart) =
-        try_join3(last(rows, line), count_mentions(rows, user, line), other(rows, user, line))
-            .await?;
-    Ok(InboxPreview { last, mentions, counterpart })
+    let (last, Counts { mentions, uncounted }, counterpart) = try_join3(
+        last(rows, line),
+        unread::count(rows, user, blocked, line),
+        other(rows, user, line),
+    )
+    .await?;
+    Ok(InboxPreview { last, mentions, counterpart, uncounted })
 }
 
 async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>, StoreError> {
@@ -131,47 +133,4 @@ async fn other(
     }
     let members = load(rows, id, &[Kind::Member]).await?.members;
     Ok(members.into_iter().map(|row| row.user).find(|member| member != user))
-}
-
-async fn still_mentions(
-    rows: &impl Rows,
-    id: ConversationId,
-    user: &UserId,
-    mention: Bytes,
-) -> Result<bool, StoreError> {
-    let MentionRow { seq, .. } = decode::<MentionRow>(rows, &mention)?;
-    let change = message(rows, id, seq).await?;
-    let message = change.as_ref().and_then(|change| change.event.message());
-    Ok(message.is_some_and(|it| it.draft.mentions.contains(user)))
-}
-
-/// Counts the unread messages that currently mention the user. An edit or deletion may have removed
-/// a mention.
-async fn count_mentions(
-    rows: &impl Rows,
-    user: &UserId,
-    line: &InboxLine,
-) -> Result<u32, StoreError> {
-    let (id, after_seq) = (line.conversation, line.read_seq);
-    let (mut to, mut count) = (line.head_seq().min(line.last_mention_seq), 0);
-    for _ in 0..BUCKETS_MAX {
-        let remaining = MENTIONS_COUNTED - count;
-        if to <= after_seq || remaining == 0 {
-            break;
-        }
-        let from = Partition::first_of_bucket(to).max(after_seq + 1);
-        let [from_key, mut to_key] =
-            [from, to].map(|seq| ClusteringKey::Mention(user.clone(), seq).to_bytes());
-        // Makes the upper bound exclusive.
-        to_key.push(0);
-        let bucket = Partition::bucket(id, to);
-        let found =
-            rows.range_by_key(Kind::Mention, &bucket, [from_key, to_key], remaining).await?;
-        let checks = found.into_iter().map(|value| still_mentions(rows, id, user, value));
-        let checks: Vec<bool> =
-            stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
-        count += checks.into_iter().filter(|is_mentioned| *is_mentioned).count();
-        to = from - 1;
-    }
-    Ok(u32::try_from(count).unwrap_or(u32::MAX))
 }

@@ -1,9 +1,10 @@
 //! Reads the reactions and thread replies of messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conversation::projection::{
-    ClusteringKey, MessageRow, Partition, Projection, ReactionRow, ReactorRow, ThreadRow,
+    ClusteringKey, DeletedReplyRow, MessageRow, Partition, Projection, ReactionRow, ReactorRow,
+    ThreadRow,
 };
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use futures_util::future::try_join3;
@@ -11,7 +12,7 @@ use wire::command::{MessageAnnotations, Reaction};
 use wire::{ConversationId, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, decode, read_one};
-use crate::contract::StoreError;
+use crate::contract::{Projections as _, StoreError};
 
 pub(super) async fn message(
     rows: &impl Rows,
@@ -55,10 +56,7 @@ pub(super) async fn page_annotations(
     while from <= to {
         let (bucket, end) = (Partition::bucket(id, from), Partition::last_of_bucket(from));
         let seqs = (from, end.min(to));
-        let threads =
-            rows.range_by_number(Kind::Thread, &bucket, seqs.0..=seqs.1, ROWS_MAX).await?;
-        for (seq, value) in threads {
-            let ThreadRow { replies, last_seq, .. } = decode::<ThreadRow>(rows, &value)?;
+        for ThreadRow { root: seq, replies, last_seq, .. } in threads(rows, id, seqs).await? {
             let entry = annotations_for(&mut annotations, seq);
             (entry.thread_replies, entry.thread_last_seq) = (replies, last_seq);
         }
@@ -79,6 +77,40 @@ pub(super) async fn page_annotations(
         from = end.saturating_add(1);
     }
     Ok(annotations.into_values().collect())
+}
+
+/// Reads the threads whose roots are in a range of one bucket. Deleted replies do not count.
+async fn threads(
+    rows: &impl Rows,
+    id: ConversationId,
+    (from, to): (u64, u64),
+) -> Result<Vec<ThreadRow>, StoreError> {
+    let bucket = Partition::bucket(id, from);
+    let mut threads = Vec::new();
+    for (_, value) in rows.range_by_number(Kind::Thread, &bucket, from..=to, ROWS_MAX).await? {
+        threads.push(decode::<ThreadRow>(rows, &value)?);
+    }
+    if threads.is_empty() {
+        return Ok(threads);
+    }
+    let keys = [from, to.saturating_add(1)].map(|root| ClusteringKey::Pair(root, 0).to_bytes());
+    let mut deleted: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+    for value in rows.range_by_key(Kind::DeletedReply, &bucket, keys, ROWS_MAX).await? {
+        let DeletedReplyRow { root, seq, .. } = decode::<DeletedReplyRow>(rows, &value)?;
+        deleted.entry(root).or_default().insert(seq);
+    }
+    for thread in &mut threads {
+        let Some(deleted) = deleted.get(&thread.root) else { continue };
+        let count = u32::try_from(deleted.len()).unwrap_or(u32::MAX);
+        thread.replies = thread.replies.saturating_sub(count);
+        if thread.replies > 0 && deleted.contains(&thread.last_seq) {
+            let replies = rows.replies(id, thread.root, 0, thread.last_seq, ROWS_MAX).await?;
+            let last = replies.into_iter().rfind(|seq| !deleted.contains(seq));
+            thread.last_seq = last.unwrap_or(thread.last_seq);
+        }
+    }
+    threads.retain(|thread| thread.replies > 0);
+    Ok(threads)
 }
 
 fn annotations_for(

@@ -14,6 +14,7 @@ use crate::profile::Notice;
 /// The result of a background task.
 pub(in super::super) enum Outcome {
     Inbox(Result<Vec<InboxEntry>, HttpError>),
+    Blocks(Result<Vec<String>, HttpError>),
     Opened(Result<GroupPayload, HttpError>),
     Details(Result<GroupPayload, HttpError>),
     /// Details of a conversation to which another user added this user.
@@ -50,6 +51,7 @@ impl Controller {
                 }
                 self.open_initial_room();
             }
+            Outcome::Blocks(users) => self.model.blocked.extend(users.unwrap_or_default()),
             Outcome::Opened(opened) => {
                 self.opening -= 1;
                 match opened {

@@ -70,6 +70,7 @@ impl Model {
         if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
             room.pins.clone_from(pins);
         }
+        self.uncount_message(id, deletion.seq);
         let user = sanitize(&deletion.sender);
         self.amend(id, deletion.seq, format!("{user} deleted message {}", deletion.seq), |shown| {
             shown.0.clear();

@@ -30,7 +30,12 @@ impl Model {
         let muted_until_ms = self.room_mut(id).map_or(0, |room| room.muted_until_ms);
         let bell = &mut self.bell;
         let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);
-        if is_addressed && !is_quiet && !bell.is_off && !bell.is_dnd {
+        if is_addressed
+            && !self.blocked.contains(&message.sender)
+            && !is_quiet
+            && !bell.is_off
+            && !bell.is_dnd
+        {
             bell.is_due = true;
             bell.quiet_until_ms = message.ts_ms.saturating_add(INTERVAL_MS);
         }

@@ -42,6 +42,8 @@ impl Model {
         let n = self.ensure_room(entry.conversation_id, entry.kind, entry.name.as_deref());
         let room = &mut self.rooms[n];
         room.unread = entry.unread;
+        room.read_state.own = room.read_state.own.max(entry.read_seq);
+        room.read_state.is_marked = entry.settings.marked_unread;
         room.muted_until_ms = entry.settings.muted_until_ms.unwrap_or(0);
         if let Some(user) = &entry.counterpart {
             room.title = direct_title(user);
@@ -135,8 +137,11 @@ impl Model {
         id: ConversationId,
         settings: &ConversationSettingsPayload,
     ) {
+        // A room that merely stays open must not clear a mark that another device has set.
+        let is_current = self.room().is_some_and(|room| room.id == id);
         if let Some(room) = self.room_mut(id) {
             room.muted_until_ms = settings.muted_until_ms.unwrap_or(0);
+            room.read_state.is_marked = settings.marked_unread && !is_current;
         }
     }
 

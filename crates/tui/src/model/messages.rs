@@ -119,8 +119,8 @@ impl Model {
         while room.messages.len() > MESSAGES_MAX {
             room.messages.pop_first();
         }
-        if live && !is_current && !is_own {
-            room.unread += 1;
+        if live && !is_current {
+            self.count_message(n, message);
         }
         view_is_stale || self.rooms.len() > room_count
     }

@@ -1,10 +1,11 @@
 //! Read and delivery receipts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use wire::ConversationId;
-use wire::client::event::{ReceiptKind, ReceiptPayload};
+use wire::client::event::{MessagePayload, ReceiptKind, ReceiptPayload};
 use wire::client::http::ReceiptsResponse;
+use wire::client::person::BlockedPayload;
+use wire::{ConversationId, UserId};
 
 use super::{Model, Room};
 
@@ -12,7 +13,9 @@ use super::{Model, Room};
 #[derive(Default)]
 pub(in super::super) struct ReadState {
     /// The highest seq that the user has read on any device.
-    own: u64,
+    pub(super) own: u64,
+    /// Whether the room is marked as unread, so that opening it must send a read receipt.
+    pub(super) is_marked: bool,
     others: BTreeMap<String, Cursors>,
 }
 
@@ -37,10 +40,10 @@ impl Model {
     /// Applies a read or delivery receipt, which may come from another of the user's own devices.
     pub(in super::super) fn on_receipt(&mut self, id: ConversationId, receipt: &ReceiptPayload) {
         let is_own = receipt.user_id == self.me.as_str();
-        let Some(room) = self.room_mut(id) else { return };
+        let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
         let read = if receipt.kind == ReceiptKind::Read { receipt.seq } else { 0 };
         if is_own {
-            room.read_up_to(read);
+            room.read_up_to(read, |sender| counts(&self.me, &self.blocked, sender));
         } else {
             room.read_state.advance(&receipt.user_id, read, receipt.seq);
         }
@@ -60,13 +63,48 @@ impl Model {
         }
     }
 
-    /// Marks the current room as read. Returns the new read position if it advanced.
+    /// Marks the current room as read. Returns the read position if a receipt is due.
     pub(in super::super) fn mark_read(&mut self) -> Option<(ConversationId, u64)> {
         let room = self.rooms.get_mut(self.current?)?;
-        let last = room.last_seq().filter(|last| *last > room.read_state.own)?;
-        room.read_state.own = last;
+        let is_due = |last: &u64| *last > room.read_state.own || room.read_state.is_marked;
+        let last = room.last_seq().filter(is_due)?;
+        (room.read_state.own, room.read_state.is_marked) = (last, false);
         Some((room.id, last))
     }
+
+    /// Records that the user has blocked or unblocked another user.
+    pub(in super::super) fn on_blocked(&mut self, change: BlockedPayload) {
+        if change.blocked {
+            self.blocked.insert(change.user_id);
+        } else {
+            self.blocked.remove(&change.user_id);
+        }
+    }
+
+    /// Updates the unread count of room `n` for a new message.
+    pub(super) fn count_message(&mut self, n: usize, message: &MessagePayload) {
+        if counts(&self.me, &self.blocked, &message.sender) {
+            self.rooms[n].unread += 1;
+        } else if message.sender == self.me.as_str() && message.content.thread.is_none() {
+            self.rooms[n].read_up_to(message.seq, |_| true);
+        }
+    }
+
+    /// Updates a room's unread count for a deleted message.
+    pub(super) fn uncount_message(&mut self, id: ConversationId, seq: u64) {
+        let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
+        let was_counted = room.messages.get(&seq).is_none_or(|shown| {
+            !shown.amendments.is_deleted() && counts(&self.me, &self.blocked, &shown.sender)
+        });
+        if was_counted && seq > room.read_state.own {
+            room.unread = room.unread.saturating_sub(1);
+        }
+    }
+}
+
+/// Returns whether the messages of `sender` count as unread.
+fn counts(me: &UserId, blocked: &BTreeSet<String>, sender: &str) -> bool {
+    sender != me.as_str() && !blocked.contains(sender)
 }
 
 impl ReadState {
@@ -78,11 +116,12 @@ impl ReadState {
 }
 
 impl Room {
-    fn read_up_to(&mut self, seq: u64) {
+    fn read_up_to(&mut self, seq: u64, counts: impl Fn(&str) -> bool) {
         if seq > self.read_state.own {
             self.read_state.own = seq;
-            let later = self.messages.range(seq + 1..).count();
-            self.unread = self.unread.min(later as u64);
+            let later = self.messages.range(seq + 1..).map(|(_, shown)| shown);
+            let later = later.filter(|it| !it.amendments.is_deleted() && counts(&it.sender));
+            self.unread = self.unread.min(later.count() as u64);
         }
     }
 
@@ -108,8 +147,8 @@ impl Room {
 #[cfg(test)]
 mod tests {
     use time::UtcOffset;
-    use wire::client::event::{GroupPayload, MessagePayload};
-    use wire::{TenantId, UserId};
+    use wire::TenantId;
+    use wire::client::event::GroupPayload;
 
     use super::*;
 

@@ -91,6 +91,21 @@ fn a_message_in_another_room_is_unread_until_that_room_is_opened() {
 }
 
 #[test]
+fn deleted_messages_and_those_of_blocked_users_are_not_unread() {
+    let mut model = model();
+    model.blocked.insert("eve".to_owned());
+    for (seq, sender) in [(1, "cid"), (2, "eve"), (3, "cid")] {
+        model.add_message(id(2), &message(seq, sender, &format!("m{seq}"), "hi"), true);
+    }
+    assert_eq!(model.rooms[1].unread, 2);
+    for (seq, unread) in [(2, 2), (3, 1)] {
+        let deletion = json!({"seq": seq, "ver": 9, "epoch": 1, "sender": "cid", "ts_ms": 0});
+        model.on_delete(id(2), &serde_json::from_value(deletion).unwrap());
+        assert_eq!(model.rooms[1].unread, unread);
+    }
+}
+
+#[test]
 fn member_changes_are_shown_and_a_left_room_is_removed() {
     let mut model = model();
     let update = json!({"ver": 5, "epoch": 1, "by": "ann", "removed": ["bob"],

@@ -301,7 +301,7 @@ pub struct InboxEntry {
     pub head_seq: u64,
     /// The highest `seq` that the user has read.
     pub read_seq: u64,
-    /// Number of unread messages: `head_seq - max(read_seq, joined_seq - 1)`.
+    /// Number of messages after `read_seq`, except deleted ones, the user's own and blocked users'.
     pub unread: u64,
     /// Time of the last activity in Unix milliseconds: the latest message, or when the user joined
     /// if that is later.

@@ -223,6 +223,9 @@ pub struct DeletedPayload {
     /// The remaining pins, if the deleted message was pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
+    /// The root of the thread, if the deleted message was a reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread: Option<u64>,
 }
 
 impl DeletedPayload {
@@ -236,6 +239,7 @@ impl DeletedPayload {
             sender: revision.by.to_string(),
             ts_ms: change.ts_ms,
             pins: revised.pins.clone(),
+            thread: revised.message.draft.thread,
         }
     }
 }

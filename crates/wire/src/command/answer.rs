@@ -113,7 +113,7 @@ impl InboxItem {
     #[must_use]
     pub fn unread(&self) -> u64 {
         let after_seq = self.read_seq.max(self.joined_seq.saturating_sub(1));
-        self.head_seq.saturating_sub(after_seq)
+        self.head_seq.saturating_sub(after_seq).saturating_sub(self.preview.uncounted.into())
     }
 }
 
@@ -127,6 +127,15 @@ pub struct InboxPreview {
     pub mentions: u32,
     /// The other user in a direct conversation.
     pub counterpart: Option<UserId>,
+    /// Number of messages after the read cursor that do not count as unread: deleted ones, those
+    /// of blocked users, and the user's own replies in threads.
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub uncounted: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// A preview of a conversation's latest message.

@@ -436,7 +436,7 @@ pub(super) fn inbox_item() -> InboxItem {
 
 pub(super) fn inbox_preview() -> InboxPreview {
     let last = LastMessage { seq: 12, sender: user("bob"), preview: "hi".into(), ts_ms: 300 };
-    InboxPreview { last: Some(last), mentions: 1, counterpart: Some(user("bob")) }
+    InboxPreview { last: Some(last), mentions: 1, counterpart: Some(user("bob")), uncounted: 0 }
 }
 
 pub(super) fn inbox_cursor() -> InboxCursor {

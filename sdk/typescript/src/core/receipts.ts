@@ -32,8 +32,9 @@ export class Receipts {
   add(conversation: string, kind: ReceiptKind, seq: number): void {
     const receipt = this.#receipts.get(kind + conversation) ?? { conversation, kind, seq: 0 };
     const readSeq = this.#receipts.get(`read${conversation}`)?.seq ?? 0;
-    if (seq <= Math.max(receipt.seq, readSeq)) return;
-    receipt.seq = seq;
+    // A read receipt is sent even if it does not advance, because it clears `marked_unread`.
+    if (seq <= (kind === "read" ? 0 : Math.max(receipt.seq, readSeq))) return;
+    receipt.seq = Math.max(receipt.seq, seq);
     this.#receipts.set(kind + conversation, receipt);
     this.#unsent.add(receipt);
   }

@@ -1,0 +1,95 @@
+//! Rows about messages that do not count as unread or as replies.
+
+use serde::{Deserialize, Serialize};
+use wire::change::Message;
+use wire::{ConversationId, Position, UserId};
+
+use super::row::{ClusteringKey, Kind, Partition, WholeRow};
+use super::{ReadCursorRow, RowBuilder, stamp_of_receipt};
+
+impl RowBuilder {
+    /// Moves the sender's read cursor. A reply in a thread leaves it, because its sender may not
+    /// have seen the rest of the conversation.
+    pub(super) fn sent(&mut self, conversation: ConversationId, message: &Message, at: Position) {
+        let (user, seq) = (message.sender.clone(), message.seq);
+        if message.draft.thread.is_some() {
+            self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
+        } else {
+            self.put(&ReadCursorRow { conversation, user, read_seq: seq }, at);
+        }
+    }
+
+    pub(super) fn deleted(
+        &mut self,
+        conversation: ConversationId,
+        message: &Message,
+        at: Position,
+    ) {
+        let seq = message.seq;
+        self.put(&LastDeletedRow { conversation, seq }, stamp_of_receipt(seq));
+        if let Some(root) = message.draft.thread {
+            self.put(&DeletedReplyRow { conversation, root, seq }, at);
+        }
+    }
+}
+
+/// The highest seq that has been deleted. Its stamp is that seq, as for a receipt. A user who has
+/// read this far has no deleted messages among the unread ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastDeletedRow {
+    pub conversation: ConversationId,
+    pub seq: u64,
+}
+
+impl WholeRow for LastDeletedRow {
+    const KIND: Kind = Kind::LastDeleted;
+
+    fn partition(&self) -> Partition {
+        Partition::Conversation(self.conversation)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::Only
+    }
+}
+
+/// The seq of a user's latest reply in any thread. Its stamp is that seq, as for a receipt. A user
+/// who has read this far has no messages of their own among the unread ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastReplyRow {
+    pub conversation: ConversationId,
+    pub user: UserId,
+    pub seq: u64,
+}
+
+impl WholeRow for LastReplyRow {
+    const KIND: Kind = Kind::LastReply;
+
+    fn partition(&self) -> Partition {
+        Partition::of_member(self.conversation, &self.user)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::of_member(self.conversation, &self.user)
+    }
+}
+
+/// A deleted reply. Readers subtract these from [`ThreadRow::replies`](super::ThreadRow::replies).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedReplyRow {
+    pub conversation: ConversationId,
+    pub root: u64,
+    pub seq: u64,
+}
+
+impl WholeRow for DeletedReplyRow {
+    const KIND: Kind = Kind::DeletedReply;
+
+    fn partition(&self) -> Partition {
+        Partition::bucket(self.conversation, self.root)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::Pair(self.root, self.seq)
+    }
+}
