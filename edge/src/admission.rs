@@ -8,7 +8,9 @@ pub(crate) mod handshakes;
 pub(crate) mod min_rate;
 pub(crate) mod page_memory;
 pub(crate) mod rates;
+pub(crate) mod requests;
 pub(crate) mod residency;
+pub(crate) mod sessions;
 pub(crate) mod shedding;
 
 use std::net::IpAddr;
@@ -16,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use limits::{ByteRateLimiter, KeyedSemaphore, Permit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use limits::ByteRateLimiter;
+use region_cache::SessionLimit;
 use tokio::time::Instant;
 use wire::command::Actor;
 use wire::{ErrorCode, TenantId, UserId};
@@ -27,11 +29,10 @@ use crate::problem::Refused;
 use addresses::{AddressLimiter, AddressPermit, LimitExceeded};
 use handshakes::{HandshakeLimiter, HandshakePermit};
 use page_memory::{PageBudget, Reservation};
-use rates::{DeviceGroup, RateLimits, RequestKind, device_type};
+use rates::{RateLimits, RequestKind};
+use requests::{OpensSession, RequestPermits, RequestPools};
+use sessions::{SESSIONS_RETRY, SessionPermit, SessionPools};
 use shedding::Shedding;
-
-/// Retry delay for a client that has reached a session limit.
-const SESSIONS_RETRY: Duration = Duration::from_secs(5);
 
 /// Retry delay for an address with too many unauthenticated connections. It is short because other
 /// users behind the address release their permits as soon as they authenticate.
@@ -60,10 +61,8 @@ pub(crate) struct Admission {
     /// The runtime is fair to tasks, so without this limit a user with 200 sessions would get 200
     /// times the CPU share of a user with one.
     large_frames: ByteRateLimiter<(TenantId, UserId)>,
-    device_sessions: KeyedSemaphore<DeviceGroup>,
-    /// Sessions over plain HTTP occupy a connection slot, so they may take at most half of the
-    /// slots.
-    http_sessions: Arc<Semaphore>,
+    pub(crate) requests: Arc<RequestPools>,
+    pub(crate) sessions: Arc<SessionPools>,
     handshakes: Arc<HandshakeLimiter>,
     draining: AtomicBool,
 }
@@ -78,8 +77,8 @@ impl Admission {
             page_memory: PageBudget::new(limits.page_memory_bytes),
             shedding,
             large_frames: ByteRateLimiter::new(LARGE_FRAME_BURST),
-            device_sessions: KeyedSemaphore::default(),
-            http_sessions: Arc::new(Semaphore::new(limits.http_connections / 2)),
+            requests: RequestPools::new(limits),
+            sessions: SessionPools::new(limits),
             handshakes: HandshakeLimiter::new(limits.starting, Instant::now()),
             draining: AtomicBool::new(false),
         })
@@ -88,8 +87,13 @@ impl Admission {
     /// Admits a request of an authenticated user.
     ///
     /// # Errors
-    /// `forbidden`, `wrong_zone`, `draining` or `rate_limited`, checked in this order.
-    pub(crate) fn admit(&self, actor: &Actor, endpoint: Endpoint) -> Result<(), Refused> {
+    /// `forbidden`, `wrong_zone`, `draining`, then `rate_limited` or `overloaded`.
+    pub(crate) fn admit(
+        &self,
+        actor: &Actor,
+        endpoint: Endpoint,
+        request: &http::Extensions,
+    ) -> Result<(), Refused> {
         residency::check(&self.env, endpoint, &actor.tenant)?;
         if self.is_draining() {
             let alternatives = residency::alternatives(&self.env, &actor.tenant);
@@ -97,61 +101,41 @@ impl Admission {
                 Refused::new(ErrorCode::Draining, "this edge is draining; connect to another edge");
             return Err(refused.retry_after_ms(1_000).alternatives(alternatives));
         }
-        if endpoint == Endpoint::Api {
-            self.rates.acquire(actor, RequestKind::Request)?;
+        let session = request.get::<OpensSession>().copied();
+        if let Some(permits) = request.get::<Arc<RequestPermits>>() {
+            permits.admit_user(actor, &self.rates.limits(&actor.tenant), session)?;
         }
-        Ok(())
+        let kind = if session.is_some() { RequestKind::Connect } else { RequestKind::Request };
+        Ok(self.rates.acquire(actor, kind)?)
     }
 
-    /// Returns the maximum number of sessions per user and device type.
-    pub(crate) fn sessions_max(&self, tenant: &TenantId) -> u32 {
-        self.rates.limits(tenant).sessions_per_device_type.into()
+    /// Returns the maximum number of sessions of a user.
+    pub(crate) fn sessions_max(&self, tenant: &TenantId) -> SessionLimit {
+        let limits = self.rates.limits(tenant);
+        let per_device_type = limits.sessions_per_device_type.into();
+        SessionLimit { per_device_type, per_user: limits.sessions_per_user }
     }
 
-    /// Checks the session limits without acquiring anything. `open` is the edge's session count.
-    pub(crate) fn check_session(&self, actor: &Actor, open: usize) -> Result<(), Refused> {
-        if !self
-            .device_sessions
-            .is_available(&DeviceGroup::for_actor(actor), self.sessions_max(&actor.tenant))
-        {
-            return Err(too_many_sessions(actor));
-        }
-        if open >= self.env.limits.sessions {
-            return Err(overloaded());
-        }
-        Ok(())
+    /// Checks the session limits without acquiring anything.
+    pub(crate) fn check_session(&self, actor: &Actor) -> Result<(), Refused> {
+        Ok(self.sessions.check(actor, &self.rates.limits(&actor.tenant))?)
     }
 
-    /// Acquires the permits for a new session. `open` is the edge's session count.
+    /// Acquires the permits for a new session.
     pub(crate) fn acquire_session(
         &self,
         actor: &Actor,
-        open: usize,
-    ) -> Result<(Permit<DeviceGroup>, HandshakePermit), Refused> {
-        let device = self
-            .device_sessions
-            .try_acquire(DeviceGroup::for_actor(actor), self.sessions_max(&actor.tenant));
-        let device = device.ok_or_else(|| too_many_sessions(actor))?;
-        if open >= self.env.limits.sessions {
-            return Err(overloaded());
-        }
-        let handshake = self.handshakes.try_acquire(Instant::now()).map_err(|wait| {
-            metrics::counter!("hearth_edge_starts_put_off_total").increment(1);
-            let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            Refused::new(ErrorCode::Overloaded, "too many clients are connecting; retry later")
-                .retry_after_ms(wait_ms)
-        })?;
-        Ok((device, handshake))
-    }
-
-    /// Releases the device permit that a session [forgot](Permit::forget) when it began.
-    pub(crate) fn release_session(&self, actor: &Actor) {
-        self.device_sessions.release(&DeviceGroup::for_actor(actor));
-    }
-
-    /// Acquires the additional permit of a session that stays on its HTTP connection.
-    pub(crate) fn acquire_http_session(&self) -> Result<OwnedSemaphorePermit, Refused> {
-        self.http_sessions.clone().try_acquire_owned().map_err(|_| overloaded())
+    ) -> Result<(SessionPermit, HandshakePermit), Refused> {
+        // Check first and acquire last, so that a rejected session evicts nobody.
+        self.check_session(actor)?;
+        let handshake =
+            self.handshakes.try_acquire(&actor.tenant, Instant::now()).map_err(|wait| {
+                metrics::counter!("hearth_edge_starts_put_off_total").increment(1);
+                let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+                Refused::new(ErrorCode::Overloaded, "too many clients are connecting; retry later")
+                    .retry_after_ms(wait_ms)
+            })?;
+        Ok((self.sessions.acquire(actor, &self.rates.limits(&actor.tenant))?, handshake))
     }
 
     /// Counts a session against the client address that a proxy forwarded.
@@ -188,16 +172,6 @@ impl Admission {
         self.addresses.evict_expired();
         self.large_frames.evict_expired(Instant::now().into_std());
     }
-}
-
-fn overloaded() -> Refused {
-    Refused::new(ErrorCode::Overloaded, "too many sessions").retry_after_ms(1_000)
-}
-
-pub(crate) fn too_many_sessions(actor: &Actor) -> Refused {
-    let kind = device_type(actor.device.as_ref());
-    let resource = format!("sessions for this user on devices of type \"{kind}\"");
-    rates::rate_limited(SESSIONS_RETRY, "session", &resource).into()
 }
 
 pub(crate) fn too_many_unauthenticated() -> Refused {

@@ -15,10 +15,11 @@ use conversation::delivery::SubscriberId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use wire::client::close;
-use wire::command::Actor;
+use wire::command::{Actor, Refusal};
 use wire::presence::Privacy;
 use wire::{ConversationId, DeviceId};
 
+use crate::admission::sessions::SessionPermit;
 use crate::options::Limits;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::memory::Account;
@@ -43,6 +44,8 @@ pub(crate) struct Session {
     renewal: Mutex<Option<oneshot::Receiver<()>>>,
     /// The number of the session's resume ticket.
     pub(crate) ticket: u128,
+    /// `None` before the session has begun and after it has ended.
+    permit: Mutex<Option<SessionPermit>>,
     has_received_frame: AtomicBool,
     pub(crate) outbox: Outbox,
     /// The weighted number of client requests that await a response.
@@ -95,6 +98,7 @@ impl Session {
             credential: Mutex::new(credential),
             renewal: Mutex::default(),
             ticket: rand::random(),
+            permit: Mutex::default(),
             has_received_frame: AtomicBool::new(false),
             outbox: Outbox::new(account),
             pending_requests: AtomicU32::new(0),
@@ -110,6 +114,32 @@ impl Session {
             read_gate: Mutex::default(),
             privacy_settings: Mutex::default(),
         }
+    }
+
+    /// Stores the session's permit. The session is closed if the permit is evicted.
+    pub(crate) fn set_permit(self: &Arc<Self>, permit: SessionPermit) {
+        let session = Arc::downgrade(self);
+        permit.on_evicted(move || {
+            if let Some(session) = session.upgrade() {
+                session.outbox.close(EVICTED);
+            }
+        });
+        *self.permit.lock() = Some(permit);
+    }
+
+    pub(crate) fn release_permit(&self) {
+        *self.permit.lock() = None;
+    }
+
+    /// Charges `count` presence watches to the user, in place of the session's previous count.
+    pub(crate) fn hold_watches(&self, count: usize) -> Result<(), Refusal> {
+        self.permit.lock().as_mut().map_or(Ok(()), |permit| permit.hold_watches(&self.actor, count))
+    }
+
+    /// Returns the watches beyond `count` to the user.
+    pub(crate) fn lower_watches(&self, count: usize) {
+        // Only raising the count can fail.
+        let _ = self.hold_watches(count);
     }
 
     /// Returns the user's privacy settings, once they are known.
@@ -307,6 +337,7 @@ pub(crate) const DEVICE_REMOVED: Close =
     Close { code: close::SESSION_MOVED, reason: "the user has removed this device" };
 pub(crate) const RESUMED_ELSEWHERE: Close =
     Close { code: close::SESSION_MOVED, reason: "the session was resumed elsewhere" };
+const EVICTED: Close = Close { code: close::GOING_AWAY, reason: "the edge is full" };
 const HEARTBEAT_MISSED: Close =
     Close { code: close::HEARTBEAT_MISSED, reason: "heartbeat timed out" };
 pub(crate) const TOO_SLOW: Close =

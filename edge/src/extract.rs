@@ -18,6 +18,7 @@ use wire::{ConversationId, ErrorCode, UserId, limits};
 
 use crate::admission::Endpoint;
 use crate::admission::min_rate::{MinRate, ReadProgress};
+use crate::admission::requests::RequestPermits;
 use crate::auth::actor_of;
 use crate::problem::Refused;
 use crate::shared::{Origins, Shared};
@@ -217,6 +218,7 @@ impl<T> Json<T> {
 }
 
 pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>, Refused> {
+    let permits = request.extensions().get::<Arc<RequestPermits>>().cloned();
     let mut chunks = request.into_body().into_data_stream();
     let (mut body, mut len) = (Vec::new(), 0);
     let mut progress = ReadProgress::begin();
@@ -229,6 +231,9 @@ pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>,
         len += chunk.len();
         if len <= limits::HTTP_BODY_BYTES {
             body.extend_from_slice(&chunk);
+            if let Some(permits) = &permits {
+                permits.hold_body(body.capacity())?;
+            }
         } else if len > DRAIN_BYTES {
             break;
         }

@@ -101,6 +101,8 @@ pub struct EdgeStatus {
     pub edges: usize,
     /// Whether the edge is draining.
     pub draining: bool,
+    /// False while the edge lacks a connection slot or a file descriptor for a new connection.
+    pub accepting: bool,
     /// The kinds of work that are being shed.
     pub shed: &'static [Work],
     /// The links to shard owners that have been opened so far.
@@ -134,6 +136,7 @@ impl Edge {
             backfills: self.shared.sessions.backfills.len(),
             edges: self.shared.region.edges(),
             draining: self.shared.admission.is_draining(),
+            accepting: self.listener.is_accepting(),
             shed: self.shared.admission.shedding.shed(),
             links: self.shared.route.status(),
             panicked: self.shared.env.tasks.panicked(),

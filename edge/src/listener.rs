@@ -13,10 +13,12 @@ pub(crate) mod tls;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -46,6 +48,8 @@ pub(crate) struct Listener {
     /// `None` if clients connect without TLS.
     tls: Option<TlsTerminator>,
     proxies: Arc<Proxies>,
+    /// Set while new connections wait for a slot or a file descriptor.
+    is_blocked: AtomicBool,
 }
 
 impl Listener {
@@ -56,7 +60,20 @@ impl Listener {
         proxies: Proxies,
     ) -> Arc<Self> {
         let (tls, proxies) = (tls.map(TlsTerminator::new), Arc::new(proxies));
-        Arc::new(Self { env: env.clone(), admission: admission.clone(), tls, proxies })
+        let is_blocked = AtomicBool::new(false);
+        Arc::new(Self { env: env.clone(), admission: admission.clone(), tls, proxies, is_blocked })
+    }
+
+    pub(crate) fn is_accepting(&self) -> bool {
+        !self.is_blocked.load(Ordering::Relaxed)
+    }
+
+    /// Reports the listener as blocked until `wait` resolves.
+    async fn blocked<T>(&self, wait: impl Future<Output = T>) -> T {
+        self.is_blocked.store(true, Ordering::Relaxed);
+        let output = wait.await;
+        self.is_blocked.store(false, Ordering::Relaxed);
+        output
     }
 
     pub(crate) fn renew_tls(&self, tls: Tls) {
@@ -84,7 +101,7 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
             Err(error) if is_connection_error(&error) => continue,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                listener.blocked(tokio::time::sleep(ACCEPT_BACKOFF)).await;
                 continue;
             }
         };
@@ -94,7 +111,10 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
             None => AddressCheck::run(&listener, from.ip()),
         };
         let Some(check) = check else { continue };
-        let connection = connections.acquire().await;
+        let connection = match connections.acquire().now_or_never() {
+            Some(connection) => connection,
+            None => listener.blocked(connections.acquire()).await,
+        };
         let accepted = Accepted { stream, from: from.ip(), proxy, check };
         let task = serve(listener.clone(), router.clone(), connection, accepted);
         listener.env.tasks.spawn_until_stop("connection", task);
@@ -125,6 +145,7 @@ struct Accepted {
 /// The result of the per-address limits. The default counts against no address.
 #[derive(Default)]
 struct AddressCheck {
+    address: Option<IpAddr>,
     permit: AddressPermit,
     unauthenticated: Option<Unauthenticated>,
     /// Whether the address has exceeded its limit on unauthenticated connections.
@@ -140,11 +161,17 @@ impl AddressCheck {
         };
         match listener.admission.addresses.track_unauthenticated(address) {
             Ok(unauthenticated) => {
-                Some(Self { permit, unauthenticated: Some(unauthenticated), is_rejected: false })
+                let (address, unauthenticated) = (Some(address), Some(unauthenticated));
+                Some(Self { address, permit, unauthenticated, is_rejected: false })
             }
             Err(LimitExceeded) => {
                 count_rejected("stranger");
-                let rejected = Self { permit, unauthenticated: None, is_rejected: true };
+                let rejected = Self {
+                    address: Some(address),
+                    permit,
+                    unauthenticated: None,
+                    is_rejected: true,
+                };
                 listener.admission.addresses.may_respond().then_some(rejected)
             }
         }
@@ -161,6 +188,7 @@ async fn serve(
     let local = (accepted.proxy.is_none() && accepted.from.is_loopback()).then_some(FromLoopback);
     let forwarded_by = (accepted.proxy == Some(ProxyHeader::ForwardedFor))
         .then(|| (accepted.from, listener.proxies.clone()));
+    let peer = accepted.from;
     let negotiated = tokio::select! {
         negotiated = Box::pin(negotiate(&listener, accepted)) => negotiated,
         () = connection.evicted() => return,
@@ -172,6 +200,8 @@ async fn serve(
     let requests = RequestService {
         router,
         connection: connection.clone(),
+        pools: listener.admission.requests.clone(),
+        address: check.address.unwrap_or(peer),
         forwarded_by,
         local,
         is_rejected: check.is_rejected,

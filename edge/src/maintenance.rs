@@ -29,7 +29,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         metrics::gauge!("hearth_edge_sessions", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_links", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_page_memory_bytes", "edge" => edge.clone()),
-        metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge),
+        metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge.clone()),
     );
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut evicted_at = Instant::now();
@@ -52,6 +52,17 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         outboxes.set(shared.dispatcher.outboxes.used() as f64);
         sessions.set(shared.sessions.registry.len() as f64);
         links.set(shared.route.len() as f64);
+        report_pools(&shared, &edge);
+    }
+}
+
+fn report_pools(shared: &Shared, edge: &str) {
+    let admission = &shared.admission;
+    for (pool, usage) in admission.requests.usage().into_iter().chain(admission.sessions.usage()) {
+        let labels = [("edge", edge.to_owned()), ("pool", pool.to_owned())];
+        metrics::gauge!("hearth_edge_pool_used_ratio", &labels)
+            .set(usage.held as f64 / usage.total as f64);
+        metrics::counter!("hearth_edge_pool_evictions_total", &labels).absolute(usage.evictions);
     }
 }
 

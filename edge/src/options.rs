@@ -12,15 +12,16 @@ config::section! {
     /// Resource limits and timeouts of an edge. The defaults assume a dedicated machine.
     #[derive(Clone, Debug)]
     pub struct Limits: Default {
-        /// Maximum number of concurrent sessions. Further sessions are rejected with 503
-        /// `overloaded`.
+        /// Maximum number of concurrent sessions. At the limit, a new session evicts one of the
+        /// user who holds the most, or else is rejected with 503 `overloaded`.
         sessions: usize = default("200000") in COUNT,
         /// Maximum number of sessions between the upgrade and `hello`. The edge lowers this limit
         /// while it is overloaded. Further sessions are rejected with 503 `overloaded`.
         starting: usize = default("4096") in COUNT,
         /// Maximum number of concurrent HTTP connections, not counting sessions. At the limit, a
         /// new connection evicts the oldest unauthenticated one, or else the one that has been idle
-        /// longest. If every connection has a request in progress, the edge stops accepting.
+        /// longest. Open requests may take 3/8 of the connections, and event streams and long polls
+        /// half of them.
         http_connections: usize = default("8192") in COUNT,
         /// Maximum number of connections and sessions per IPv4 address or IPv6 /64. Further
         /// connections are closed. Increase it if many users share one address.
@@ -67,6 +68,12 @@ config::section! {
         /// When it is full, further pages wait; HTTP requests fail with 503 `overloaded` after 5
         /// seconds.
         page_memory_bytes: usize = default("268435456") in MEMORY,
+        /// Memory for the request bodies that are being received or processed. When it is full, the
+        /// requests of the user who holds the most fail with 503 `overloaded`.
+        body_memory_bytes: usize = default("134217728") in MEMORY,
+        /// Maximum number of presence watches of all sessions. One tenant can use 8/9 of them.
+        /// Further watches fail with `overloaded`.
+        presence_watches: usize = default("1000000") in COUNT,
         /// How long a request waits for the conversation's home, including takeovers, before it
         /// fails with `home_unavailable`.
         home_deadline as "home_deadline_seconds": Duration = default("30") in SECONDS => Duration::from_secs,

@@ -30,7 +30,7 @@ use tokio::sync::{Notify, mpsc};
 use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
-use wire::{ErrorCode, NodeId, RegionId, UserId};
+use wire::{NodeId, RegionId, UserId};
 
 use crate::client::Session;
 use crate::delivery::dispatcher::Dispatcher;
@@ -38,7 +38,7 @@ use crate::env::Env;
 use crate::outbox::Bound;
 use crate::route::Route;
 use hub::HubService;
-use watchers::{LimitExceeded, Watchers};
+use watchers::Watchers;
 
 pub(crate) struct Presences {
     state: Mutex<State>,
@@ -159,14 +159,11 @@ impl Presences {
     /// Subscribes a session to the presence of users.
     ///
     /// # Errors
-    /// Fails without any change if the session would watch too many users.
+    /// Fails without any change if the session or its user would watch too many users.
     pub(crate) fn watch(&self, session: &Arc<Session>, users: Vec<UserId>) -> Result<(), Refusal> {
         let now_ms = self.now_ms();
         let mut state = self.state.lock();
-        let new_users = state.watchers.watch(session, users, now_ms).map_err(|LimitExceeded| {
-            let max = wire::limits::PRESENCE_WATCHES;
-            Refusal::new(ErrorCode::TooLarge, format!("a session can watch at most {max} users"))
-        })?;
+        let new_users = state.watchers.watch(session, users, now_ms)?;
         new_users.into_iter().for_each(|user| state.subscription.watch(user));
         self.wakeup.notify_one();
         Ok(())
@@ -197,6 +194,7 @@ impl Presences {
                 state.subscription.unwatch(&user);
             }
         }
+        session.lower_watches(state.watchers.requested_by(session.number).len());
         self.wakeup.notify_one();
     }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use region_cache::{EdgeRun, RegionCache, SessionEntry, SoftState, UserKey};
+use region_cache::{EdgeRun, RegionCache, SessionEntry, SessionLimit, SoftState, UserKey};
 use topology::ServeDecision;
 use wire::command::Actor;
 use wire::{TenantId, ZoneId};
@@ -117,7 +117,7 @@ impl Region {
         self: &Arc<Self>,
         actor: &Actor,
         (number, since_ms): (u64, u64),
-        max: u32,
+        max: SessionLimit,
     ) -> Option<Registration> {
         let session = self.entry(actor, (number, since_ms), actor.device.is_some());
         let Some(zone) = self.zone(&actor.tenant) else { return Some(Registration(None)) };

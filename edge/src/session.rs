@@ -17,15 +17,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use conversation::delivery::Settling;
-use limits::Permit;
 use tasks::clock::unix_ms;
 use wire::client::request::SyncAfter;
 use wire::command::Actor;
 use wire::{ConversationId, UserId};
 
+use crate::admission::Admission;
 use crate::admission::handshakes::HandshakePermit;
-use crate::admission::rates::DeviceGroup;
-use crate::admission::{Admission, too_many_sessions};
+use crate::admission::sessions::{SessionPermit, too_many_sessions};
 use crate::auth::Auth;
 use crate::backfill::{self, Backfills};
 use crate::client::backfill_queue::BackfillRequest;
@@ -58,7 +57,7 @@ pub(crate) struct Sessions {
 /// The permits of an admitted session that has not begun yet. Dropping it releases them.
 pub(crate) struct Starting {
     handshake: HandshakePermit,
-    device: Permit<DeviceGroup>,
+    permit: SessionPermit,
     /// Counts the session at the region's other edges.
     registration: Registration,
     /// The session number and the time of admission, in Unix milliseconds.
@@ -93,7 +92,7 @@ impl Sessions {
 
     /// Admits another session of a user, within the limits of this edge and of its region.
     pub(crate) async fn admit(&self, actor: &Actor) -> Result<Box<Starting>, Refused> {
-        let (device, handshake) = self.admission.acquire_session(actor, self.registry.len())?;
+        let (permit, handshake) = self.admission.acquire_session(actor)?;
         let max = self.admission.sessions_max(&actor.tenant);
         let id = (self.next_number.fetch_add(1, Ordering::Relaxed), unix_ms());
         let mut registration = self.region.admit(actor, id, max).await;
@@ -102,8 +101,8 @@ impl Sessions {
             self.region.flush().await;
             registration = self.region.admit(actor, id, max).await;
         }
-        let registration = registration.ok_or_else(|| too_many_sessions(actor))?;
-        Ok(Box::new(Starting { handshake, device, registration, id }))
+        let registration = registration.ok_or_else(too_many_sessions)?;
+        Ok(Box::new(Starting { handshake, permit, registration, id }))
     }
 
     /// Creates the state of an admitted session from verified claims.
@@ -134,8 +133,8 @@ impl Sessions {
         if !self.auth.verifier().trusts(session.signed_by()) {
             session.outbox.close(TOKEN_WITHDRAWN);
         }
-        let Starting { handshake, device, registration, id: _ } = *starting;
-        device.forget();
+        let Starting { handshake, permit, registration, id: _ } = *starting;
+        session.set_permit(permit);
         registration.commit();
         self.region.note_opened(session);
         start::start(self, session, on_progress).await;
@@ -160,7 +159,7 @@ impl Sessions {
     /// Ends a session and releases everything it holds.
     pub(crate) fn end(&self, session: &Session) {
         self.registry.remove(session);
-        self.admission.release_session(&session.actor);
+        session.release_permit();
         self.region.note_ended(session);
         session.outbox.end();
         // End the outbox first: while it is open, other tasks may still add presence watches.

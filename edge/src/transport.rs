@@ -7,9 +7,10 @@ pub(crate) mod websocket;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::routing::get;
+use axum::{Extension, Router};
 
+use crate::admission::requests::OpensSession;
 use crate::shared::Shared;
 use websocket::upgrade::{self, IntoStream};
 
@@ -18,8 +19,9 @@ pub(crate) fn routes(into_stream: IntoStream) -> Router<Arc<Shared>> {
     Router::new()
         .route(
             "/v1/stream",
-            get(move |state, request| upgrade::stream(state, request, into_stream)),
+            get(move |state, request| upgrade::stream(state, request, into_stream))
+                .layer(Extension(OpensSession::Upgraded)),
         )
-        .route("/v1/events", get(http::events::events))
-        .route("/v1/poll", get(http::poll::poll))
+        .route("/v1/events", get(http::events::events).layer(Extension(OpensSession::OverHttp)))
+        .route("/v1/poll", get(http::poll::poll).layer(Extension(OpensSession::OverHttp)))
 }

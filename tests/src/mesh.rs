@@ -63,6 +63,9 @@ pub fn load_world(name: &str) -> String {
         "requests_per_minute",
         "frames_per_second",
         "sessions_per_device_type",
+        "sessions_per_user",
+        "open_requests_per_user",
+        "presence_watches_per_user",
         "conversations_per_user",
     ]
     .map(|limit| format!("{limit} = 65535\n"))

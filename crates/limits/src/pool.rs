@@ -125,7 +125,8 @@ impl<T, U> Clone for Pool<T, U> {
 
 impl<T: Ord + Clone, U: Ord + Clone> Pool<T, U> {
     /// Creates a pool that evicts the largest holder when it is full. The units of an evicted
-    /// permit are reassigned at once, so every holder must watch [`PoolPermit::evicted`].
+    /// permit are reassigned at once, so every holder must use [`PoolPermit::evicted`] or
+    /// [`PoolPermit::on_evicted`].
     pub fn evicting(capacity: Capacity) -> Self {
         Self::new(capacity, WhenFull::Evict)
     }
@@ -158,8 +159,25 @@ impl<T: Ord + Clone, U: Ord + Clone> Pool<T, U> {
         units: usize,
         per_user: usize,
     ) -> Result<PoolPermit<T, U>, Exhausted> {
-        let ticket = self.0.ledger.lock().acquire(tenant, user, units, per_user)?;
+        let ticket = self.update(|ledger| ledger.acquire(tenant, user, units, per_user))?;
         Ok(PoolPermit { pool: self.clone(), ticket })
+    }
+
+    /// Checks whether one unit could be acquired now, without acquiring it or evicting anyone.
+    pub fn check_one(&self, tenant: &T, user: &U, per_user: usize) -> Result<(), Exhausted> {
+        self.0.ledger.lock().check_one(tenant, user, per_user)
+    }
+
+    /// Changes the ledger, and then runs the callbacks of the permits that the change evicted.
+    fn update<R>(&self, change: impl FnOnce(&mut Ledger<T, U>) -> R) -> R {
+        let mut ledger = self.0.ledger.lock();
+        let result = change(&mut ledger);
+        let callbacks = std::mem::take(&mut ledger.callbacks);
+        drop(ledger);
+        for callback in callbacks {
+            callback();
+        }
+        result
     }
 
     /// Waits until `units` can be acquired. Cancel safe. Every release wakes all waiters, so the
@@ -210,7 +228,7 @@ impl<T: Ord + Clone, U: Ord + Clone> PoolPermit<T, U> {
     /// Like [`Self::try_resize`], for a user whose bound is `per_user` instead of the pool's.
     pub fn try_resize_within(&self, units: usize, per_user: usize) -> Result<(), Exhausted> {
         let shrinks = units < self.units();
-        self.pool.0.ledger.lock().resize(&self.ticket, units, per_user)?;
+        self.pool.update(|ledger| ledger.resize(&self.ticket, units, per_user))?;
         if shrinks {
             self.pool.0.released.notify(usize::MAX);
         }
@@ -220,6 +238,18 @@ impl<T: Ord + Clone, U: Ord + Clone> PoolPermit<T, U> {
     /// Returns whether the units were reassigned to a smaller holder.
     pub fn is_evicted(&self) -> bool {
         self.ticket.is_evicted.load(Ordering::SeqCst)
+    }
+
+    /// Sets a function to call when the permit is evicted, for holders without a task to wait in.
+    /// It runs within the call that evicts the permit, or at once if that has already happened.
+    pub fn on_evicted(&self, callback: impl FnOnce() + Send + 'static) {
+        let mut stored = self.ticket.on_evicted.lock();
+        if self.is_evicted() {
+            drop(stored);
+            callback();
+        } else {
+            *stored = Some(Box::new(callback));
+        }
     }
 
     /// Resolves when the permit is evicted. The holder must then free the resource. Cancel safe.

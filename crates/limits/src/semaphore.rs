@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Limits how many permits each key holds at once. It only stores keys that hold a permit.
+/// Limits how many permits each key holds at once. It only stores keys that hold a permit. Keys
+/// that compete for a total need a [`Pool`](crate::Pool) instead.
 pub struct KeyedSemaphore<K>(Arc<Mutex<HashMap<K, u32>>>);
 
 /// A permit of a [`KeyedSemaphore`], released on drop.
 pub struct Permit<K: Hash + Eq> {
     semaphore: KeyedSemaphore<K>,
-    key: Option<K>,
+    key: K,
 }
 
 impl<K> Default for KeyedSemaphore<K> {
@@ -29,7 +30,7 @@ impl<K: Hash + Eq + Clone> KeyedSemaphore<K> {
         }
         counts.insert(key.clone(), count + 1);
         drop(counts);
-        Some(Permit { semaphore: Self(self.0.clone()), key: Some(key) })
+        Some(Permit { semaphore: Self(self.0.clone()), key })
     }
 }
 
@@ -39,8 +40,7 @@ impl<K: Hash + Eq> KeyedSemaphore<K> {
         self.0.lock().get(key).is_none_or(|count| *count < max)
     }
 
-    /// Releases a permit that was [forgotten](Permit::forget).
-    pub fn release(&self, key: &K) {
+    fn release(&self, key: &K) {
         let mut counts = self.0.lock();
         if let Some(count) = counts.get_mut(key) {
             *count -= 1;
@@ -51,19 +51,9 @@ impl<K: Hash + Eq> KeyedSemaphore<K> {
     }
 }
 
-impl<K: Hash + Eq> Permit<K> {
-    /// Keeps the permit acquired until [`KeyedSemaphore::release`]. This saves memory for
-    /// long-lived holders that can reconstruct the key.
-    pub fn forget(mut self) {
-        self.key = None;
-    }
-}
-
 impl<K: Hash + Eq> Drop for Permit<K> {
     fn drop(&mut self) {
-        if let Some(key) = self.key.take() {
-            self.semaphore.release(&key);
-        }
+        self.semaphore.release(&self.key);
     }
 }
 
@@ -75,12 +65,12 @@ mod tests {
     fn permits_are_limited_per_key_and_released() {
         let semaphore = KeyedSemaphore::default();
         let permit = semaphore.try_acquire("ann", 2).unwrap();
-        semaphore.try_acquire("ann", 2).unwrap().forget();
+        let second = semaphore.try_acquire("ann", 2).unwrap();
         assert!(semaphore.try_acquire("ann", 2).is_none() && !semaphore.is_available(&"ann", 2));
         assert!(semaphore.try_acquire("bob", 2).is_some());
         drop(permit);
         assert!(semaphore.is_available(&"ann", 2));
-        semaphore.release(&"ann");
+        drop(second);
         assert!(semaphore.try_acquire("ann", 0).is_none());
         assert!(semaphore.0.lock().is_empty());
     }

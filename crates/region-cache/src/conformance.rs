@@ -12,7 +12,7 @@ use wire::{
 
 use crate::contract::{
     Charge, EdgeRun, LONGEST_WAIT, PAGE_BYTES_MAX, PAGES_MAX, PageKey, SEEN_DEVICES_MAX,
-    SESSIONS_MAX, SessionEntry, SoftState, UserKey,
+    SESSIONS_MAX, SessionEntry, SessionLimit, SoftState, UserKey,
 };
 
 /// Runs all cases. The state must be empty.
@@ -87,21 +87,23 @@ async fn names_may_have_any_character(state: &dyn SoftState) {
 
 async fn the_session_limit_counts_only_live_edges(state: &dyn SoftState) {
     let (bob, live_runs) = (user("bob"), BTreeSet::from([run(1), run(2)]));
+    let limit = SessionLimit { per_device_type: 2, per_user: 3 };
     let admit = |device, edge, number| {
         let (live_runs, session) = (&live_runs, session(&bob, device, edge, number));
-        async move { state.admit(&session, 2, live_runs).await.expect("call succeeds") }
+        async move { state.admit(&session, limit, live_runs).await.expect("call succeeds") }
     };
     assert!(admit("phone1", 3, 1).await, "a session at a dead edge");
     assert!(admit("phone1", 1, 1).await && admit("phone2", 2, 1).await);
     assert!(!admit("phone3", 1, 2).await, "a third phone");
     assert!(admit("phone2", 2, 1).await, "the same session again");
     assert!(admit("web1", 1, 3).await, "another device type");
+    assert!(!admit("tablet1", 2, 4).await, "a fourth session");
     state.unregister(&[session(&bob, "phone1", 1, 1)]).await.expect("removal succeeds");
     assert!(admit("phone3", 1, 2).await, "a closed session frees capacity");
-    let carol = user("carol");
+    let (carol, limit) = (user("carol"), SessionLimit { per_device_type: 5, per_user: 50 });
     let all_at_once = (0..20).map(|number| {
         let (live_runs, session) = (&live_runs, session(&carol, "phone1", 1, number));
-        async move { state.admit(&session, 5, live_runs).await.expect("call succeeds") }
+        async move { state.admit(&session, limit, live_runs).await.expect("call succeeds") }
     });
     let admitted = join_all(all_at_once).await;
     assert_eq!(admitted.iter().filter(|admitted| **admitted).count(), 5);

@@ -78,7 +78,7 @@ pub struct SessionEntry {
     pub user: UserKey,
     /// The session's device, or `None` if the device is unnamed.
     pub device: Option<DeviceId>,
-    /// The device type. The session limit applies per user and device type.
+    /// The device type. See [`SessionLimit::per_device_type`].
     pub device_type: String,
     /// The edge run that holds the session.
     pub run: EdgeRun,
@@ -86,6 +86,15 @@ pub struct SessionEntry {
     pub number: u64,
     /// Start of the session, in milliseconds since the Unix epoch.
     pub since_ms: u64,
+}
+
+/// How many sessions a user may have in a region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionLimit {
+    /// The limit for sessions of one device type.
+    pub per_device_type: u32,
+    /// The limit for all sessions together.
+    pub per_user: u32,
 }
 
 /// A device of a user.
@@ -147,12 +156,12 @@ pub trait SoftState: Send + Sync {
     /// heartbeat.
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable>;
 
-    /// Registers a session, unless its user already has `limit` other sessions of the same device
-    /// type at `live_runs` runs. Returns false if the session is rejected.
+    /// Registers a session, unless the other sessions of its user at `live_runs` have reached
+    /// `limit`. Returns false if the session is rejected.
     async fn admit(
         &self,
         session: &SessionEntry,
-        limit: u32,
+        limit: SessionLimit,
         live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable>;
 

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use wire::DeviceId;
 
 use crate::{
-    Charge, Device, EdgeRun, HeartbeatResponse, PageKey, SessionEntry, SoftState, Unavailable,
-    UserKey,
+    Charge, Device, EdgeRun, HeartbeatResponse, PageKey, SessionEntry, SessionLimit, SoftState,
+    Unavailable, UserKey,
 };
 
 /// Timeout of a latency-sensitive call.
@@ -126,10 +126,10 @@ impl<S: SoftState> SoftState for Guarded<S> {
     async fn admit(
         &self,
         session: &SessionEntry,
-        sessions_max: u32,
+        limit: SessionLimit,
         live_edges: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable> {
-        self.call("admit", TIMEOUT, self.inner.admit(session, sessions_max, live_edges)).await
+        self.call("admit", TIMEOUT, self.inner.admit(session, limit, live_edges)).await
     }
 
     async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {

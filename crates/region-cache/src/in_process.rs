@@ -15,7 +15,7 @@ use wire::{ConversationId, DeviceId, TenantId, UserId};
 use crate::contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, Unavailable, UserKey,
 };
 
 /// Maximum number of users whose devices are remembered. Beyond it, the least recently seen users
@@ -181,17 +181,18 @@ impl SoftState for InProcess {
     async fn admit(
         &self,
         session: &SessionEntry,
-        limit: u32,
+        limit: SessionLimit,
         live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable> {
         let mut state = self.state();
-        let is_counted = |other: &&SessionEntry| {
-            *other != session
-                && other.device_type == session.device_type
-                && live_runs.contains(&other.run)
-        };
-        let others = state.open_sessions(&session.user).iter().filter(is_counted).count();
-        let is_admitted = others < limit as usize;
+        let (mut others, mut same_type) = (0, 0);
+        for other in state.open_sessions(&session.user).iter() {
+            if other != session && live_runs.contains(&other.run) {
+                others += 1;
+                same_type += u32::from(other.device_type == session.device_type);
+            }
+        }
+        let is_admitted = others < limit.per_user && same_type < limit.per_device_type;
         if is_admitted {
             state.register(session);
         }

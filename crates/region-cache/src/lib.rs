@@ -35,7 +35,7 @@ use wire::{RegionId, ZoneId};
 pub use contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, Unavailable, UserKey,
 };
 pub use guarded::Guarded;
 pub use in_process::InProcess;

@@ -24,7 +24,7 @@ use wire::{DeviceId, RegionId, ZoneId};
 use crate::contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, Unavailable, UserKey,
 };
 use connect::Connector;
 pub use connect::{OptionsError, RedisOptions, RedisTls};
@@ -78,12 +78,12 @@ impl Redis {
         command.query_async(&mut connection).await.map_err(|error| unavailable(&error))
     }
 
-    /// Registers one session. If `limit` is given, rejects the session when the user already has
-    /// that many of its device type.
+    /// Registers one session. If `limit` is given, rejects the session when the user has already
+    /// reached it.
     async fn register_one(
         &self,
         session: &SessionEntry,
-        limit: Option<(u32, &BTreeSet<EdgeRun>)>,
+        limit: Option<(SessionLimit, &BTreeSet<EdgeRun>)>,
     ) -> Result<bool, Unavailable> {
         let mut call = SCRIPTS.register.prepare_invoke();
         call.key(self.keys.sessions(&session.user)).key(self.keys.seen(&session.user));
@@ -91,7 +91,7 @@ impl Redis {
         call.arg(millis(SESSION_TTL)).arg(SESSIONS_MAX);
         call.arg(millis(SEEN_TTL)).arg(SEEN_DEVICES_MAX);
         if let Some((limit, live_runs)) = limit {
-            call.arg(&session.device_type).arg(limit);
+            call.arg(&session.device_type).arg(limit.per_device_type).arg(limit.per_user);
             call.arg(live_runs.iter().map(ToString::to_string).collect::<Vec<_>>());
         }
         self.invoke(&call).await
@@ -149,7 +149,7 @@ impl SoftState for Redis {
     async fn admit(
         &self,
         session: &SessionEntry,
-        limit: u32,
+        limit: SessionLimit,
         live_runs: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable> {
         self.register_one(session, Some((limit, live_runs))).await

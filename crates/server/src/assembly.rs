@@ -214,7 +214,13 @@ impl Node {
                     problems.push("shards are being claimed".to_owned());
                 }
             }
-            Component::Edge(edge) => panicked.extend(edge.status().panicked),
+            Component::Edge(edge) => {
+                let status = edge.status();
+                panicked.extend(status.panicked);
+                if !status.accepting {
+                    problems.push("the edge cannot accept connections".to_owned());
+                }
+            }
             Component::Worker(_) => {}
         }
         problems.extend(panicked.into_iter().map(panic_problem));

@@ -1,6 +1,7 @@
 //! The HTTP connection limit. At the limit, a new connection evicts the oldest unauthenticated
-//! connection, or else the longest-idle one. An authenticated connection with a request in progress
-//! is never evicted, so a flood of unauthenticated connections mostly evicts itself.
+//! connection, or else the longest-idle one. A connection with an [admitted request](super::requests)
+//! is not evicted here, so a flood of unauthenticated connections mostly evicts itself. New
+//! connections start out unauthenticated, so idle ones go first while those are few.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,15 +10,19 @@ use std::task::Context;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use limits::PoolPermit;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use wire::{TenantId, UserId};
 
 use super::addresses::Unauthenticated;
 
 /// Maximum number of requests on a connection that never authenticates.
 const UNAUTHENTICATED_REQUESTS_MAX: u32 = 32;
+/// Unauthenticated connections may keep `1 / UNAUTHENTICATED_SHARE` of the slots.
+const UNAUTHENTICATED_SHARE: usize = 8;
 /// Minimum interval between eviction warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -37,6 +42,8 @@ struct State {
     slots: BTreeMap<u64, Slot>,
     /// The evictable connections, next victim first.
     eviction_order: BTreeSet<(Evictable, u64, u64)>,
+    /// The number of unauthenticated connections in `eviction_order`.
+    unauthenticated: usize,
     /// Evictions since the last warning.
     evicted: u64,
     last_warned_at: Option<Instant>,
@@ -62,7 +69,13 @@ pub(crate) struct Connection {
     authenticated: AtomicBool,
     /// Counts the connection against its address until it authenticates.
     unauthenticated: Mutex<Option<Unauthenticated>>,
-    /// Notified when the connection reaches [`UNAUTHENTICATED_REQUESTS_MAX`].
+    /// Counts the connection against its first user.
+    keep_alive: Mutex<Option<PoolPermit<TenantId, UserId>>>,
+    /// Whether that user already has too many connections.
+    is_surplus: AtomicBool,
+    /// The number of [`Protection`]s.
+    protections: AtomicU32,
+    /// Notified when the connection may serve no further request.
     exhausted: Notify,
     /// Whether the last response was a 429.
     throttled: AtomicBool,
@@ -78,6 +91,9 @@ pub(crate) struct Connection {
 
 /// Marks a request as in progress until dropped.
 pub(crate) struct OpenRequest(Arc<Connection>);
+
+/// Keeps a connection from being evicted until dropped.
+pub(crate) struct Protection(Arc<Connection>);
 
 impl Connections {
     pub(crate) fn new(max: usize) -> Arc<Self> {
@@ -98,7 +114,11 @@ impl Connections {
     fn try_acquire(self: &Arc<Self>) -> Option<Arc<Connection>> {
         let mut state = self.state.lock();
         if state.slots.len() >= self.max {
-            let (reason, _, number) = state.eviction_order.pop_first()?;
+            let first_idle = state.eviction_order.range((Evictable::Idle, 0, 0)..).next();
+            let are_few = state.unauthenticated < self.max / UNAUTHENTICATED_SHARE;
+            let (reason, _, number) =
+                *first_idle.filter(|_| are_few).or(state.eviction_order.first())?;
+            state.set_evictable(number, None);
             if let Some(slot) = state.slots.remove(&number) {
                 slot.evicted.cancel();
             }
@@ -106,9 +126,8 @@ impl Connections {
         }
         state.counter += 1;
         let (number, evicted) = (state.counter, CancellationToken::new());
-        let evictable = (Evictable::Unauthenticated, number);
-        state.eviction_order.insert((evictable.0, evictable.1, number));
-        state.slots.insert(number, Slot { evictable: Some(evictable), evicted: evicted.clone() });
+        state.slots.insert(number, Slot { evictable: None, evicted: evicted.clone() });
+        state.set_evictable(number, Some(Evictable::Unauthenticated));
         metrics::gauge!("hearth_edge_http_connections").set(as_f64(state.slots.len()));
         drop(state);
         Some(Arc::new(Connection {
@@ -117,6 +136,9 @@ impl Connections {
             evicted,
             authenticated: AtomicBool::new(false),
             unauthenticated: Mutex::default(),
+            keep_alive: Mutex::default(),
+            is_surplus: AtomicBool::new(false),
+            protections: AtomicU32::new(0),
             exhausted: Notify::new(),
             throttled: AtomicBool::new(false),
             open_requests: AtomicU32::new(0),
@@ -138,10 +160,12 @@ impl State {
         let Some(slot) = self.slots.get_mut(&number) else { return };
         if let Some((reason, since)) = slot.evictable.take() {
             self.eviction_order.remove(&(reason, since, number));
+            self.unauthenticated -= usize::from(reason == Evictable::Unauthenticated);
         }
         if let Some(reason) = evictable {
             slot.evictable = Some((reason, since));
             self.eviction_order.insert((reason, since, number));
+            self.unauthenticated += usize::from(reason == Evictable::Unauthenticated);
         }
     }
 
@@ -169,10 +193,48 @@ impl Connection {
         self.evicted.cancelled().await;
     }
 
+    /// Closes the connection.
+    pub(crate) fn close(&self) {
+        self.evicted.cancel();
+    }
+
+    /// Protects the connection from eviction while an admitted request is open.
+    pub(crate) fn protect(self: &Arc<Self>) -> Protection {
+        self.protections.fetch_add(1, Ordering::Relaxed);
+        self.requeue();
+        Protection(self.clone())
+    }
+
+    /// Moves the connection to the end of the eviction order, or out of it if it is protected.
+    fn requeue(&self) {
+        let mut state = self.connections.state.lock();
+        let reason =
+            if self.is_authenticated() { Evictable::Idle } else { Evictable::Unauthenticated };
+        let is_evictable = self.protections.load(Ordering::Relaxed) == 0;
+        state.set_evictable(self.number, is_evictable.then_some(reason));
+        drop(state);
+        if is_evictable {
+            self.connections.freed.notify_one();
+        }
+    }
+
+    /// Counts the connection against a user unless it is counted already. If `acquire` returns
+    /// `None`, the connection closes after the current response.
+    pub(crate) fn keep_alive(
+        &self,
+        acquire: impl FnOnce() -> Option<PoolPermit<TenantId, UserId>>,
+    ) {
+        let mut permit = self.keep_alive.lock();
+        if permit.is_none() {
+            *permit = acquire();
+            self.is_surplus.store(permit.is_none(), Ordering::Relaxed);
+        }
+    }
+
     /// Records that a request on this connection presented a valid token.
     pub(crate) fn mark_authenticated(&self) {
         if !self.authenticated.swap(true, Ordering::Relaxed) {
-            self.connections.state.lock().set_evictable(self.number, None);
+            self.requeue();
             if let Some(unauthenticated) = self.unauthenticated.lock().take() {
                 unauthenticated.mark_authenticated();
             }
@@ -199,11 +261,11 @@ impl Connection {
         }
     }
 
-    /// Returns whether the connection has made too many unauthenticated requests and must close
-    /// after this response.
+    /// Returns whether the connection must close after this response, because it has made too many
+    /// unauthenticated requests or its user has too many connections.
     pub(crate) fn is_exhausted(&self) -> bool {
-        let is_exhausted =
-            !self.is_authenticated() && self.requests() >= UNAUTHENTICATED_REQUESTS_MAX;
+        let is_exhausted = self.is_surplus.load(Ordering::Relaxed)
+            || !self.is_authenticated() && self.requests() >= UNAUTHENTICATED_REQUESTS_MAX;
         if is_exhausted {
             self.exhausted.notify_one();
         }
@@ -221,7 +283,7 @@ impl Connection {
         self.pipelined.fetch_add(1, Ordering::Relaxed);
         let first = self.open_requests.fetch_add(1, Ordering::Relaxed) == 0;
         if first && self.is_authenticated() {
-            self.connections.state.lock().set_evictable(self.number, None);
+            self.requeue();
         }
         OpenRequest(self.clone())
     }
@@ -269,19 +331,16 @@ impl Drop for Connection {
 
 impl Drop for OpenRequest {
     fn drop(&mut self) {
-        let connection = &self.0;
-        if connection.open_requests.fetch_sub(1, Ordering::AcqRel) != 1 {
-            return;
+        if self.0.open_requests.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.reader.wake();
         }
-        connection.reader.wake();
-        if connection.is_authenticated() {
-            connection
-                .connections
-                .state
-                .lock()
-                .set_evictable(connection.number, Some(Evictable::Idle));
-            connection.connections.freed.notify_one();
-        }
+    }
+}
+
+impl Drop for Protection {
+    fn drop(&mut self) {
+        self.0.protections.fetch_sub(1, Ordering::Relaxed);
+        self.0.requeue();
     }
 }
 
@@ -319,6 +378,16 @@ mod tests {
         assert_eq!(connections.state.lock().slots.len(), 2);
     }
 
+    #[test]
+    fn idle_connections_cannot_make_new_ones_evict_each_other() {
+        let connections = Connections::new(16);
+        let idle = [(); 16].map(|()| connections.try_acquire().unwrap());
+        idle.iter().for_each(|connection| connection.mark_authenticated());
+        let new = [(); 3].map(|()| connections.try_acquire().unwrap());
+        assert_eq!(idle.iter().filter(|connection| is_evicted(connection)).count(), 2);
+        assert_eq!(new.each_ref().map(|connection| is_evicted(connection)), [true, false, false]);
+    }
+
     #[tokio::test]
     async fn a_throttled_connection_has_low_priority_until_a_request_succeeds() {
         let connections = Connections::new(1);
@@ -332,11 +401,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_authenticated_connection_is_not_evicted_during_a_request() {
+    async fn an_authenticated_connection_is_not_evicted_during_an_admitted_request() {
         let connections = Connections::new(1);
         let busy = connections.try_acquire().unwrap();
         busy.mark_authenticated();
-        let (one, other) = (busy.begin_request(), busy.begin_request());
+        let (one, other) = (busy.protect(), busy.protect());
         assert!(connections.try_acquire().is_none());
         drop(one);
         assert!(connections.try_acquire().is_none());

@@ -2,8 +2,9 @@
 //! [backfill](crate::backfill) reserve memory here before they query a shard owner.
 //!
 //! A reservation lasts from the query until the client has received the page. A query waits when
-//! the edge's budget or its user's share is exhausted. It also waits when its user has exceeded the
-//! byte rate, whether or not they read the pages, because a large page is the most expensive thing
+//! the edge's budget or the share of its tenant or user is exhausted. It also waits when its user
+//! has exceeded the byte rate,
+//! whether or not they read the pages, because a large page is the most expensive thing
 //! a user can request. Even within a burst, a user's pages are fetched one at a time, so that acks
 //! on the same link are not delayed.
 
@@ -23,6 +24,8 @@ use wire::{TenantId, UserId};
 const UNIT_BYTES: usize = 1_024;
 /// One user may hold `1 / SHARES` of the budget.
 const SHARES: usize = 16;
+/// One tenant must leave `1 / TENANT_RESERVE` of the budget to the others.
+const TENANT_RESERVE: u32 = 8;
 /// How far a user may run ahead of the sustained byte rate.
 const BURST: Duration = Duration::from_secs(4);
 /// The ratio of the peak rate within a burst to the sustained rate.
@@ -34,6 +37,8 @@ pub(crate) struct PageBudget {
     total: Arc<Semaphore>,
     total_units: u32,
     share_units: u32,
+    /// Waiters are served in order, which a `limits::Pool` does not offer.
+    tenants: ExpiringMap<TenantId, Arc<Semaphore>>,
     users: ExpiringMap<(TenantId, UserId), Arc<UserBudget>>,
 }
 
@@ -53,6 +58,7 @@ struct Schedule {
 /// Memory reserved for a page, released on drop.
 pub(crate) struct Reservation {
     share: OwnedSemaphorePermit,
+    tenant: OwnedSemaphorePermit,
     total: OwnedSemaphorePermit,
     user: Arc<UserBudget>,
     bytes_per_second: u32,
@@ -71,6 +77,7 @@ impl PageBudget {
             total: Arc::new(Semaphore::new(total_units as usize)),
             total_units,
             share_units: units(bytes / SHARES).clamp(1, total_units),
+            tenants: ExpiringMap::new(usize::MAX),
             users: ExpiringMap::new(usize::MAX),
         }
     }
@@ -87,8 +94,12 @@ impl PageBudget {
         // Acquire the user's share first, so that waiting for it does not block other users.
         let share = user.memory.clone().acquire_many_owned(units).await.ok()?;
         let in_flight = Some(user.wait_until_allowed().await);
+        let tenant_units = self.total_units - self.total_units / TENANT_RESERVE;
+        let new = || Arc::new(Semaphore::new(tenant_units as usize));
+        let tenant = self.tenants.update(actor.tenant.clone(), new, |memory| memory.clone())?;
+        let tenant = tenant.acquire_many_owned(units).await.ok()?;
         let total = self.total.clone().acquire_many_owned(units).await.ok()?;
-        Some(Reservation { share, total, user, bytes_per_second, in_flight })
+        Some(Reservation { share, tenant, total, user, bytes_per_second, in_flight })
     }
 
     fn user_budget(&self, actor: &Actor) -> Option<Arc<UserBudget>> {
@@ -107,6 +118,7 @@ impl PageBudget {
         self.users.evict(|user_budget| {
             Arc::strong_count(user_budget) == 1 && user_budget.schedule.lock().sustained <= now
         });
+        self.tenants.evict(|memory| Arc::strong_count(memory) == 1);
         let free = self.total.available_permits();
         (self.total_units as usize).saturating_sub(free) * UNIT_BYTES
     }
@@ -156,7 +168,7 @@ impl Reservation {
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         self.charge(bytes);
         self.in_flight = None;
-        for permit in [&mut self.share, &mut self.total] {
+        for permit in [&mut self.share, &mut self.tenant, &mut self.total] {
             let surplus = permit.num_permits().saturating_sub(units(bytes) as usize);
             drop(permit.split(surplus));
         }
@@ -185,7 +197,8 @@ mod tests {
     const MIB: usize = 1_024 * 1_024;
 
     fn actor(user: &str) -> Actor {
-        let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new(user).unwrap());
+        let (tenant, user) = user.split_once('/').unwrap_or(("t", user));
+        let (tenant, user) = (TenantId::new(tenant).unwrap(), UserId::new(user).unwrap());
         Actor { tenant, user, device: None }
     }
 
@@ -199,9 +212,11 @@ mod tests {
         assert!(reserve("ann", 1).is_none(), "the user's share is exhausted");
         page.shrink_to(MIB / 2);
         let half = reserve("ann", MIB / 2).unwrap();
-        let others: Vec<Reservation> =
-            (0..15).map(|n| reserve(&format!("u{n}"), 9 * MIB).unwrap()).collect();
-        assert!(reserve("late", 1).is_none(), "the total budget is exhausted");
+        let mut others: Vec<Reservation> =
+            (0..13).map(|n| reserve(&format!("u{n}"), 9 * MIB).unwrap()).collect();
+        assert!(reserve("late", 1).is_none(), "the tenant's share is exhausted");
+        others.extend(["other/ann", "other/bob"].map(|user| reserve(user, MIB).unwrap()));
+        assert!(reserve("other/late", 1).is_none(), "the total budget is exhausted");
         assert_eq!(budget.evict_expired(), 16 * MIB);
         drop(half);
         assert!(reserve("late", MIB / 2).is_some());

@@ -7,6 +7,7 @@
 mod devices;
 mod quotas;
 pub(crate) mod regional;
+mod tenant;
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 use governor::clock::{Clock, MonotonicClock};
 use governor::state::{InMemoryState, NotKeyed, keyed::HashMapStateStore};
 use governor::{NotUntil, Quota, RateLimiter};
+use limits::{Capacity, Pool, PoolPermit};
 use parking_lot::RwLock;
 use region_cache::Charge;
 use topology::World;
@@ -29,10 +31,13 @@ use crate::admission::shedding;
 pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
 use regional::{RegionalRates, Usage};
+use tenant::TenantRate;
 
 /// Minimum retry delay. With less, a retry could interleave with frames that the client has already
 /// sent, and reorder its messages.
-const RETRY_MIN: Duration = Duration::from_millis(500);
+pub(crate) const RETRY_MIN: Duration = Duration::from_millis(500);
+/// The wasted frames per second that the sessions of a user share, beyond their minimum allowance.
+const WASTED_PER_SECOND: u16 = 1_024;
 /// The average history volume per request for a user at the full request rate.
 const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
 /// Allows a user who sends maximum-size messages at the full rate to receive them on 100 sessions
@@ -45,6 +50,8 @@ pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicCl
 pub(crate) struct RateLimits {
     tenants: RwLock<HashMap<TenantId, Arc<TenantBuckets>>>,
     pub(crate) regional: RegionalRates,
+    /// The webhook posts in flight, by URL. The slots of their requests bound them.
+    posts: Pool<TenantId, String>,
     /// See [`RateLimits::set_shedding`].
     is_shedding: AtomicBool,
 }
@@ -52,7 +59,7 @@ pub(crate) struct RateLimits {
 struct TenantBuckets {
     people: Buckets,
     bots: Buckets,
-    all_sends: Option<DirectLimiter>,
+    all_sends: Option<TenantRate>,
 }
 
 /// The buckets of a class of users that share the same limits.
@@ -63,7 +70,9 @@ struct Buckets {
     conversations: KeyedLimiter<UserId>,
     members: KeyedLimiter<UserId>,
     requests: KeyedLimiter<UserId>,
+    connects: KeyedLimiter<UserId>,
     frames: KeyedLimiter<UserId>,
+    wasted: KeyedLimiter<UserId>,
 }
 
 /// Creates an unkeyed limiter of `max` events per second.
@@ -82,7 +91,7 @@ fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
 impl TenantBuckets {
     fn new(limits: &TenantLimits) -> Self {
         let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.for_bots()));
-        Self { all_sends: people.quotas.all_sends.map(direct), people, bots }
+        Self { all_sends: people.quotas.all_sends.map(TenantRate::new), people, bots }
     }
 
     fn for_user(&self, user: Option<&UserId>) -> &Buckets {
@@ -98,7 +107,11 @@ impl Buckets {
             conversations: keyed(quotas.conversations),
             members: keyed(quotas.members),
             requests: keyed(quotas.requests),
+            connects: keyed(quotas.requests),
             frames: keyed(quotas.frames),
+            wasted: keyed(Quota::per_second(non_zero(
+                limits.sends_per_second.max(WASTED_PER_SECOND),
+            ))),
             quotas,
             limits: limits.clone(),
         }
@@ -111,7 +124,7 @@ impl Buckets {
             SEND => Some(sends),
             ALL_SENDS => all_sends,
             FRAME => Some(frames),
-            REQUEST => Some(requests),
+            REQUEST | CONNECT => Some(requests),
             CONVERSATION => Some(conversations),
             MEMBERS => Some(members),
             _ => None,
@@ -124,6 +137,7 @@ const SEND: &str = "send";
 const ALL_SENDS: &str = "all-sends";
 const FRAME: &str = "frame";
 const REQUEST: &str = "request";
+const CONNECT: &str = "connect";
 const CONVERSATION: &str = "conversation";
 const MEMBERS: &str = "members";
 
@@ -134,7 +148,10 @@ pub(crate) enum RequestKind {
     Send,
     /// Any other frame of a session.
     Frame,
-    /// Any HTTP request.
+    /// An HTTP request that opens a session. A busy conversation causes many long polls, which must
+    /// not use up the budget for sending.
+    Connect,
+    /// Any other HTTP request.
     Request,
     /// A new conversation.
     Conversation,
@@ -145,7 +162,8 @@ pub(crate) enum RequestKind {
 impl RateLimits {
     pub(crate) fn new(world: &World) -> Self {
         let (tenants, regional) = (RwLock::default(), RegionalRates::default());
-        let rates = Self { tenants, regional, is_shedding: AtomicBool::new(false) };
+        let posts = Pool::reserving(Capacity::new(usize::MAX));
+        let rates = Self { tenants, regional, posts, is_shedding: AtomicBool::new(false) };
         rates.set_tenant_limits(world);
         rates
     }
@@ -208,17 +226,14 @@ impl RateLimits {
                 let regional = self.regional.acquire(&actor.tenant, Some(user), SEND, 0);
                 let cost = if is_shedding { buckets.limits.sends_per_second } else { 1 };
                 let result = regional.and_then(|()| acquire_n(&buckets.sends, user, cost.into()));
-                let result = result.and_then(|()| match &tenant.all_sends {
-                    Some(all) => all
-                        .check()
-                        .map_err(|wait| retry_delay(&wait))
-                        .and_then(|()| self.regional.acquire(&actor.tenant, None, ALL_SENDS, 1)),
-                    None => Ok(()),
-                });
+                let result = result.and_then(|()| self.acquire_all_sends(&actor.tenant, &tenant));
                 (result, SEND, "messages", 1)
             }
             RequestKind::Frame => (acquire_one(&buckets.frames, user), FRAME, "frames", 1),
             RequestKind::Request => (acquire_one(&buckets.requests, user), REQUEST, "requests", 1),
+            RequestKind::Connect => {
+                (acquire_one(&buckets.connects, user), CONNECT, "new sessions", 1)
+            }
             RequestKind::Conversation => {
                 (acquire_one(&buckets.conversations, user), CONVERSATION, "new conversations", 1)
             }
@@ -235,6 +250,59 @@ impl RateLimits {
             }
             rate_limited(wait, kind, resource)
         })
+    }
+
+    fn acquire_all_sends(
+        &self,
+        tenant: &TenantId,
+        buckets: &TenantBuckets,
+    ) -> Result<(), Duration> {
+        let Some(all) = &buckets.all_sends else { return Ok(()) };
+        all.acquire(Instant::now())?;
+        self.regional.acquire(tenant, None, ALL_SENDS, 1)
+    }
+
+    /// Charges a change of members to the tenant's send rate, because it is delivered like a message.
+    pub(crate) fn acquire_for_tenant(&self, tenant: &TenantId) -> Result<(), Refusal> {
+        let Some(buckets) = self.tenant_buckets(tenant) else { return Ok(()) };
+        self.acquire_all_sends(tenant, &buckets).map_err(tenant_limited)
+    }
+
+    /// Checks that the tenant's send rate covers all posts in flight to a webhook, including this
+    /// one. The caller holds the permit until the post ends, and calls [`Self::charge_post`] if it
+    /// succeeds.
+    pub(crate) fn begin_post(
+        &self,
+        tenant: &TenantId,
+        secret: &str,
+    ) -> Result<Option<PoolPermit<TenantId, String>>, Refusal> {
+        let Some(buckets) = self.tenant_buckets(tenant) else { return Ok(None) };
+        let Some(all) = &buckets.all_sends else { return Ok(None) };
+        let secret = secret.to_owned();
+        let permit = self.posts.try_acquire(tenant.clone(), secret.clone(), 1).ok();
+        let in_flight = u32::try_from(self.posts.held_by(tenant, &secret)).unwrap_or(u32::MAX);
+        all.check(in_flight, Instant::now()).map_err(tenant_limited)?;
+        self.regional.acquire(tenant, None, ALL_SENDS, 0).map_err(tenant_limited)?;
+        Ok(permit)
+    }
+
+    /// Charges a successful webhook post to the tenant's send rate.
+    pub(crate) fn charge_post(&self, tenant: &TenantId) {
+        let Some(buckets) = self.tenant_buckets(tenant) else { return };
+        if let Some(all) = &buckets.all_sends {
+            all.charge(Instant::now());
+            // The post has been accepted, so it is too late to reject it.
+            let _ = self.regional.acquire(tenant, None, ALL_SENDS, 1);
+        }
+    }
+
+    /// Charges frames that achieved nothing to their user. Returns the user's send rate per second,
+    /// or `None` if the user's sessions together waste too many.
+    pub(crate) fn charge_wasted(&self, actor: &Actor, frames: u32) -> Option<u32> {
+        let tenant = self.tenant_buckets(&actor.tenant)?;
+        let buckets = tenant.for_user(Some(&actor.user));
+        acquire_n(&buckets.wasted, &actor.user, frames).ok()?;
+        Some(buckets.limits.sends_per_second.into())
     }
 
     /// Converts local usage into a regional charge. Returns `None` if the tenant no longer has this
@@ -257,7 +325,9 @@ impl RateLimits {
                 &buckets.conversations,
                 &buckets.members,
                 &buckets.requests,
+                &buckets.connects,
                 &buckets.frames,
+                &buckets.wasted,
             ] {
                 bucket.retain_recent();
                 bucket.shrink_to_fit();
@@ -288,6 +358,10 @@ fn acquire_n(bucket: &KeyedLimiter<UserId>, key: &UserId, n: u32) -> Result<(), 
 
 fn retry_delay(wait: &NotUntil<Instant>) -> Duration {
     wait.wait_time_from(MonotonicClock.now())
+}
+
+fn tenant_limited(wait: Duration) -> Refusal {
+    rate_limited(wait.max(RETRY_MIN), SEND, "messages in this tenant")
 }
 
 /// Builds a `rate_limited` error and counts it.

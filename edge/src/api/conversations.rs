@@ -201,6 +201,7 @@ pub(crate) async fn change_members(
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
     charge_added_members(&shared, &user, &add)?;
     known_users::check(&shared.route, &user.actor, &add).await?;
+    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let command = UserCommand::ChangeMembers { add, remove, roles };
     let answer = shared.route.command(id, user.actor, command).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))

@@ -15,6 +15,7 @@ use wire::service::{CallHead, Caller, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use crate::admission::min_rate::{MinRate, ReadProgress};
+use crate::admission::requests::RequestPermits;
 use crate::admission::{Endpoint, residency};
 use crate::auth::actor_of;
 use crate::extract;
@@ -40,11 +41,19 @@ pub(super) struct Forward {
     operation: &'static str,
     has_token: bool,
     is_streaming: bool,
+    is_send: bool,
     rewrite: Option<Rewrite>,
 }
 
 pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward {
-    Forward { service, operation, has_token: true, is_streaming: false, rewrite: None }
+    Forward {
+        service,
+        operation,
+        has_token: true,
+        is_streaming: false,
+        is_send: false,
+        rewrite: None,
+    }
 }
 
 impl Forward {
@@ -59,6 +68,11 @@ impl Forward {
         Self { is_streaming: true, ..self }
     }
 
+    /// Counts successful calls against the tenant's send rate.
+    pub(super) fn sending(self) -> Self {
+        Self { is_send: true, ..self }
+    }
+
     /// Transforms the reply before it is sent to the client.
     pub(super) fn rewritten(self, rewrite: Rewrite) -> Self {
         Self { rewrite: Some(rewrite), ..self }
@@ -71,9 +85,16 @@ impl Forward {
         let body = if self.is_streaming {
             with_min_rate(body, min_rate)
         } else {
-            calls::body(extract::read(Request::new(body), min_rate).await?)
+            calls::body(extract::read(Request::from_parts(parts.clone(), body), min_rate).await?)
         };
+        let rates = &shared.admission.rates;
+        let secret = head.path.first().filter(|_| self.is_send);
+        let post = secret.map(|secret| rates.begin_post(&tenant, secret)).transpose()?;
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
+        if post.is_some() {
+            rates.charge_post(&tenant);
+        }
+        drop(post);
         mark_authenticated(&parts.extensions);
         let body = if self.is_streaming {
             axum::body::Body::from_stream(reply.body)
@@ -105,6 +126,9 @@ impl Forward {
                 .filter(|(tenant, ..)| shared.env.world.tenancy(tenant).is_some())
                 .ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
             residency::check(&shared.env, Endpoint::Api, &tenant)?;
+            if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
+                permits.admit_anonymous()?;
+            }
             (tenant, region, None)
         };
         let header = |name: &str| {

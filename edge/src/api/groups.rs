@@ -36,6 +36,7 @@ pub(crate) async fn leave(
     path: PathParam,
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
+    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     shared.route.command(id, user.actor, UserCommand::Leave).await?;
     Ok(StatusCode::NO_CONTENT)
 }

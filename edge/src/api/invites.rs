@@ -116,6 +116,7 @@ pub(crate) async fn join(
         check_conversation_quota(&shared, &user.actor),
         check_invite(&shared, &user.actor, &code),
     )?;
+    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let command = UserCommand::Join { key: code.key() };
     let answer = shared.route.command(code.conversation, user.actor, command).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))

@@ -27,7 +27,7 @@ pub(crate) async fn stream_token(
         .map_err(|error| Refused::bad_request(error.to_string()))?;
     // Run the upgrade's checks here, because a browser cannot see why an upgrade was rejected.
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
-    shared.admission.check_session(&actor, shared.sessions.registry.len())?;
+    shared.admission.check_session(&actor)?;
     shared.admission.shedding.admit(Work::Connections)?;
     let ttl_s = shared.env.limits.stream_token.as_secs();
     let issued = shared.auth.verifier().issue_stream(&user.claims, device, ttl_s, unix_ms());

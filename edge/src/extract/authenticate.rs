@@ -60,7 +60,7 @@ pub(crate) async fn authenticate(
     }
     mark_authenticated(extensions);
     let actor = actor_of(&claims);
-    shared.admission.admit(&actor, endpoint)?;
+    shared.admission.admit(&actor, endpoint, extensions)?;
     shared.auth.check_account(&actor).await?;
     shared.auth.report_roles(&claims);
     Ok(claims)

@@ -19,8 +19,9 @@ use tokio::time::Instant;
 use super::HEAD_BYTES_MAX;
 use super::deadlines::{DeadlineIo, count_timeout};
 use super::service::RequestService;
-use crate::admission::connections::{Connection, OpenRequest};
+use crate::admission::connections::Connection;
 use crate::admission::counted_stream::CountedStream;
+use crate::admission::requests::RequestPermits;
 use crate::options::Limits;
 
 /// Responses are sent in chunks of this size. Each sent chunk resets the write deadline.
@@ -146,11 +147,11 @@ impl UnsentResponses {
 pub(super) struct ResponseInFlight {
     unsent: Arc<UnsentResponses>,
     number: u64,
-    _open: OpenRequest,
+    _open: Arc<RequestPermits>,
 }
 
 impl ResponseInFlight {
-    pub(super) fn new(unsent: Arc<UnsentResponses>, open: OpenRequest) -> Arc<Self> {
+    pub(super) fn new(unsent: Arc<UnsentResponses>, open: Arc<RequestPermits>) -> Arc<Self> {
         let mut responses = unsent.0.lock();
         responses.next_id += 1;
         let number = responses.next_id;

@@ -18,15 +18,20 @@ use tower::Service as _;
 
 use super::http2::{ResponseInFlight, UnsentResponses};
 use super::proxies::Proxies;
-use crate::admission::connections::{Connection, OpenRequest};
+use crate::admission::connections::Connection;
+use crate::admission::requests::{RequestPermits, RequestPools};
 use crate::admission::too_many_unauthenticated;
 use crate::extract::authenticate::{ForwardedFor, FromLoopback};
+use crate::problem::Refused;
 
 /// Passes the requests of one connection to the router.
 #[derive(Clone)]
 pub(super) struct RequestService {
     pub(super) router: Router,
     pub(super) connection: Arc<Connection>,
+    pub(super) pools: Arc<RequestPools>,
+    /// The peer's address, or the client's if the peer is a proxy that uses the PROXY protocol.
+    pub(super) address: IpAddr,
     /// The proxy's address and the trusted networks, if clients share this connection through
     /// `X-Forwarded-For`.
     pub(super) forwarded_by: Option<(IpAddr, Arc<Proxies>)>,
@@ -47,7 +52,7 @@ pub(super) struct ResponseBody {
 }
 
 enum Tracking {
-    Whole(#[expect(dead_code, reason = "held, not read")] OpenRequest),
+    Whole(#[expect(dead_code, reason = "held, not read")] Arc<RequestPermits>),
     Chunked {
         in_flight: Arc<ResponseInFlight>,
         /// The unsent part of the body's current frame.
@@ -56,7 +61,7 @@ enum Tracking {
 }
 
 impl ResponseBody {
-    fn new(body: Body, open: OpenRequest, unsent: Option<Arc<UnsentResponses>>) -> Self {
+    fn new(body: Body, open: Arc<RequestPermits>, unsent: Option<Arc<UnsentResponses>>) -> Self {
         let tracking = match unsent {
             None => Tracking::Whole(open),
             Some(unsent) => Tracking::Chunked {
@@ -81,30 +86,39 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        let open = self.connection.begin_request();
-        let unsent = self.unsent.clone();
-        let is_last = self.connection.pipelined() >= self.pipelined_max;
-        request.extensions_mut().insert(self.connection.clone());
+        let (mut address, is_shared) = (self.address, self.forwarded_by.is_some());
         if let Some((proxy, proxies)) = &self.forwarded_by {
             let client = proxies.forwarded_for(*proxy, request.headers());
             request.extensions_mut().insert(ForwardedFor(client));
+            address = client.unwrap_or(address);
         }
+        let open = RequestPermits::begin(&self.pools, &self.connection, address, is_shared);
+        let unsent = self.unsent.clone();
+        let is_last = self.connection.pipelined() >= self.pipelined_max;
+        request.extensions_mut().insert(self.connection.clone());
+        request.extensions_mut().insert(open.clone());
         if let Some(local) = self.local {
             request.extensions_mut().insert(local);
         }
         let (mut router, connection) = (self.router.clone(), self.connection.clone());
-        let (is_rejected, is_shared) = (self.is_rejected, self.forwarded_by.is_some());
+        let is_rejected = self.is_rejected;
         Box::pin(async move {
             connection.wait_for_priority().await;
             let mut response = match is_rejected {
                 true => too_many_unauthenticated().into_response(),
-                false => router.call(request).await?,
+                false => tokio::select! {
+                    biased;
+                    response = router.call(request) => response?,
+                    refusal = open.evicted() => Refused::from(refusal).into_response(),
+                },
             };
+            open.begin_response();
             // Do not throttle a shared connection, whose next request may be another client's.
             connection
                 .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
             let is_exhausted = connection.is_exhausted();
-            if (is_last || is_rejected || is_exhausted) && unsent.is_none() {
+            let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+            if (is_last || is_rejected || is_exhausted) && unsent.is_none() && !is_upgrade {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response.map(|body| ResponseBody::new(body, open, unsent)))

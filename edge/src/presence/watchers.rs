@@ -7,11 +7,12 @@ use conversation::people;
 use conversation::presence::{Presence, Privacy, TenantUser};
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
-use wire::UserId;
 use wire::client::event::PresencePayload;
 use wire::client::person::UserPayload;
+use wire::command::Refusal;
 use wire::limits::PRESENCE_WATCHES;
 use wire::person::ShowPresence;
+use wire::{ErrorCode, UserId};
 
 use crate::client::Session;
 use crate::outbox::encoded::Encoded;
@@ -93,10 +94,6 @@ enum Recheck {
 /// The most recently encoded frame. Most sessions see the same value, so it is reused.
 type Frame = Option<(Presence, Encoded)>;
 
-/// A session would watch too many users.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct LimitExceeded;
-
 impl Watchers {
     pub(super) fn new(bound: Bound, rechecks: mpsc::Sender<TenantUser>) -> Self {
         let (users, sessions) = (HashMap::new(), HashMap::new());
@@ -110,12 +107,14 @@ impl Watchers {
         session: &Arc<Session>,
         users: Vec<UserId>,
         now_ms: u64,
-    ) -> Result<Vec<TenantUser>, LimitExceeded> {
+    ) -> Result<Vec<TenantUser>, Refusal> {
         let watched = self.requested_by(session.number);
         let new: BTreeSet<_> = users.iter().filter(|user| !watched.contains(user)).collect();
         if new.len() + watched.len() > PRESENCE_WATCHES {
-            return Err(LimitExceeded);
+            let detail = format!("a session can watch at most {PRESENCE_WATCHES} users");
+            return Err(Refusal::new(ErrorCode::TooLarge, detail));
         }
+        session.hold_watches(new.len() + watched.len())?;
         let watch = Watch { explicit: true, reply_due: true, ..Watch::default() };
         let new_users = users.into_iter().filter_map(|user| self.add(session, user, watch, now_ms));
         Ok(new_users.collect())

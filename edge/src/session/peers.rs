@@ -106,6 +106,8 @@ fn redeem_locally(sessions: &Sessions, ticket: &ResumeTicket) -> RedeemResult {
         sessions.auth.used_tickets.redeem(ticket).then(|| sessions.presences.hand_over(ticket));
     let session = sessions.registry.find(ticket.session);
     if let Some(session) = session.filter(|session| session.ticket == ticket.id) {
+        // The new session needs the budget before this one has ended.
+        session.lower_watches(0);
         session.outbox.close(RESUMED_ELSEWHERE);
     }
     device.ok_or_else(ticket_reused)

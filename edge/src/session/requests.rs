@@ -33,6 +33,8 @@ pub(crate) enum Handled {
     Request,
     /// A `sync` or a `resume`. Events are held back until the backfill has processed it.
     Sync,
+    /// A frame that is over a rate limit or cannot be used, which counts towards pausing the session.
+    Wasted,
     /// An invalid frame, which counts towards closing the session.
     Malformed,
 }
@@ -45,12 +47,13 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         Err(error) => return reject(session, error),
     };
     // Amendments cost as much log space as messages, so they are charged as sends.
-    if !matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. })
+    let is_send = matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. });
+    if !is_send
         && let Err(refusal) = sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)
     {
         let echo = Echo { re: id, ..Echo::default() };
         session.outbox.respond(frame::error(echo, refusal));
-        return Handled::Request;
+        return Handled::Wasted;
     }
     match body {
         RequestBody::Send { conversation, draft } => {
@@ -112,7 +115,8 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             ));
         }
     }
-    Handled::Request
+    let is_refused = is_send && session.sends_refused_ms(sessions.env.now_ms()).is_some();
+    if is_refused { Handled::Wasted } else { Handled::Request }
 }
 
 /// Returns whether a signal may be sent to a conversation. The client gets a response only on
@@ -337,6 +341,6 @@ fn reject(session: &Session, error: RequestError) -> Handled {
     let RequestError { code, message, re, conversation_id, client_msg_id } = error;
     let echo = Echo { re, conversation_id, client_msg_id };
     session.outbox.respond(frame::error(echo, Refusal::new(code, message)));
-    // Unknown frame types and oversized bodies do not count as abuse.
-    if code == ErrorCode::BadFrame { Handled::Malformed } else { Handled::Request }
+    // A newer client may send unknown frame types, so only a flood of them is abuse.
+    if code == ErrorCode::BadFrame { Handled::Malformed } else { Handled::Wasted }
 }

@@ -22,7 +22,6 @@ use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Tracker};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tasks::clock::unix_ms;
-use tokio::sync::OwnedSemaphorePermit;
 use wire::client::close;
 use wire::client::request::PresenceChoice;
 use wire::{ConversationId, DeviceId, Epoch, ErrorCode, UserId};
@@ -61,8 +60,6 @@ struct Reader {
 struct OpenSession {
     shared: Arc<Shared>,
     session: Arc<Session>,
-    /// Limits how many HTTP connections sessions can occupy.
-    _permit: OwnedSemaphorePermit,
 }
 
 impl Drop for OpenSession {
@@ -116,13 +113,8 @@ impl Reader {
         from: Option<Cursor>,
     ) -> Result<Self, Refused> {
         let claims = bind_device(claims, device)?;
-        let permit = shared.admission.acquire_http_session()?;
         let starting = shared.sessions.admit(&actor_of(&claims)).await?;
-        let open = OpenSession {
-            session: shared.sessions.create(claims, &starting),
-            shared,
-            _permit: permit,
-        };
+        let open = OpenSession { session: shared.sessions.create(claims, &starting), shared };
         let started_ms = unix_ms();
         let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
         let recorded = progress.clone();

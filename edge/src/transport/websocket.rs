@@ -1,5 +1,6 @@
 //! The WebSocket transport.
 
+mod flood;
 mod framing;
 pub(crate) mod handshake;
 mod pump;

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 const POSITIVE: RangeInclusive<u16> = 1..=u16::MAX;
+const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 
 config::section! {
     /// Rate limits and quotas of one tenant.
@@ -13,7 +14,8 @@ config::section! {
         sends_per_second: u16 = default("20") in POSITIVE,
         /// Burst size for `sends_per_second`.
         sends_burst: u16 = default("60") in POSITIVE,
-        /// Messages per second from all of the tenant's users at one edge. Unlimited if unset.
+        /// Messages, message changes and membership changes per second from all of the tenant's
+        /// users, bots and incoming webhooks in one region. Unlimited if unset.
         tenant_sends_per_second: Option<u16> = optional("5000") in POSITIVE,
         /// New conversations per user per minute.
         conversations_per_minute: u16 = default("5") in POSITIVE,
@@ -21,7 +23,8 @@ config::section! {
         conversations_burst: u16 = default("50") in POSITIVE,
         /// Members that a user can add to conversations per hour. Also the burst size.
         members_added_per_hour: u16 = default("10000") in POSITIVE,
-        /// HTTP requests per user per minute. Also the burst size.
+        /// HTTP requests per user per minute. Also the burst size. Requests that open a session,
+        /// such as long polls, have a separate budget of the same size.
         requests_per_minute: u16 = default("600") in POSITIVE,
         /// Stream frames other than messages per user per second. The burst size is four times
         /// this.
@@ -29,6 +32,14 @@ config::section! {
         /// Concurrent sessions per user and device type at one edge. The device type is the part of
         /// `device_id` before the first digit, hyphen or underscore.
         sessions_per_device_type: u16 = default("10") in POSITIVE,
+        /// Concurrent sessions per user in one region, over all transports and device types.
+        sessions_per_user: u32 = default("50") in COUNT,
+        /// Concurrent HTTP requests per user at one edge. Event streams and long polls count as
+        /// sessions instead.
+        open_requests_per_user: u32 = default("32") in COUNT,
+        /// Presence watches of all of a user's sessions at one edge. Further watches fail with
+        /// `quota_exceeded`.
+        presence_watches_per_user: u32 = default("2000") in COUNT,
         /// A user who is in this many conversations cannot create another (`quota_exceeded`).
         conversations_per_user: u16 = default("10000") in POSITIVE,
         /// Messages per bot per second.

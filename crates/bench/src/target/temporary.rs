@@ -14,7 +14,7 @@ use super::super::control::child::Child;
 use super::super::options::{Common, MeshDefaults};
 
 /// The tenant rate limits that a benchmark could reach.
-const LIMITS: [&str; 7] = [
+const LIMITS: [&str; 9] = [
     "sends_per_second",
     "sends_burst",
     "conversations_per_minute",
@@ -22,6 +22,8 @@ const LIMITS: [&str; 7] = [
     "members_added_per_hour",
     "requests_per_minute",
     "frames_per_second",
+    "open_requests_per_user",
+    "presence_watches_per_user",
 ];
 
 /// A running temporary mesh. Dropping it kills the process and removes its directory.

@@ -90,7 +90,7 @@ impl Tenant {
         let sends_per_second = f64::from(limits.sends_per_second) * HEADROOM;
         Ok(Self {
             sends_per_second,
-            sessions_max: limits.sessions_per_device_type as usize,
+            sessions_max: limits.sessions_per_device_type.min(limits.sessions_per_user) as usize,
             ..tenant
         })
     }

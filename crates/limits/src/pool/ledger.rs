@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use event_listener::Event;
+use parking_lot::Mutex;
 
 use super::{Capacity, Exhausted, Usage};
 
@@ -17,6 +18,8 @@ pub(super) enum WhenFull {
     Reject,
 }
 
+pub(super) type Callback = Box<dyn FnOnce() + Send>;
+
 /// The part of a permit that the ledger shares.
 pub(super) struct Ticket<T, U> {
     tenant: T,
@@ -27,6 +30,7 @@ pub(super) struct Ticket<T, U> {
     units: AtomicUsize,
     pub(super) is_evicted: AtomicBool,
     pub(super) evicted: Event,
+    pub(super) on_evicted: Mutex<Option<Callback>>,
 }
 
 impl<T, U> Ticket<T, U> {
@@ -45,11 +49,14 @@ pub(super) struct Ledger<T, U> {
     held: usize,
     issued: u64,
     evictions: u64,
+    /// The callbacks of evicted permits, which must run after the ledger is unlocked.
+    pub(super) callbacks: Vec<Callback>,
 }
 
 impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
     pub(super) fn new(capacity: Capacity, when_full: WhenFull) -> Self {
-        Self { capacity, when_full, tenants: Holders::default(), held: 0, issued: 0, evictions: 0 }
+        let (tenants, callbacks) = (Holders::default(), Vec::new());
+        Self { capacity, when_full, tenants, held: 0, issued: 0, evictions: 0, callbacks }
     }
 
     pub(super) fn acquire(
@@ -68,6 +75,7 @@ impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
             units: AtomicUsize::new(units),
             is_evicted: AtomicBool::new(false),
             evicted: Event::new(),
+            on_evicted: Mutex::new(None),
         });
         self.insert(&ticket);
         Ok(ticket)
@@ -102,6 +110,19 @@ impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
             total: self.capacity.total,
             largest_tenant: self.tenants.largest().map_or(0, |(held, _)| *held),
             evictions: self.evictions,
+        }
+    }
+
+    pub(super) fn check_one(&self, tenant: &T, user: &U, per_user: usize) -> Result<(), Exhausted> {
+        let (tenant_held, user_held) = self.held_by(tenant, user);
+        if user_held >= per_user {
+            return Err(Exhausted::User);
+        }
+        match self.when_full {
+            WhenFull::Evict => self
+                .check_fit(tenant_held, 1)
+                .or_else(|bound| self.victim(tenant, user, 1, bound).map(drop).ok_or(bound)),
+            WhenFull::Reject => self.check_reserve(tenant, user, 1),
         }
     }
 
@@ -170,6 +191,7 @@ impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
             self.evictions += 1;
             victim.is_evicted.store(true, Ordering::SeqCst);
             victim.evicted.notify(usize::MAX);
+            self.callbacks.extend(victim.on_evicted.lock().take());
         }
         Ok(())
     }

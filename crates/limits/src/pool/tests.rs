@@ -40,6 +40,23 @@ fn a_full_pool_converges_to_equal_shares_of_tenants_and_then_of_users() {
 }
 
 #[test]
+fn an_eviction_callback_may_use_the_pool_and_a_check_evicts_nobody() {
+    let pool = Pool::evicting(Capacity::new(2));
+    let held = fill(&pool, 0, 0);
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let record = || {
+        let (pool, seen) = (pool.clone(), seen.clone());
+        move || seen.lock().push(pool.held_by(&0, &0))
+    };
+    held[0].on_evicted(record());
+    assert_eq!(pool.check_one(&0, &0, 9), Err(Exhausted::Total));
+    assert!(pool.check_one(&0, &1, 9).is_ok() && seen.lock().is_empty());
+    let _other = pool.try_acquire(0, 1, 1).unwrap();
+    held[0].on_evicted(record());
+    assert_eq!(*seen.lock(), [1, 1]);
+}
+
+#[test]
 fn a_reserving_pool_keeps_room_for_other_users_and_tenants() {
     let pool = Pool::reserving(Capacity::new(900));
     let greedy: Vec<_> = (0..2).map(|user| fill(&pool, 0, user)).collect();

@@ -59,17 +59,20 @@ redis.call('PEXPIRE', KEYS[1], ARGV[2])
 
 /// Keys: a user's sessions, the user's devices. Arguments: session, device, TTL and maximum number
 /// of sessions, TTL and maximum number of devices. To enforce the session limit, these follow:
-/// device type, limit, the live runs.
+/// device type, its limit, the limit for all types, the live runs.
 const REGISTER: &str = r"
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)
 if ARGV[7] then
-  local living, others = {}, 0
-  for i = 9, #ARGV do living[ARGV[i]] = true end
+  local living, others, same_kind = {}, 0, 0
+  for i = 10, #ARGV do living[ARGV[i]] = true end
   for _, other in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do
     local run, kind = string.match(other, '^([^\n]*)\n([^\n]*)\n')
-    if other ~= ARGV[1] and kind == ARGV[7] and living[run] then others = others + 1 end
+    if other ~= ARGV[1] and living[run] then
+      others = others + 1
+      if kind == ARGV[7] then same_kind = same_kind + 1 end
+    end
   end
-  if others >= tonumber(ARGV[8]) then return 0 end
+  if same_kind >= tonumber(ARGV[8]) or others >= tonumber(ARGV[9]) then return 0 end
 end
 redis.call('ZADD', KEYS[1], now + ARGV[3], ARGV[1])
 redis.call('ZREMRANGEBYRANK', KEYS[1], 0, -1 - ARGV[4])

@@ -2,7 +2,7 @@
 //!
 //! The two paragraphs of each comment become the meaning and remedy in the error reference.
 
-/// The edge is draining or shutting down.
+/// The edge is draining or shutting down, or is full and needs the session's slot for another user.
 ///
 /// Reconnect, preferably to one of the `alternatives` in `goaway`.
 pub const GOING_AWAY: u16 = 1001;
@@ -18,9 +18,9 @@ pub const UNSUPPORTED: u16 = 1003;
 ///
 /// Fix the client's encoding.
 pub const NOT_UTF8: u16 = 1007;
-/// The client sent too many malformed frames.
+/// The client sent too many malformed frames, or kept sending far above its rate limit.
 ///
-/// Fix the frames that were rejected with `bad_frame`.
+/// Fix the frames that were rejected with `bad_frame`, and wait for `retry_after_ms`.
 pub const POLICY: u16 = 1008;
 /// A frame exceeded the size limit.
 ///

@@ -354,6 +354,12 @@ pub struct LimitsResponse {
     pub frames_per_second: u32,
     /// Maximum concurrent sessions per device type.
     pub sessions_per_device_type: u32,
+    /// Maximum concurrent sessions over all transports and device types.
+    pub sessions_per_user: u32,
+    /// Maximum concurrent HTTP requests, not counting event streams and long polls.
+    pub open_requests_per_user: u32,
+    /// Maximum presence watches over all sessions.
+    pub presence_watches_per_user: u32,
     /// Number of conversations at which a user can no longer open another.
     pub conversations_per_user: u32,
     /// Maximum number of members in a group.

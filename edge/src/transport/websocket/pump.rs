@@ -13,6 +13,7 @@ use tokio::time::Sleep;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use wire::client::close;
 
+use super::flood::{self, Flood, Verdict};
 use super::framing::{self, Batch};
 use super::socket::{Incoming, Socket};
 use crate::admission::LARGE_FRAME_BYTES;
@@ -27,6 +28,8 @@ const FRAMES_PER_POLL: usize = 64;
 const COALESCE_BYTES: usize = 16 * 1024;
 /// The number of queued responses at which reading from the client pauses.
 const RESPONSES_MAX: usize = 128;
+/// Fragment headers of this total size cost about as much as a rejected frame.
+const OVERHEAD_BYTES_PER_FRAME: usize = 64;
 
 /// Why a session ended.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +81,9 @@ struct Pump<'a, S> {
     session: &'a Arc<Session>,
     socket: &'a mut Socket<S>,
     bad_frames: BadFrameCounter,
+    flood: Flood,
+    /// Runs while the client is not read because it floods.
+    pause: Option<Pin<Box<Sleep>>>,
     /// Holds events back until the client's first frame, or until it fires.
     settle: Option<Pin<Box<Sleep>>>,
     /// Bounds how long queued responses may delay a close.
@@ -99,6 +105,8 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
         session,
         socket,
         bad_frames,
+        flood: Flood::default(),
+        pause: None,
         settle,
         close_timer,
         throttled_read,
@@ -150,6 +158,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
 
     /// Returns the next inbound message once the byte-rate limit allows it.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(cx));
+            self.pause = None;
+        }
         loop {
             if let Some(waiting) = &mut self.throttled_read {
                 ready!(waiting.throttle.as_mut().poll(cx));
@@ -157,7 +169,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             if let Some(waiting) = self.throttled_read.take() {
                 return Poll::Ready(Incoming::Text(waiting.frame));
             }
-            let incoming = ready!(self.socket.poll_read(cx));
+            let Poll::Ready(incoming) = self.socket.poll_read(cx) else {
+                self.flood.mark_drained();
+                return Poll::Pending;
+            };
             let Incoming::Text(frame) = incoming else { return Poll::Ready(incoming) };
             let Some(throttle) = throttle(self.shared, self.session, frame.len()) else {
                 return Poll::Ready(Incoming::Text(frame));
@@ -250,6 +265,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 } else {
                     self.settle();
                 }
+                let mut wasted = self.socket.take_overhead() / OVERHEAD_BYTES_PER_FRAME;
+                if matches!(handled, Handled::Wasted | Handled::Malformed) {
+                    wasted += 1 + text.len() / LARGE_FRAME_BYTES;
+                }
+                self.count_wasted(wasted, now_ms);
                 let limits = &self.shared.env.limits;
                 let is_malformed = handled == Handled::Malformed;
                 (is_malformed
@@ -260,10 +280,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                     ))
                 .then_some(End::Close(ABUSE))
             }
-            Incoming::Heartbeat => None,
+            Incoming::Heartbeat => {
+                self.count_wasted(1, now_ms);
+                None
+            }
             Incoming::Closed => Some(End::ClientClosed),
             Incoming::Disconnected => Some(End::Disconnected),
             Incoming::Violation(close) => Some(End::Close(close)),
+        }
+    }
+
+    /// Pauses or closes the session if it wastes too many frames.
+    fn count_wasted(&mut self, frames: usize, now_ms: u64) {
+        if frames == 0 {
+            return;
+        }
+        let (rates, session) = (&self.shared.admission.rates, self.session);
+        let frames = u32::try_from(frames).unwrap_or(u32::MAX);
+        let allowance = || match rates.charge_wasted(&session.actor, frames) {
+            Some(sends_per_second) => flood::ALLOWANCE.max(sends_per_second),
+            None => flood::ALLOWANCE_MIN,
+        };
+        match self.flood.record(frames, now_ms, allowance) {
+            Verdict::Read => {}
+            Verdict::Pause { strikes } => {
+                metrics::counter!("hearth_edge_read_pauses_total").increment(1);
+                self.pause =
+                    Some(Box::pin(tokio::time::sleep(Duration::from_millis(flood::ROUND_MS))));
+                // Unread messages must not overtake the rejected ones after the pause. The delay
+                // grows, so that a client that obeys it lets its backlog clear.
+                if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
+                    let extended_ms = 2 * flood::ROUND_MS * u64::from(strikes);
+                    session.refuse_sends(now_ms, wait_ms.max(extended_ms));
+                }
+            }
+            Verdict::Close => session.outbox.close(FLOOD),
         }
     }
 
@@ -275,6 +326,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
 }
 
 const ABUSE: Close = Close { code: close::POLICY, reason: "too many bad frames" };
+const FLOOD: Close = Close { code: close::POLICY, reason: "too many frames over the rate limit" };
 
 #[cfg(test)]
 mod tests {

@@ -26,6 +26,11 @@ const READ_BUFFER_BYTES: usize = 512;
 const READ_BYTES: usize = 16 * 1024;
 /// Maximum size of the buffered control frames. Reading pauses above it.
 const CONTROL_BYTES_MAX: usize = 2 * 1024;
+/// Maximum size of a message on the wire. The parser reads fragments in a loop, and empty ones would
+/// never reach the size limit.
+const WIRE_BYTES_MAX: usize = 2 * limits::FRAME_BYTES;
+/// The size of a masked frame header without an extended length.
+const HEADER_BYTES: usize = 6;
 /// Maximum number of bytes that are read and discarded after sending a close, so that a TCP reset
 /// does not destroy the close frame.
 const LINGER_BYTES: usize = 32 * 1024 * 1024;
@@ -43,6 +48,10 @@ pub(crate) struct Socket<S> {
     progressed: bool,
     /// Whether input has arrived since the last [`Self::take_received`].
     received: bool,
+    /// The bytes given to the parser since the last text message, without control frames.
+    wire_bytes: usize,
+    /// See [`Self::take_overhead`].
+    overhead: usize,
 }
 
 /// The result of a read.
@@ -79,6 +88,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             writing: Bytes::new(),
             progressed: false,
             received: false,
+            wire_bytes: 0,
+            overhead: 0,
         }
     }
 
@@ -87,10 +98,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         if self.controls.len() > CONTROL_BYTES_MAX {
             return Poll::Pending;
         }
-        let Self { io, parser, unparsed, controls, received, .. } = self;
-        let mut parser_io = ParserIo { io, cx, unparsed, controls, received };
-        Poll::Ready(match parser.read(&mut parser_io) {
-            Ok(Message::Text(text)) => Incoming::Text(text),
+        let Self { io, parser, unparsed, controls, received, wire_bytes, overhead, .. } = self;
+        let mut parser_io = ParserIo { io, cx, unparsed, controls, received, wire_bytes };
+        let message = parser.read(&mut parser_io);
+        if let Ok(Message::Ping(payload) | Message::Pong(payload)) = &message {
+            *parser_io.wire_bytes =
+                parser_io.wire_bytes.saturating_sub(HEADER_BYTES + payload.len());
+        }
+        Poll::Ready(match message {
+            Ok(Message::Text(text)) => {
+                // The parser reads ahead by up to one buffer.
+                let expected = text.len() + 2 * READ_BUFFER_BYTES;
+                *overhead = std::mem::take(parser_io.wire_bytes).saturating_sub(expected);
+                Incoming::Text(text)
+            }
             Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
             Ok(Message::Ping(_)) => {
                 // This only buffers the pong, so it never blocks.
@@ -102,6 +123,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
                 let _ = parser.flush(&mut parser_io);
                 Incoming::Closed
             }
+            Err(_) if *parser_io.wire_bytes > WIRE_BYTES_MAX => Incoming::Violation(FRAGMENTED),
             Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Poll::Pending;
             }
@@ -156,6 +178,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         std::mem::take(&mut self.received)
     }
 
+    /// Returns the bytes that the last message took beyond its text and ordinary framing.
+    pub(crate) fn take_overhead(&mut self) -> usize {
+        std::mem::take(&mut self.overhead)
+    }
+
     /// Finishes the current write, sends a close frame, and discards input until the client
     /// disconnects. Dropping a socket with unread data would send a reset that could overtake the
     /// close frame. The caller must apply a timeout.
@@ -189,6 +216,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
 const UNSUPPORTED: Close =
     Close { code: close::UNSUPPORTED, reason: "only text frames are supported" };
 
+const FRAGMENTED: Close = Close { code: close::POLICY, reason: "too many fragments" };
+
 fn classify_error(error: &Error) -> Incoming {
     let closed = |code, reason| Incoming::Violation(Close { code, reason });
     match error {
@@ -214,10 +243,22 @@ struct ParserIo<'a, 'b, S> {
     unparsed: &'a mut Bytes,
     controls: &'a mut Vec<u8>,
     received: &'a mut bool,
+    wire_bytes: &'a mut usize,
 }
 
 impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if *self.wire_bytes > WIRE_BYTES_MAX {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let len = self.read_input(buf)?;
+        *self.wire_bytes += len;
+        Ok(len)
+    }
+}
+
+impl<S: AsyncRead + Unpin> ParserIo<'_, '_, S> {
+    fn read_input(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if !self.unparsed.is_empty() {
             let n = self.unparsed.len().min(buf.len());
             self.unparsed.copy_to_slice(&mut buf[..n]);

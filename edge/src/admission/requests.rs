@@ -1,0 +1,229 @@
+//! Limits what HTTP requests hold while they are open: a slot each, the memory of their bodies,
+//! and the connections that their users keep alive.
+//!
+//! The listener attaches [`RequestPermits`] to every request and authentication fills them, so the
+//! limits apply to all routes. Only a request that holds a slot protects its connection from
+//! eviction. The slots add up to seven eighths of the connection limit, so the edge can always
+//! accept another connection.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use limits::{Capacity, Exhausted, Pool, PoolPermit, Usage};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use topology::world::TenantLimits;
+use wire::command::{Actor, Refusal};
+use wire::{ErrorCode, TenantId, UserId};
+
+use super::addresses::prefix_of;
+use super::connections::{Connection, OpenRequest, Protection};
+use super::rates::rate_limited;
+use crate::options::Limits;
+
+/// Maximum number of open requests without a token, such as media transfers, per address.
+const ANONYMOUS_PER_ADDRESS: usize = 256;
+/// Retry delay for a client that has too many open requests.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Whom a request is charged to within its tenant. Clients without a token share the tenant `None`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Holder {
+    User(UserId),
+    Address(IpAddr),
+}
+
+type RequestPool = Pool<Option<TenantId>, Holder>;
+type RequestPermit = PoolPermit<Option<TenantId>, Holder>;
+
+/// Request extension: the route opens a session instead of making an ordinary request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpensSession {
+    /// The session leaves HTTP and frees its connection slot.
+    Upgraded,
+    /// The session lasts as long as the request.
+    OverHttp,
+}
+
+/// The pools of all HTTP requests of an edge.
+pub(crate) struct RequestPools {
+    requests: RequestPool,
+    sessions: RequestPool,
+    bodies: RequestPool,
+    keep_alive: Pool<TenantId, UserId>,
+    count_loopback: bool,
+}
+
+impl RequestPools {
+    pub(crate) fn new(limits: &Limits) -> Arc<Self> {
+        let connections = limits.http_connections;
+        Arc::new(Self {
+            requests: Pool::evicting(Capacity::new((connections / 8 * 3).max(2))),
+            sessions: Pool::evicting(Capacity::new((connections / 2).max(1))),
+            bodies: Pool::evicting(Capacity::new(limits.body_memory_bytes)),
+            // An idle connection is evicted when its slot is needed, so there is no total.
+            keep_alive: Pool::reserving(Capacity::new(usize::MAX)),
+            count_loopback: limits.count_loopback,
+        })
+    }
+
+    /// Returns the usage of each pool, with its metric label.
+    pub(crate) fn usage(&self) -> [(&'static str, Usage); 3] {
+        [
+            ("requests", self.requests.usage()),
+            ("http_sessions", self.sessions.usage()),
+            ("body_bytes", self.bodies.usage()),
+        ]
+    }
+}
+
+/// Request extension: what a request holds until its response is complete.
+pub(crate) struct RequestPermits {
+    pools: Arc<RequestPools>,
+    connection: Arc<Connection>,
+    /// Whether the connection is a proxy's, and therefore belongs to no user.
+    is_shared: bool,
+    held: Mutex<Held>,
+    is_responding: AtomicBool,
+    evicted: Notify,
+    _open: OpenRequest,
+}
+
+struct Held {
+    tenant: Option<TenantId>,
+    holder: Holder,
+    slot: Option<(RequestPermit, Protection)>,
+    body: Option<RequestPermit>,
+}
+
+impl RequestPermits {
+    /// Records the start of a request from `address`.
+    pub(crate) fn begin(
+        pools: &Arc<RequestPools>,
+        connection: &Arc<Connection>,
+        address: IpAddr,
+        is_shared: bool,
+    ) -> Arc<Self> {
+        let holder = Holder::Address(prefix_of(address));
+        Arc::new(Self {
+            pools: pools.clone(),
+            connection: connection.clone(),
+            is_shared,
+            held: Mutex::new(Held { tenant: None, holder, slot: None, body: None }),
+            is_responding: AtomicBool::new(false),
+            evicted: Notify::new(),
+            _open: connection.begin_request(),
+        })
+    }
+
+    /// Charges the request and its connection to a user.
+    ///
+    /// # Errors
+    /// `rate_limited` if the user holds too many slots, and `overloaded` if none is free.
+    pub(crate) fn admit_user(
+        self: &Arc<Self>,
+        actor: &Actor,
+        limits: &TenantLimits,
+        session: Option<OpensSession>,
+    ) -> Result<(), Refusal> {
+        let (requests_max, sessions_max) =
+            (limits.open_requests_per_user as usize, limits.sessions_per_user as usize);
+        if !self.is_shared {
+            self.connection.keep_alive(|| {
+                let (tenant, user) = (actor.tenant.clone(), actor.user.clone());
+                let max = requests_max.saturating_add(sessions_max);
+                self.pools.keep_alive.try_acquire_within(tenant, user, 1, max).ok()
+            });
+        }
+        let mut held = self.held.lock();
+        (held.tenant, held.holder) = (Some(actor.tenant.clone()), Holder::User(actor.user.clone()));
+        match session {
+            None => self
+                .acquire_slot(&mut held, &self.pools.requests, requests_max)
+                .map_err(|bound| refusal(bound, "open", "open requests")),
+            Some(OpensSession::OverHttp) => self
+                .acquire_slot(&mut held, &self.pools.sessions, sessions_max)
+                .map_err(|bound| refusal(bound, "session", "sessions")),
+            Some(OpensSession::Upgraded) => Ok(()),
+        }
+    }
+
+    /// Charges a request without a token to its address.
+    pub(crate) fn admit_anonymous(self: &Arc<Self>) -> Result<(), Refusal> {
+        let mut held = self.held.lock();
+        let is_exempt = !self.pools.count_loopback
+            && matches!(held.holder, Holder::Address(address) if address.is_loopback());
+        let max = if is_exempt { usize::MAX } else { ANONYMOUS_PER_ADDRESS };
+        self.acquire_slot(&mut held, &self.pools.requests, max)
+            .map_err(|bound| refusal(bound, "open", "open requests"))
+    }
+
+    fn acquire_slot(
+        self: &Arc<Self>,
+        held: &mut Held,
+        pool: &RequestPool,
+        max: usize,
+    ) -> Result<(), Exhausted> {
+        if held.slot.is_none() {
+            let permit =
+                pool.try_acquire_within(held.tenant.clone(), held.holder.clone(), 1, max)?;
+            self.watch(&permit);
+            held.slot = Some((permit, self.connection.protect()));
+        }
+        Ok(())
+    }
+
+    /// Records that the buffered body now takes `bytes`.
+    pub(crate) fn hold_body(self: &Arc<Self>, bytes: usize) -> Result<(), Refusal> {
+        let refused = |bound| refusal(bound, "open", "request bodies");
+        let mut held = self.held.lock();
+        if let Some(permit) = &held.body {
+            return permit.try_resize(bytes).map_err(refused);
+        }
+        let permit = self.pools.bodies.try_acquire(held.tenant.clone(), held.holder.clone(), bytes);
+        let permit = permit.map_err(refused)?;
+        self.watch(&permit);
+        held.body = Some(permit);
+        Ok(())
+    }
+
+    /// Ends the request when the permit is evicted. The callback runs while another request holds
+    /// its own lock, so it must not take this one's.
+    fn watch(self: &Arc<Self>, permit: &RequestPermit) {
+        let request = Arc::downgrade(self);
+        permit.on_evicted(move || {
+            let Some(request) = request.upgrade() else { return };
+            request.evicted.notify_one();
+            if request.is_responding.load(Ordering::SeqCst) {
+                request.connection.close();
+            }
+        });
+    }
+
+    /// Resolves with the error to send if the request is evicted before it has a response.
+    pub(crate) async fn evicted(&self) -> Refusal {
+        self.evicted.notified().await;
+        let detail = "the request was evicted in favour of a client that holds less; retry later";
+        Refusal::new(ErrorCode::Overloaded, detail)
+    }
+
+    /// Releases the body. From now on, an eviction closes the connection.
+    pub(crate) fn begin_response(&self) {
+        let mut held = self.held.lock();
+        held.body = None;
+        self.is_responding.store(true, Ordering::SeqCst);
+        drop(held.slot.take_if(|(permit, _)| permit.is_evicted()));
+    }
+}
+
+fn refusal(bound: Exhausted, kind: &'static str, resource: &str) -> Refusal {
+    match bound {
+        Exhausted::User => rate_limited(RETRY, kind, resource),
+        Exhausted::Tenant | Exhausted::Total => {
+            metrics::counter!("hearth_edge_overloaded_total").increment(1);
+            Refusal::new(ErrorCode::Overloaded, format!("this edge has too many {resource}"))
+        }
+    }
+}
