@@ -9,9 +9,19 @@ use tokio::time::Instant;
 use wire::change::Change;
 use wire::command::{Actor, Command, Query};
 use wire::signal::Signal;
-use wire::{ConversationId, Epoch, UserId};
+use wire::{ConversationId, Epoch, TenantId, UserId};
 
 use crate::outbox::Outbox;
+
+/// The tenant and user that a request's share of a resource is counted for. Both are `None` for a
+/// node's own request.
+pub(crate) type Holder = (Option<TenantId>, Option<UserId>);
+/// Limits concurrent store reads, and serves waiting holders in turn.
+pub(crate) type Turns = limits::FairSemaphore<Option<TenantId>, Option<UserId>>;
+
+pub(crate) fn holder(actor: Option<&Actor>) -> Holder {
+    actor.map(|actor| (actor.tenant.clone(), actor.user.clone())).unzip()
+}
 
 /// A handle to the owner task of a shard during one term.
 #[derive(Clone, Debug)]
@@ -98,6 +108,18 @@ impl OwnerRequest {
     /// Returns whether this is a command, which may change the conversation.
     pub(crate) fn is_command(&self) -> bool {
         matches!(self, Self::Command { .. })
+    }
+
+    pub(crate) fn holder(&self) -> Holder {
+        holder(match self {
+            Self::Command { actor, .. } | Self::Signal { actor, .. } => Some(actor),
+            Self::Query { actor, .. } => actor.as_ref(),
+            Self::Attach
+            | Self::Detach
+            | Self::Recover { .. }
+            | Self::Watch { .. }
+            | Self::Unwatch { .. } => None,
+        })
     }
 
     /// Returns the request ID, or `None` for requests that get no reply.

@@ -40,7 +40,8 @@ config::section! {
         /// Maximum number of frames that a shard projects concurrently.
         projections_at_once: usize = default("64") in COUNT,
         /// Maximum number of concurrent reads, such as history pages, per shard. Up to 16 times as
-        /// many wait; further reads fail with `overloaded`.
+        /// many run or wait, and up to 4 times as many for one user; further reads fail with
+        /// `overloaded`.
         reads_at_once: usize = default("64") in COUNT,
         /// Maximum backoff after a failed attempt to claim a shard.
         backoff_max as "claim_backoff_max_ms": Duration = default("3000") in 100..=60_000 => Duration::from_millis,

@@ -13,17 +13,19 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
+use limits::{Capacity, Pool};
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
 use wire::change::Recorded;
 use wire::command::{Answer, Delivery, InboxItem, MessageAnnotations, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
-use wire::{ConversationId, ErrorCode, Slot, UserId, codec};
+use wire::{ConversationId, ErrorCode, Slot, TenantId, UserId, codec};
 
 use self::inbox::Recent;
 use self::later::{Bounds, LaterChanges};
 use self::reactors::ReactorsRead;
 use self::thread::ThreadPage;
+use crate::input::{Holder, Turns};
 use crate::outbox::{Outbox, Outcome};
 use consumer::log_tail::CommittedLog;
 use consumer::retry::retry_within;
@@ -85,7 +87,11 @@ pub(crate) struct Reads {
     pub(crate) pages: Pages,
     log: CommittedLog,
     /// One permit per read that is running or waiting.
-    admitted: Arc<Semaphore>,
+    admitted: Pool<Option<TenantId>, Option<UserId>>,
+    /// The share of `admitted` that one user may hold.
+    admitted_per_user: usize,
+    /// One permit per running read.
+    running: Turns,
 }
 
 /// Reads pages from a store, without waiting for the projections to catch up.
@@ -103,7 +109,9 @@ impl Reads {
         let store = log.store.clone();
         let pages =
             Pages { store, shard_client, read_permits: Arc::new(Semaphore::new(concurrency)) };
-        Self { pages, log, admitted: Arc::new(Semaphore::new(concurrency * 16)) }
+        let admitted = Pool::reserving(Capacity::new(concurrency * 16));
+        let (admitted_per_user, running) = (concurrency * 4, Turns::new(concurrency));
+        Self { pages, log, admitted, admitted_per_user, running }
     }
 
     /// Returns a future that waits until all slots before `committed` are projected, then reads and
@@ -112,10 +120,13 @@ impl Reads {
         &self,
         to: Arc<Outbox>,
         rid: u64,
+        (tenant, user): Holder,
         read: Read,
         committed: Slot,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let Ok(permit) = self.admitted.clone().try_acquire_owned() else {
+        let bound = if user.is_some() { self.admitted_per_user } else { usize::MAX };
+        let admitted = self.admitted.try_acquire_within(tenant.clone(), user.clone(), 1, bound);
+        let Ok(permit) = admitted else {
             let mut refusal = Refusal::new(ErrorCode::Overloaded, "too many concurrent reads");
             refusal.retry_after_ms = Some(200);
             to.reply(rid, Err(refusal));
@@ -123,13 +134,18 @@ impl Reads {
         };
         let (pages, mut projected) = (self.pages.clone(), self.log.projected.clone());
         let (later, term_ended) = (self.later_changes(&read), self.log.term_ended.clone());
+        let running = self.running.clone();
         Some(async move {
             let mut is_stopped = false;
             let reading = async {
                 let waited = tokio::time::timeout(READ_TIMEOUT, projected.wait_for(committed));
                 let waited = waited.await.map_err(|_| unavailable())?;
                 is_stopped = waited.is_err();
-                if is_stopped { Err(unavailable()) } else { pages.read(read).await }
+                if is_stopped {
+                    return Err(unavailable());
+                }
+                let _turn = running.acquire(tenant, user).await;
+                pages.read(read).await
             };
             let outcome = match later {
                 Some(later) => later.apply_to(reading).await,

@@ -11,13 +11,13 @@ use conversation::sequencer::{
 use conversation::shard::Starts;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use store::{Store, StoreError};
-use tokio::sync::Semaphore;
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Durability, ShardId};
 
 use super::dedupe_lookup::LookupResult;
 use super::dedupe_preload::Preloaded;
 use super::relocation::PendingOffer;
+use crate::input::{Holder, Turns};
 use consumer::retry::retry_forever;
 
 /// Number of changes per read when a conversation is replayed.
@@ -80,7 +80,7 @@ pub(super) struct Loader {
     shard: ShardId,
     starts: Starts,
     /// One permit per conversation that is being loaded.
-    permits: Arc<Semaphore>,
+    permits: Turns,
     in_flight: FuturesUnordered<Fetch>,
 }
 
@@ -91,7 +91,7 @@ impl Loader {
         starts: Starts,
         concurrency: usize,
     ) -> Self {
-        let permits = Arc::new(Semaphore::new(concurrency));
+        let permits = Turns::new(concurrency);
         Self { store, shard, starts, permits, in_flight: FuturesUnordered::new() }
     }
 
@@ -106,25 +106,26 @@ impl Loader {
         }
     }
 
-    pub(super) fn load(&self, id: ConversationId) {
-        let read = self.read(id, Duration::ZERO);
+    pub(super) fn load(&self, id: ConversationId, holder: Holder) {
+        let read = self.read(id, holder, Duration::ZERO);
         self.push(Some(Box::pin(async move { Fetched::Conversation { id, loaded: read.await } })));
     }
 
     pub(super) fn load_offered(&self, offer: PendingOffer) {
-        let read = self.read(offer.offer.conversation, Duration::ZERO);
+        let read = self.read(offer.offer.conversation, Holder::default(), Duration::ZERO);
         self.push(Some(Box::pin(async move { Fetched::Offered { offer, loaded: read.await } })));
     }
 
     /// Loads the conversation again after [`RELOAD_BACKOFF`].
     pub(super) fn reload(&self, id: ConversationId) {
-        let read = self.read(id, RELOAD_BACKOFF);
+        let read = self.read(id, Holder::default(), RELOAD_BACKOFF);
         self.push(Some(Box::pin(async move { Fetched::Reloaded { id, loaded: read.await } })));
     }
 
     fn read(
         &self,
         id: ConversationId,
+        (tenant, user): Holder,
         after: Duration,
     ) -> impl Future<Output = Loaded> + Send + use<> {
         let (store, permits) = (self.store.clone(), self.permits.clone());
@@ -133,8 +134,7 @@ impl Loader {
             if !after.is_zero() {
                 tokio::time::sleep(after).await;
             }
-            // The semaphore is never closed.
-            let _permit = permits.acquire().await;
+            let _permit = permits.acquire(tenant, user).await;
             // Boxed separately, so that loads that are waiting for a permit use little memory.
             Box::pin(read(&store, id, shard, starts)).await.map(Box::new)
         }

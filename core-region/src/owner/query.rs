@@ -10,6 +10,7 @@ use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId, 
 
 use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
+use crate::input::holder;
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
 use crate::reads::thread::ThreadPage;
@@ -40,6 +41,7 @@ impl Queries {
             return decider.reply(entry, to, Err(refusal));
         }
         let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
+        let holder = holder(actor.as_ref());
         let read = match query {
             Query::View { members_after } => {
                 let reader = actor.as_ref().map(|actor| &actor.user);
@@ -118,7 +120,7 @@ impl Queries {
                 return to.reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
             }
         };
-        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, read, committed) {
+        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, read, committed) {
             self.tasks.spawn("read", fetch);
         }
     }

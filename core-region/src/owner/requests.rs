@@ -49,7 +49,7 @@ impl Requests {
         let must_queue = if is_note { !pending.accepts_notes() } else { pending.is_backed_up() };
         let (slot, is_known) = self.cache.slot(id);
         if !is_known {
-            dispatch.loader.load(id);
+            dispatch.loader.load(id, input.request.holder());
         }
         let CacheSlot { entry, queue, .. } = slot;
         let serve = match entry {

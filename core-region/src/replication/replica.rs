@@ -25,6 +25,7 @@ use wire::stream::AsOf;
 use wire::{ConversationId, Durability, Epoch, ErrorCode};
 
 use super::follower::Followers;
+use crate::input::{Turns, holder};
 use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
@@ -49,7 +50,7 @@ pub(crate) struct Replica {
     /// For each conversation, a range of changes that is known to be complete in this region.
     verified: Mutex<LruCache<ConversationId, ChangeRange>>,
     /// One permit per request that is being served. Other requests wait.
-    permits: Semaphore,
+    permits: Turns,
 }
 
 impl Replica {
@@ -63,7 +64,7 @@ impl Replica {
         let read_permits = Arc::new(Semaphore::new(concurrency));
         let pages = Pages { store: store.local(), shard_client, read_permits };
         let (verified, permits) =
-            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Semaphore::new(concurrency));
+            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Turns::new(concurrency));
         Self { pages, followers, wall_clock, verified, permits }
     }
 
@@ -76,8 +77,8 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
-        // The semaphore is never closed.
-        let _permit = self.permits.acquire().await;
+        let (tenant, user) = holder(Some(&reader));
+        let _permit = self.permits.acquire(tenant, user).await;
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, expected))) => {
                 let answer = self.pages.read(read).await?;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use hearth_core_region::Limits;
 use tokio::sync::watch;
-use wire::stream::FromOwner;
+use wire::stream::{FromOwner, ToOwner};
 use wire::{ConversationId, ErrorCode};
 
-use super::edge::{Edge, Stream, actor, send};
+use super::edge::{Edge, Stream, actor, newest, send};
 use super::harness::{Harness, ONE, node};
 use super::store_shim::StoreShim;
 
@@ -96,4 +96,51 @@ async fn a_full_shard_rejects_only_the_user_who_floods_it() {
     let answers = stream.recv_replies(FLOOD + 1 - refused).await;
     answers[&other].as_ref().unwrap();
     drop(edge);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_is_neither_rejected_nor_delayed_by_the_reads_of_another_user() {
+    const OTHER: u64 = 1_000;
+    let mut harness = Harness::empty(ONE);
+    let (gate, open) = watch::channel(true);
+    let core = node("r1/core/1");
+    let store = StoreShim::gating_messages(harness.store(core.region), open);
+    harness.add_with(&core, store, Limits { reads_at_once: 2, ..Limits::default() });
+    harness.wait_for_owners().await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let (mallory, ann) = (actor("demo", "mallory"), actor("demo", "ann"));
+    let conversation = edge.group_in(harness.shard(1, 0));
+    edge.create(&mallory, conversation, &["ann"]).await;
+    let mut stream = edge.open(conversation.shard).await;
+    stream.command(&ann, conversation, send("a-1", "tea?")).await.unwrap().unwrap();
+    edge.history(&ann, conversation).await;
+
+    gate.send_replace(false);
+    let flood = (100..200).map(|rid| (rid, &mallory));
+    for (rid, reader) in flood.chain([(OTHER, &ann), (OTHER + 1, &mallory)]) {
+        let (actor, query) = (Some(reader.clone()), newest(1));
+        stream.send_raw(ToOwner::Query { rid, actor, conversation, query }.to_bytes()).await;
+    }
+    loop {
+        let Some(FromOwner::Reply { rid, result }) = stream.next().await else {
+            panic!("no reply")
+        };
+        assert_eq!((result.unwrap_err().code, rid == OTHER), (ErrorCode::Overloaded, false));
+        if rid == OTHER + 1 {
+            break;
+        }
+    }
+    gate.send_replace(true);
+    let mut served_before = 0;
+    loop {
+        let Some(FromOwner::Reply { rid, result }) = stream.next().await else {
+            panic!("no reply")
+        };
+        if rid == OTHER {
+            result.unwrap();
+            break;
+        }
+        served_before += usize::from(result.is_ok());
+    }
+    assert!(served_before < 6, "{served_before} reads of the flood came first");
 }

@@ -7,12 +7,15 @@ use async_trait::async_trait;
 use conversation::dedupe::DedupeEntry;
 use store::{InboxLine, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
+use wire::change::Recorded;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
 #[derive(Clone)]
 pub(crate) struct StoreShim {
     store: Arc<dyn Store>,
     gate: Option<Gate>,
+    /// Reads of messages wait while this is false.
+    messages_open: Option<watch::Receiver<bool>>,
     hides_cursors: bool,
     /// The number of heads read.
     heads: Arc<AtomicUsize>,
@@ -38,6 +41,14 @@ impl StoreShim {
         Arc::new(Layered(Self { gate, ..Self::new(store) }))
     }
 
+    /// Blocks reads of messages while the gate is closed.
+    pub(crate) fn gating_messages(
+        store: Arc<dyn Store>,
+        open: watch::Receiver<bool>,
+    ) -> Arc<dyn Store> {
+        Arc::new(Layered(Self { messages_open: Some(open), ..Self::new(store) }))
+    }
+
     /// Hides all consumer cursors, so that every consumer starts at the beginning of the log.
     pub(crate) fn without_cursors(store: Arc<dyn Store>) -> Arc<dyn Store> {
         Arc::new(Layered(Self { hides_cursors: true, ..Self::new(store) }))
@@ -58,7 +69,7 @@ impl StoreShim {
 
     fn new(store: Arc<dyn Store>) -> Self {
         let (heads, lookups) = (Arc::default(), Arc::default());
-        Self { store, gate: None, hides_cursors: false, heads, lookups }
+        Self { store, gate: None, messages_open: None, hides_cursors: false, heads, lookups }
     }
 }
 
@@ -87,6 +98,18 @@ impl Layer for StoreShim {
     ) -> Result<Vec<InboxLine>, StoreError> {
         self.heads.fetch_add(ids.len(), Ordering::SeqCst);
         self.store.inbox_lines(user, ids).await
+    }
+
+    async fn messages(
+        &self,
+        id: ConversationId,
+        from: u64,
+        to: u64,
+    ) -> Result<Vec<Recorded>, StoreError> {
+        if let Some(open) = &self.messages_open {
+            let _ = open.clone().wait_for(|open| *open).await;
+        }
+        self.store.messages(id, from, to).await
     }
 
     async fn dedupe(
