@@ -26,6 +26,10 @@ async fn a_hook_works_only_while_its_creator_is_an_admin(mesh: &Mesh) {
         set_role(&ann, &group, "bob", role).await;
         assert_eq!(post(&ann.edge, &path, BODY).await.status, status, "{role}");
     }
+    let mute = format!("/v1/groups/{group}/bans/bob");
+    ann.request_ok("PUT", &mute, json!({"kind": "mute"})).await;
+    assert_eq!(post(&ann.edge, &path, BODY).await.code(), "forbidden");
+    ann.request_ok("DELETE", &mute, Value::Null).await;
     ann.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"remove": ["bob"]}))
         .await;
     assert_eq!(post(&ann.edge, &path, BODY).await.code(), "forbidden");

@@ -195,15 +195,15 @@ impl Incoming {
         let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
         let hook = hook.ok_or_else(|| not_found("hook"))?;
         self.rates.lock().acquire(&hash, Instant::now())?;
-        self.check_creator(tenant, id, &hook).await?;
+        self.check_creator(tenant, conversation, &hook).await?;
         Ok((conversation, hook))
     }
 
-    /// Returns `forbidden` unless the hook's creator could create it now.
+    /// Returns `forbidden` unless the hook's creator could create it now, and is not muted.
     async fn check_creator(
         &self,
         tenant: &TenantId,
-        conversation: &str,
+        conversation: ConversationId,
         hook: &Hook,
     ) -> Result<(), Refusal> {
         let forbidden = |message: &str| Err(Refusal::new(ErrorCode::Forbidden, message));
@@ -216,11 +216,15 @@ impl Incoming {
             Account::Deleted => return forbidden("the hook's creator was deleted"),
         }
         let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
-        match self.require_admin(&creator, conversation).await {
+        let id = conversation.to_string();
+        let may_post = self.context.query(conversation, Some(creator.clone()), Query::MayPost);
+        match tokio::try_join!(Box::pin(self.require_admin(&creator, &id)), may_post) {
             Err(refusal)
                 if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code) =>
             {
-                forbidden("the hook's creator is no longer an admin of the conversation")
+                forbidden(
+                    "the hook's creator is muted, or is no longer an admin of the conversation",
+                )
             }
             Err(refusal) => Err(refusal),
             Ok(id) => match self.context.query(id, Some(creator), Query::MayPost).await {
