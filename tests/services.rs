@@ -11,6 +11,8 @@ mod clients;
 mod export;
 #[path = "services/hooks.rs"]
 mod hooks;
+#[path = "services/isolation.rs"]
+mod isolation;
 #[path = "services/media.rs"]
 mod media;
 #[path = "services/moderation.rs"]

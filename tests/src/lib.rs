@@ -10,6 +10,7 @@
 //! - [`cut`] kills a process between two file system modifications.
 //! - [`media`] is a raw client for the media routes.
 //! - [`push`] runs push receivers and collects their notifications.
+//! - [`silent_server`] accepts connections and never responds.
 //! - [`soak`] injects random faults into a deployment under load.
 //!
 //! A *story* is an end-to-end test that drives the `hearth` binary.
@@ -30,6 +31,7 @@ pub mod media;
 pub mod mesh;
 pub mod push;
 pub mod replay;
+pub mod silent_server;
 pub mod soak;
 pub mod socket;
 pub mod terminal;

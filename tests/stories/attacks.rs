@@ -10,6 +10,8 @@
 mod crowd;
 #[path = "attacks/nodes.rs"]
 mod nodes;
+#[path = "attacks/services.rs"]
+mod services;
 #[path = "attacks/unauthenticated.rs"]
 mod unauthenticated;
 #[path = "attacks/users.rs"]

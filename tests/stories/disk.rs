@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hearth_stories::media::{self, User};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
@@ -61,6 +62,35 @@ fn statuses(mesh: &Mesh) -> Vec<Value> {
 fn is_private(dir: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
     fs::metadata(dir).unwrap().permissions().mode() & 0o077 == 0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
+async fn concurrent_uploads_leave_the_store_its_space() {
+    let Some((_disk, dir)) = SmallDisk::mount(240) else { return };
+    let mesh = Mesh::up_on(dir);
+    let eve = User::new(&mesh, &mesh.regions()[0], "demo", "eve");
+    // All files are announced while the disk is empty. Together they are larger than the disk.
+    let (content, mut urls) = (media::filler(4 * MIB), Vec::new());
+    for _ in 0..64 {
+        urls.push(eve.announce("", media::announcement(content.len())).await.1["url"].clone());
+    }
+    let mut stored = 0;
+    for batch in urls.chunks(16) {
+        let puts = batch.iter().map(|url| {
+            let path = url.as_str().unwrap().strip_prefix(&eve.edge).unwrap();
+            http::request("PUT", &eve.edge, path, None, content.clone())
+        });
+        let responses = futures_util::future::join_all(puts).await;
+        stored += responses.iter().flatten().filter(|response| response.status == 200).count();
+    }
+    assert!((16..=48).contains(&stored), "{stored} files leave less than a fifth of the disk");
+    let refused = eve.request("POST", "/v1/media", media::announcement(50 * MIB)).await;
+    assert_eq!(refused.code(), "quota_exceeded");
+    let token = mesh.tenant_token("demo-eu", "ann");
+    let group = crate::group(&eve.edge, &token, "still open", &[]).await;
+    let message = json!({"conversation_id": group, "client_msg_id": "m", "body": "hello"});
+    assert_eq!(http::post(&eve.edge, "/v1/messages", &token, message).await.status, 201);
 }
 
 #[tokio::test(flavor = "multi_thread")]

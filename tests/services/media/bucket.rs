@@ -68,10 +68,11 @@ async fn a_bad_file_is_never_served(s3: &Server, ann: &User) {
     assert_rejected(ann, &id, "scanner").await;
     until_erased(&s3.bucket_dir("pinned"), VIRUS).await;
 
-    // A presigned URL does not limit the size, and remains valid after the file has been checked.
-    let (id, upload) = ann.announce("", announcement(5)).await;
-    put(&upload["url"], b"more than five").await;
-    assert_rejected(ann, &id, "size_mismatch").await;
+    let (_, upload) = ann.announce("", announcement(5)).await;
+    assert_eq!(fetch("PUT", &upload["url"], &[], b"more than five").await.status(), 403);
+    assert!(!dir_contains(&s3.bucket_dir("pinned"), b"more than five"));
+
+    // A presigned URL remains valid after the file has been checked.
     let harmless = filler(VIRUS.len());
     let (id, upload) = ann.announce("", announcement(harmless.len())).await;
     put(&upload["url"], &harmless).await;

@@ -113,3 +113,12 @@ async fn a_purge_removes_deleted_words_from_the_segments() {
     assert_eq!(doc_freq(), 0);
     assert_eq!(seqs(&index, "lamp").await, [2]);
 }
+
+#[tokio::test]
+async fn a_prefix_with_too_many_terms_is_not_expanded() {
+    let (_dir, _, mut index) = fresh().await;
+    let words: String = (0..=reader::PREFIX_TERMS_MAX).map(|n| format!("xy{n} ")).collect();
+    commit(&mut index, &[(1, 1, 1, &words), (2, 1, 2, "lamp")]).await.unwrap();
+    assert_eq!(seqs(&index, "xy1*").await, [1]);
+    assert_eq!(seqs(&index, "xy*").await, [2, 1], "every message is a candidate");
+}
