@@ -52,9 +52,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     }
     // Close the sessions whose upgrade was in progress.
     while shared.sessions.registry.len() > 0 {
-        for session in shared.sessions.registry.all() {
-            session.outbox.close(GOING_AWAY);
-        }
+        close_all(shared);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

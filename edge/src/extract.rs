@@ -12,6 +12,7 @@ use http::request::Parts;
 use http::{HeaderValue, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use wire::client::json::check_unique_fields;
 use wire::client::request::{is_deeper_than, truncate_middle};
 use wire::command::Actor;
 use wire::{ConversationId, ErrorCode, UserId, limits};
@@ -255,10 +256,11 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     if !text.trim_start().starts_with('{') {
         return Err(Refused::bad_request("the body must be a JSON object"));
     }
-    serde_json::from_str(text).map_err(|error| {
-        let reason = truncate_middle(&error.to_string());
-        Refused::bad_request(format!("invalid request body: {reason}"))
-    })
+    let invalid = |error: String| {
+        Refused::bad_request(format!("invalid request body: {}", truncate_middle(&error)))
+    };
+    check_unique_fields(body).map_err(|error| invalid(error.to_string()))?;
+    serde_json::from_str(text).map_err(|error| invalid(error.to_string()))
 }
 
 /// Returns whether web pages from this origin may use the edge.

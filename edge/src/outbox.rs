@@ -149,6 +149,15 @@ impl Outbox {
         }
     }
 
+    /// Queues `hello` ahead of the responses that were queued while the session was starting. The
+    /// transport takes nothing before that.
+    pub(crate) fn greet(&self, hello: Encoded) {
+        let mut state = self.state.lock();
+        if !state.closed {
+            state.responses.push_front(hello);
+        }
+    }
+
     /// Queues a ping.
     pub(crate) fn ping(&self) {
         self.state.lock().ping = true;

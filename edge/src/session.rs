@@ -7,6 +7,7 @@
 //! message either: after an outbox overflow, the [backfill](crate::backfill) continues from the
 //! last queued position.
 
+pub(crate) mod devices;
 pub(crate) mod peers;
 pub(crate) mod requests;
 mod resume;

@@ -17,7 +17,7 @@ fn react(name: &str, seq: u64) -> UserCommand {
 
 fn edit(name: &str, seq: u64, body: &str) -> UserCommand {
     let draft = Draft::text(ClientMsgId::new(name).unwrap(), body);
-    amend(name, seq, Amendment::Edit(draft))
+    amend(name, seq, Amendment::Edit(draft.into()))
 }
 
 /// All requests are sent before any reply is read, so the messages are amended before they are

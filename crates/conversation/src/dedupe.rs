@@ -82,7 +82,10 @@ pub fn fingerprint_of_message(message: &Message) -> u64 {
 #[must_use]
 pub fn fingerprint_of_amendment(seq: u64, amendment: &Amendment) -> u64 {
     let (kind, content) = match amendment {
-        Amendment::Edit(draft) => (1, fingerprint(draft)),
+        Amendment::Edit(edit) => {
+            let kept = (u64::from(edit.keeps_mentions) << 8) | (u64::from(edit.keeps_meta) << 9);
+            (1 | kept, fingerprint(&edit.draft))
+        }
         Amendment::Delete => (2, 0),
         Amendment::React { emoji, active: true } => (3, xxh3_64(emoji.as_bytes())),
         Amendment::React { emoji, active: false } => (4, xxh3_64(emoji.as_bytes())),

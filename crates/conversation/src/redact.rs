@@ -5,17 +5,14 @@ use wire::message::{Body, Draft, Message};
 /// Removes a message's body, mentions, `meta` and attachments.
 pub(crate) fn without_content(mut message: Message) -> Message {
     message.draft.attachments = Vec::new();
+    message.draft.mentions = Vec::new();
+    message.draft.meta = None;
     without_text(message)
 }
 
-/// Removes a message's body, mentions and `meta`.
+/// Removes a message's body.
 pub(crate) fn without_text(message: Message) -> Message {
-    let draft = Draft {
-        body: Body::Text(String::new()),
-        mentions: Vec::new(),
-        meta: None,
-        ..message.draft
-    };
+    let draft = Draft { body: Body::Text(String::new()), ..message.draft };
     // A hook's `username` also counts as content.
     let device = message.device.filter(|_| !message.sender.is_hook());
     Message { draft, device, ..message }

@@ -9,9 +9,11 @@
 
 pub mod close;
 pub mod content;
+mod edit;
 pub mod event;
 mod group;
 pub mod http;
+pub mod json;
 pub mod media;
 mod message;
 pub mod person;

@@ -17,7 +17,7 @@ pub use answer::{
 };
 pub use mesh::{MeshCommand, TableWrite};
 pub use query::{InboxCursor, Query};
-pub use user::{Amendment, UserCommand};
+pub use user::{Amendment, Edit, UserCommand};
 
 /// The user on whose behalf a request is made, as authenticated by the edge.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

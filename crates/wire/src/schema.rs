@@ -37,13 +37,6 @@ pub(crate) fn name() -> Schema {
     })
 }
 
-/// Forbids an empty `body` in a type that flattens the message content.
-pub(crate) fn require_text(schema: &mut Schema) {
-    let body = schema.pointer_mut("/properties/body").expect("the content has a body");
-    body["minLength"] = 1.into();
-    body["description"] = "The new text, 1 to 16384 bytes of UTF-8.".into();
-}
-
 /// Implements an inline schema for a string id. Only requests carry its constraints.
 macro_rules! string_id {
     ($type:ident, $constrained:expr) => {

@@ -18,9 +18,9 @@ use wire::limits::HTTP_BODY_BYTES;
 use wire::service::{CallHead, Caller};
 use wire::{DeviceId, ErrorCode};
 
-use crate::client::DEVICE_REMOVED;
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
+use crate::session::devices;
 use crate::shared::Shared;
 
 /// Retry delay while the region cache is unavailable.
@@ -59,7 +59,7 @@ pub(crate) async fn list(
     Ok(JsonResponse(json!({"devices": devices})))
 }
 
-/// Ends the device's sessions at every edge of the region and deletes its push registration. Its
+/// Ends the device's sessions in every region and deletes its push registration. Its
 /// token remains valid. An error may leave the removal incomplete; retrying is safe.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
@@ -67,27 +67,13 @@ pub(crate) async fn remove(
     PathParams([device]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
-    let (state, user) = region_state(&shared, &actor)?;
-    // Publish new sessions first, so that they are found too.
-    shared.region.flush().await;
-    let removed = async {
-        state.remove_device(&user, &device).await?;
-        for session in state.sessions(&user).await? {
-            if session.device.as_ref() != Some(&device) {
-                continue;
-            }
-            if !shared.region.is_local(&session) {
-                state.end_session(&session.run, session.number).await?;
-            } else if let Some(session) = shared.sessions.registry.find(session.number) {
-                session.outbox.close(DEVICE_REMOVED);
-            }
-        }
-        Ok(StatusCode::NO_CONTENT)
-    };
+    let user = UserKey { tenant: actor.tenant.clone(), user: actor.user.clone() };
+    let removed = devices::remove(&shared.sessions, &user, &device);
     let unregistered = call_push(&shared, &actor, "unregister", vec![device.to_string()]);
     let (removed, unregistered) = tokio::join!(removed, unregistered);
     unregistered?;
-    removed.map_err(|_: Unavailable| unavailable())
+    removed?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Calls the push service and returns the response body, or `None` if no node runs the service.

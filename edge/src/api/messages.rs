@@ -144,12 +144,9 @@ pub(crate) async fn edit(
     PathParams([id, seq]): PathParams<2>,
     Json(request): Json<EditMessage>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
-    let (client_msg_id, content) = request.into_content();
-    let client_msg_id = idempotency_key(Some(client_msg_id))?;
-    let draft = content
-        .into_draft(client_msg_id.clone())
-        .map_err(|(code, message)| Refused::new(code, message))?;
-    amend(&shared, user, (&id, &seq), client_msg_id, Amendment::Edit(draft)).await
+    let edit = request.into_edit().map_err(|(code, message)| Refused::new(code, message))?;
+    let client_msg_id = edit.draft.client_msg_id.clone();
+    amend(&shared, user, (&id, &seq), client_msg_id, Amendment::Edit(edit)).await
 }
 
 /// `DELETE /v1/conversations/{id}/messages/{seq}`

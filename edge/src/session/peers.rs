@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
 use mesh::Channel;
+use region_cache::UserKey;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
@@ -16,7 +17,7 @@ use wire::presence::DevicePresence;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
 use wire::{ErrorCode, NodeId, NodeRole};
 
-use super::Sessions;
+use super::{Sessions, devices};
 use crate::client::RESUMED_ELSEWHERE;
 
 /// The tolerated clock difference between edges.
@@ -64,6 +65,10 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                     Ok(device) => NodeReply::SessionEnded { rid, device },
                     Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
                 }
+            }
+            Ok(NodeRequest::RemoveDevice { rid, tenant, user, device }) => {
+                let result = devices::serve(&sessions, &peer, &UserKey { tenant, user }, &device);
+                NodeReply::Done { rid, result: result.await }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "an edge does not own shards");

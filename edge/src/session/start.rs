@@ -43,7 +43,7 @@ pub(super) async fn start(
         metrics::counter!("hearth_edge_late_attaches_total").increment(1);
         tracing::info!(session = session.number, "sending hello before all homes have responded");
     }
-    session.outbox.respond(hello(sessions, session));
+    session.outbox.greet(hello(sessions, session));
 }
 
 /// Attaches the user's own stream and every conversation listed in it, retrying until the session

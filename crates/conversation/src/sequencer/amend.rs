@@ -10,7 +10,7 @@
 //! edit a message.
 
 use wire::change::{Event, Reacted, Reactors, Revised, Role};
-use wire::command::{Ack, Actor, Amendment, Command, MeshCommand, Refusal, UserCommand};
+use wire::command::{Ack, Actor, Amendment, Command, Edit, MeshCommand, Refusal, UserCommand};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
@@ -35,7 +35,7 @@ pub struct RequiredMessage {
 /// Returns `bad_request`, `too_large` or `unknown_type`, with the field name in the message.
 pub fn check_amendment(amendment: &Amendment) -> Result<(), Refusal> {
     match amendment {
-        Amendment::Edit(draft) => check_draft(draft),
+        Amendment::Edit(edit) => check_draft(&edit.draft),
         Amendment::Delete => Ok(()),
         Amendment::React { emoji, .. } => reactions::check_length(emoji),
     }
@@ -170,9 +170,9 @@ impl Conversation {
                 let message = "only the author, admins and owners can delete a message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
-            Amendment::Edit(draft) => {
+            Amendment::Edit(edit) => {
                 let by = (&actor.user, client_msg_id, fingerprint);
-                Event::Revised(revise(ts_ms, sent, by, Some(draft)))
+                Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }
             Amendment::Delete => {
                 let by = (&actor.user, client_msg_id, fingerprint);
@@ -315,6 +315,17 @@ fn is_retraction(amendment: &Amendment) -> bool {
 
 /// The user who requests an amendment, and the request's `client_msg_id` and fingerprint.
 pub(super) type Requester<'a> = (&'a UserId, ClientMsgId, u64);
+
+/// Returns the content of a message after an edit.
+fn edited(sent: &MessageMeta, Edit { mut draft, keeps_mentions, keeps_meta }: Edit) -> Draft {
+    if keeps_mentions {
+        draft.mentions.clone_from(&sent.message.draft.mentions);
+    }
+    if keeps_meta {
+        draft.meta.clone_from(&sent.message.draft.meta);
+    }
+    draft
+}
 
 /// Builds the revision that replaces a message's content, or deletes it if `content` is `None`.
 fn revise(

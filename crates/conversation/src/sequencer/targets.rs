@@ -51,8 +51,8 @@ pub(super) struct Target {
     touched_ver: u64,
 }
 
-/// A message without its text. The attachments are kept, because an edit preserves them and a
-/// deletion lists them.
+/// A message without its text. The attachments, mentions and `meta` are kept, because an edit may
+/// preserve them.
 #[derive(Clone, Debug)]
 pub(super) struct MessageMeta {
     pub(super) ver: u64,
@@ -150,8 +150,14 @@ impl Targets {
 
     pub(super) fn estimated_bytes(&self) -> usize {
         let meta = self.cached.values().filter_map(|target| target.meta.as_ref());
-        let attachments: usize = meta.map(|meta| meta.message.draft.attachments.len()).sum();
-        (self.cached.len() + attachments) * TARGET_BYTES + self.reactors() * REACTOR_BYTES
+        let content = |MessageMeta { message: Message { draft, .. }, .. }: &MessageMeta| {
+            draft.attachments.len() * TARGET_BYTES
+                + draft.mentions.len() * wire::limits::NAME_BYTES
+                + draft.meta.as_ref().map_or(0, String::len)
+        };
+        self.cached.len() * TARGET_BYTES
+            + meta.map(content).sum::<usize>()
+            + self.reactors() * REACTOR_BYTES
     }
 
     pub(super) fn on_revised(&mut self, change: &Change, revised: &Revised) {

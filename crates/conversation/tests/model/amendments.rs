@@ -90,7 +90,7 @@ impl Request {
         let amend = |amendment| UserCommand::Amend { client_msg_id, seq: 1, amendment };
         let react = |active| Amendment::React { emoji: "👍".into(), active };
         match self {
-            BobEdits => ("bob", amend(Amendment::Edit(draft("edited")))),
+            BobEdits => ("bob", amend(Amendment::Edit(draft("edited").into()))),
             AnnDeletes => ("ann", amend(Amendment::Delete)),
             AnnRemovesBob => {
                 let remove = vec![user("bob")];

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shard_client::calls::{self, Body};
 use wire::ErrorCode;
+use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
@@ -82,6 +83,7 @@ impl Call {
         if !body.starts_with(b"{") {
             return Err(invalid_request("body", "expected a JSON object"));
         }
+        check_unique_fields(body).map_err(|error| invalid_request("body", error))?;
         serde_json::from_slice(body).map_err(|error| invalid_request("body", error))
     }
 

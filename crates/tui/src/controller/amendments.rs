@@ -12,7 +12,7 @@ impl Controller {
                 let Some(seq) = controller.find_message("", true) else { return };
                 let edit = EditMessage {
                     client_msg_id: controller.client.new_message_id().to_string(),
-                    mentions: controller.model.find_mentions(&body),
+                    mentions: Some(controller.model.find_mentions(&body)),
                     body,
                     meta: None,
                 };

@@ -108,6 +108,19 @@ impl Meta {
     pub fn text(&self) -> &str {
         self.0.get()
     }
+
+    /// Returns the JSON value `null`, with which an edit removes the `meta` of a message.
+    #[must_use]
+    pub fn null() -> Self {
+        Self(RawValue::NULL.to_owned())
+    }
+
+    /// Deserializes a field that is present, so that `null` differs from an omitted field.
+    pub(super) fn present<'de, D: serde::Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Self>, D::Error> {
+        Self::deserialize(from).map(Some)
+    }
 }
 
 impl PartialEq for Meta {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::content::{MessageContent, Meta, with_content};
+use super::content::{MessageContent, with_content};
+pub use super::edit::EditMessage;
 use super::event::MessagePayload;
 use super::person::ConversationSettingsPayload;
 use crate::change::{JoinPolicy, PostPolicy, Role, Setting};
@@ -182,36 +183,6 @@ pub struct PostMessage {
 }
 
 with_content!(PostMessage);
-
-/// Request body of `PATCH /v1/conversations/{id}/messages/{seq}`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct EditMessage {
-    /// The caller's idempotency key for the edit.
-    #[cfg_attr(feature = "schema", schemars(with = "crate::ClientMsgId"))]
-    pub client_msg_id: String,
-    /// The new text, 1 to 16384 bytes of UTF-8.
-    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
-    pub body: String,
-    /// The new list of mentioned users.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::UserId>"))]
-    #[cfg_attr(feature = "schema", schemars(length(max = limits::MENTIONS)))]
-    pub mentions: Vec<String>,
-    /// The new `meta`: arbitrary JSON of up to 4096 bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub meta: Option<Meta>,
-}
-
-impl EditMessage {
-    /// Returns the `client_msg_id` and the new content.
-    #[must_use]
-    pub fn into_content(self) -> (String, MessageContent) {
-        let Self { client_msg_id, body, mentions, meta } = self;
-        (client_msg_id, MessageContent { body, mentions, meta, ..MessageContent::default() })
-    }
-}
 
 /// A page of messages.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

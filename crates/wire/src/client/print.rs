@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 
-use super::content::MessageContent;
+use super::content::{MessageContent, Meta};
 use super::event::TypingState;
 use super::request::{
     DeletePayload, EditPayload, PresenceSetPayload, PresenceWatchPayload, ReactPayload,
     ReceiptSendPayload, RenewTokenPayload, Request, RequestBody, ResumePayload, SyncPayload,
     TypingSendPayload,
 };
-use crate::command::Amendment;
+use crate::command::{Amendment, Edit};
 use crate::ids::{ClientMsgId, ConversationId};
 
 impl Request {
@@ -29,12 +29,12 @@ impl Request {
                 let (conversation_id, client_msg_id) = (Some(*conversation), Some(client_msg_id));
                 let seq = *seq;
                 match amendment {
-                    Amendment::Edit(draft) => print(&OutgoingFrame {
+                    Amendment::Edit(edit) => print(&OutgoingFrame {
                         id,
                         r#type: "message.edit",
                         conversation_id,
                         client_msg_id,
-                        payload: EditPayload { seq, content: MessageContent::from_draft(draft) },
+                        payload: edit_payload(seq, edit),
                     }),
                     Amendment::Delete => print(&OutgoingFrame {
                         id,
@@ -111,4 +111,11 @@ fn session_frame<P: Serialize>(id: Option<&str>, kind: &'static str, payload: P)
 
 fn print<T: Serialize>(value: &T) -> String {
     serde_json::to_string(value).expect("serializing to memory cannot fail")
+}
+
+fn edit_payload(seq: u64, edit: &Edit) -> EditPayload {
+    let MessageContent { body, mentions, meta, .. } = MessageContent::from_draft(&edit.draft);
+    let mentions = (!edit.keeps_mentions).then_some(mentions);
+    let meta = (!edit.keeps_meta).then(|| meta.unwrap_or_else(Meta::null));
+    EditPayload { seq, body, mentions, meta }
 }

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::content::{MessageContent, with_content};
+use super::content::{MessageContent, Meta};
+use super::edit::into_edit;
 use super::event::{ReceiptKind, TypingState};
+use super::json::check_unique_fields;
 pub use super::presence::{PresenceChoice, PresenceSetPayload, PresenceWatchPayload};
 use crate::code::ErrorCode;
 use crate::command::{Amendment, Draft};
@@ -229,22 +231,26 @@ impl SyncPayload {
     }
 }
 
-/// Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored.
+/// Payload of `message.edit`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!remote))]
-#[cfg_attr(feature = "schema", schemars(transform = crate::schema::require_text))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct EditPayload {
     /// The `seq` of the message.
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
-    /// The new content.
-    #[serde(flatten, skip_deserializing)]
-    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
-    pub content: MessageContent,
+    /// The new text, 1 to 16384 bytes of UTF-8.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
+    pub body: String,
+    /// The new list of mentioned users. If omitted, the list is unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<crate::UserId>>"))]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::MENTIONS)))]
+    pub mentions: Option<Vec<String>>,
+    /// The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is
+    /// unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "Meta::present")]
+    pub meta: Option<Meta>,
 }
-
-with_content!(EditPayload);
 
 /// Payload of `message.delete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,15 +299,17 @@ impl Request {
         if id.as_ref().is_some_and(|id| id.chars().count() > limits::REQUEST_ID_CHARS) {
             return Err(frame_error(ErrorCode::BadFrame, "id is longer than 64 characters"));
         }
-        raw.body().map(|body| Self { id: id.clone(), body }).map_err(|(code, message)| {
-            RequestError {
+        let unique = check_unique_fields(text.as_bytes());
+        let unique = unique.map_err(|error| (ErrorCode::BadFrame, error.to_string()));
+        unique.and_then(|()| raw.body()).map(|body| Self { id: id.clone(), body }).map_err(
+            |(code, message)| RequestError {
                 code,
                 message,
                 re: id,
                 conversation_id: raw.conversation_id.as_deref().map(truncate_field),
                 client_msg_id: raw.client_msg_id.as_deref().map(truncate_field),
-            }
-        })
+            },
+        )
     }
 }
 
@@ -319,10 +327,9 @@ impl RawEnvelope<'_> {
                 Ok(RequestBody::Send { conversation, draft })
             }
             "message.edit" => {
-                let EditPayload { seq, content } = self.payload()?;
-                let content = MessageContent { attachments: Vec::new(), ..content };
-                let draft = content.into_draft(self.client_msg_id()?)?;
-                self.amend(seq, Amendment::Edit(draft))
+                let EditPayload { seq, body, mentions, meta } = self.payload()?;
+                let edit = into_edit(self.client_msg_id()?, body, mentions, meta)?;
+                self.amend(seq, Amendment::Edit(edit))
             }
             "message.delete" => {
                 let DeletePayload { seq } = self.payload()?;

@@ -121,9 +121,8 @@ pub enum UserCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub enum Amendment {
-    /// Replaces the body, mentions and `meta` with those of the draft. The reply target is
-    /// unchanged.
-    Edit(Draft),
+    /// Replaces the body, and optionally the mentions and `meta`. The reply target is unchanged.
+    Edit(Edit),
     /// Removes the content and reactions.
     Delete,
     /// Adds or removes a reaction.
@@ -135,6 +134,24 @@ pub enum Amendment {
     },
 }
 
+/// The new content of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Edit {
+    /// The new body, mentions and `meta`.
+    pub draft: Draft,
+    /// Whether the message keeps its mentions instead of taking those of the draft.
+    pub keeps_mentions: bool,
+    /// Whether the message keeps its `meta` instead of taking that of the draft.
+    pub keeps_meta: bool,
+}
+
+/// Creates an edit that replaces the body, the mentions and `meta`.
+impl From<Draft> for Edit {
+    fn from(draft: Draft) -> Self {
+        Self { draft, keeps_mentions: false, keeps_meta: false }
+    }
+}
+
 impl UserCommand {
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
@@ -143,7 +160,12 @@ impl UserCommand {
             Self::Send(draft) => pack_record(3, draft, out),
             Self::ChangeMembers { add, remove, roles } => pack(4, &(add, remove, roles), out),
             Self::Amend { client_msg_id, seq, amendment } => match amendment {
-                Amendment::Edit(draft) => pack(5, &(client_msg_id, seq, draft), out),
+                Amendment::Edit(Edit { draft, keeps_mentions: false, keeps_meta: false }) => {
+                    pack(5, &(client_msg_id, seq, draft), out)
+                }
+                Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta }) => {
+                    pack(5, &(client_msg_id, seq, draft, keeps_mentions, keeps_meta), out)
+                }
                 Amendment::Delete => pack(6, &(client_msg_id, seq), out),
                 Amendment::React { emoji, active } => {
                     pack(7, &(client_msg_id, seq, emoji, active), out)
@@ -180,7 +202,9 @@ impl UserCommand {
             }
             5 => {
                 let (client_msg_id, seq, draft) = fields.fields()?;
-                Self::Amend { client_msg_id, seq, amendment: Amendment::Edit(draft) }
+                let (keeps_mentions, keeps_meta) = fields.optional()?;
+                let amendment = Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta });
+                Self::Amend { client_msg_id, seq, amendment }
             }
             6 => {
                 let (client_msg_id, seq) = fields.fields()?;

@@ -3,7 +3,7 @@
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
 use crate::command::Refusal;
-use crate::ids::{ShardId, TenantId, UserId};
+use crate::ids::{DeviceId, ShardId, TenantId, UserId};
 use crate::presence::DevicePresence;
 
 /// A request from one node to another.
@@ -31,6 +31,18 @@ pub enum NodeRequest {
         ticket: u128,
         /// When the ticket was issued, in Unix milliseconds.
         made_ms: u64,
+    },
+    /// From edge to edge: the user has removed a device. The receiver ends its sessions and removes
+    /// it from the device list of its region.
+    RemoveDevice {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// The user's tenant.
+        tenant: TenantId,
+        /// The user.
+        user: UserId,
+        /// The device.
+        device: DeviceId,
     },
     /// A request from a newer node.
     Unknown(Unknown),
@@ -69,6 +81,7 @@ kinds! {
     NodeRequest:
     32 => Handover { rid, shard },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
+    132 => RemoveDevice { rid, tenant, user, device },
 }
 
 kinds! {

@@ -344,7 +344,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("open-direct", UserCommand::OpenDirect { with: user("bob") }.into()),
         ("send", UserCommand::Send(draft()).into()),
         ("change-members", UserCommand::ChangeMembers { add, remove, roles }.into()),
-        ("edit", amend(Amendment::Edit(draft()))),
+        ("edit", amend(Amendment::Edit(draft().into()))),
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),
         ("post", MeshCommand::Post(draft()).into()),

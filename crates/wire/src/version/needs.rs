@@ -126,6 +126,7 @@ impl NodeRequest {
             Self::Handover { .. } | Self::Unknown(_) => None,
             // Only sent to the edge that issued the ticket.
             Self::EndSession { .. } => None,
+            Self::RemoveDevice { .. } => Some(Feature::Safety),
         }
     }
 }

@@ -23,7 +23,10 @@ fn check_limits(request: &Request, text: &str) {
     assert!(id.chars().count() <= limits::REQUEST_ID_CHARS);
     match &request.body {
         RequestBody::Send { draft, .. }
-        | RequestBody::Amend { amendment: Amendment::Edit(draft), .. } => {
+        | RequestBody::Amend {
+            amendment: Amendment::Edit(wire::command::Edit { draft, .. }),
+            ..
+        } => {
             let body = draft.body.text().expect("clients send only text bodies");
             assert!(body.len() <= limits::BODY_BYTES);
             assert!(!body.is_empty() || !draft.attachments.is_empty());

@@ -46,7 +46,7 @@ pub async fn amend(
         let (seq, is_own) = (message.seq, message.sender == sim_user.user.as_str());
         let result = if is_own && rng.random_bool(0.7) {
             let body = format!("{marker} {} thinks again", sim_user.user);
-            let (client_msg_id, mentions) = (next_id("edit"), Vec::new());
+            let (client_msg_id, mentions) = (next_id("edit"), None);
             let edit = EditMessage { client_msg_id, body, mentions, meta: None };
             let deletion =
                 ClientMsgId::new(next_id("deletion")).expect("the ID is short and ASCII");

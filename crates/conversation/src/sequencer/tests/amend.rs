@@ -11,7 +11,7 @@ fn amend(name: &str, seq: u64, amendment: Amendment) -> Command {
 }
 
 pub(super) fn edit(name: &str, seq: u64, body: &str) -> Command {
-    amend(name, seq, Amendment::Edit(draft(name, body)))
+    amend(name, seq, Amendment::Edit(draft(name, body).into()))
 }
 
 pub(super) fn delete(name: &str, seq: u64) -> Command {

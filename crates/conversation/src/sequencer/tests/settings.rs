@@ -71,7 +71,7 @@ fn if_only_admins_may_post_members_can_react_but_not_send_or_edit() {
         seq: 1,
         amendment,
     };
-    let edit = amend("e-1", Amendment::Edit(draft("e-1", "no")));
+    let edit = amend("e-1", Amendment::Edit(draft("e-1", "no").into()));
     assert_eq!(code(run(&mut group, "bob", edit)), ErrorCode::Forbidden);
     assert_eq!(ack(&run(&mut group, "bob", send("b-1", "hello"))).seq, 1, "a retry of a send");
     let react = amend("r-1", Amendment::React { emoji: "👍".into(), active: true });

@@ -4,6 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 use wire::ClientMsgId;
+use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::Refusal;
 
@@ -41,6 +42,7 @@ impl Post {
         let invalid =
             |error| bad_request(format!("body: {}", truncate_middle(&format!("{error}"))));
         let value: Value = serde_json::from_slice(json).map_err(invalid)?;
+        check_unique_fields(json).map_err(|error| bad_request(format!("body: {error}")))?;
         let is_foreign = value.get("body").is_none();
         let Native { body: text, client_msg_id, username } = if is_foreign {
             let username = value["username"].as_str().filter(|name| !name.is_empty());

@@ -71,7 +71,13 @@ fn amendments_round_trip() {
         }
     };
     let (seq, edit) = frame("message.edit", r#"{"seq":7,"body":"hi","meta":{"b":1.10}}"#);
-    let Amendment::Edit(draft) = edit else { panic!("{edit:?}") };
+    let Amendment::Edit(crate::command::Edit { draft, keeps_mentions: true, keeps_meta: false }) =
+        edit
+    else {
+        panic!("{edit:?}")
+    };
+    let (_, clearing) = frame("message.edit", r#"{"seq":7,"body":"hi","meta":null,"mentions":[]}"#);
+    assert_eq!(clearing, Amendment::Edit(Draft { meta: None, ..draft.clone() }.into()));
     assert_eq!(
         (seq, draft.body.text(), draft.meta.as_deref()),
         (7, Some("hi"), Some(r#"{"b":1.10}"#))
