@@ -51,6 +51,8 @@ mod presence;
 mod presence_privacy;
 #[path = "stories/proxy.rs"]
 mod proxy;
+#[path = "stories/read_state.rs"]
+mod read_state;
 #[path = "stories/receipts.rs"]
 mod receipts;
 #[path = "stories/redis.rs"]

@@ -128,7 +128,7 @@ fn find(messages: &[Recorded], seq: u64) -> Option<usize> {
     messages.binary_search_by_key(&Some(seq), |it| Some(it.event.message()?.seq)).ok()
 }
 
-/// Applies consecutive changes to a page. Each sets absolute values, so it does not matter which of
+/// Applies consecutive changes to a page. Each is idempotent, so it does not matter which of
 /// them the page already shows.
 fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: &[Recorded]) {
     let Answer::History { messages, head_seq, head_ver, has_more, notes } = answer else { return };
@@ -136,9 +136,8 @@ fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: 
         *head_ver = change.ver;
         if let Event::Message(message) = &change.event {
             *head_seq = message.seq;
-            if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
-                let root = annotations_of(notes, root);
-                (root.thread_replies, root.thread_last_seq) = (replies, message.seq);
+            if let Some(root) = message.draft.thread {
+                add_reply(annotations_of(notes, root), message.seq);
             }
             if bounds.includes(message) && bounds.forwards {
                 *has_more = true;
@@ -146,6 +145,11 @@ fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: 
                 messages.push(change.clone());
             }
         } else if let Event::Revised(revised) = &change.event {
+            if let Some(root) = revised.message.draft.thread
+                && revised.message.is_deleted()
+            {
+                delete_reply(annotations_of(notes, root), revised.message.seq);
+            }
             if let Some(index) = find(messages, revised.message.seq) {
                 let Change { conversation, ver, epoch, ts_ms, .. } = *messages[index];
                 let event = Event::Message(revised.message.clone());
@@ -174,6 +178,19 @@ fn annotations_of(notes: &mut Vec<MessageAnnotations>, seq: u64) -> &mut Message
         index
     });
     &mut notes[index]
+}
+
+fn add_reply(root: &mut MessageAnnotations, seq: u64) {
+    if seq > root.thread_last_seq && !root.deleted_replies.contains(&seq) {
+        (root.thread_replies, root.thread_last_seq) = (root.thread_replies + 1, seq);
+    }
+}
+
+/// `thread_last_seq` may be left at the deleted reply, because the one before it is not known here.
+fn delete_reply(root: &mut MessageAnnotations, seq: u64) {
+    if !root.deleted_replies.contains(&seq) {
+        root.thread_replies = root.thread_replies.saturating_sub(1);
+    }
 }
 
 fn react(reactions: &mut Vec<Reaction>, reacted: &Reacted, reader: Option<&UserId>) {

@@ -15,3 +15,5 @@ mod healing;
 mod simulated;
 #[path = "store/trims.rs"]
 mod trims;
+#[path = "store/unread.rs"]
+mod unread;

@@ -41,6 +41,8 @@ pub(crate) struct Homes {
     pub(crate) drop_replies: bool,
     /// If set, changes are omitted from the feed.
     pub(crate) drop_feed: bool,
+    /// If set, queries for profiles and settings fail with a retryable error.
+    pub(crate) refuse_settings: bool,
     /// If set, frames are encoded as in the next minor version.
     pub(crate) newer: bool,
     /// If set, edges are redirected to this node as the owner.
@@ -351,6 +353,9 @@ impl Homes {
         id: ConversationId,
         query: Query,
     ) -> Result<Answer, Refusal> {
+        if self.refuse_settings && matches!(query, Query::Person { .. }) {
+            return Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
+        }
         if let Query::Recent { after, limit } = query {
             return Ok(self.recent(id, after, usize::from(limit)));
         }

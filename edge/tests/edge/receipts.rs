@@ -55,6 +55,23 @@ async fn receipts_reach_other_members_and_the_users_other_sessions() {
 }
 
 #[tokio::test]
+async fn a_read_receipt_waits_for_the_users_settings() {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "m1", "hi");
+    let mut ann = harness.session("ann").await;
+    harness.owner.homes().refuse_settings = true;
+    let mut bob = harness.session("bob").await;
+    send_receipt(&mut bob, group, "read", 1).await;
+    bob.send(json!({"id": "p", "type": "ping"})).await;
+    bob.next_of("pong").await;
+    // The receipt outlives its session.
+    drop(bob);
+    harness.owner.homes().refuse_settings = false;
+    assert_eq!(parse_receipt(&ann.next_of("receipt").await), ("bob", "read", 1));
+}
+
+#[tokio::test]
 async fn an_invalid_receipt_is_rejected() {
     let harness = Harness::start().await;
     let group = harness.group("ann", &[]);

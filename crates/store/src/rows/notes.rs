@@ -1,6 +1,6 @@
 //! Reads the reactions and thread replies of messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conversation::projection::{
     ClusteringKey, DeletedReplyRow, MessageRow, Partition, Projection, ReactionRow, ReactorRow,
@@ -56,9 +56,10 @@ pub(super) async fn page_annotations(
     while from <= to {
         let (bucket, end) = (Partition::bucket(id, from), Partition::last_of_bucket(from));
         let seqs = (from, end.min(to));
-        for ThreadRow { root: seq, replies, last_seq, .. } in threads(rows, id, seqs).await? {
-            let entry = annotations_for(&mut annotations, seq);
-            (entry.thread_replies, entry.thread_last_seq) = (replies, last_seq);
+        for (thread, deleted) in threads(rows, id, seqs).await? {
+            let entry = annotations_for(&mut annotations, thread.root);
+            (entry.thread_replies, entry.thread_last_seq) = (thread.replies, thread.last_seq);
+            entry.deleted_replies = deleted;
         }
         let mut reactions = reactions(rows, &bucket, seqs).await?;
         reactions.retain(|row| row.count > 0);
@@ -79,37 +80,39 @@ pub(super) async fn page_annotations(
     Ok(annotations.into_values().collect())
 }
 
-/// Reads the threads whose roots are in a range of one bucket. Deleted replies do not count.
+/// Reads the threads whose roots are in a range of one bucket. Deleted replies do not count, and are
+/// returned with each thread in ascending order.
 async fn threads(
     rows: &impl Rows,
     id: ConversationId,
     (from, to): (u64, u64),
-) -> Result<Vec<ThreadRow>, StoreError> {
+) -> Result<Vec<(ThreadRow, Vec<u64>)>, StoreError> {
     let bucket = Partition::bucket(id, from);
     let mut threads = Vec::new();
     for (_, value) in rows.range_by_number(Kind::Thread, &bucket, from..=to, ROWS_MAX).await? {
-        threads.push(decode::<ThreadRow>(rows, &value)?);
+        threads.push((decode::<ThreadRow>(rows, &value)?, Vec::new()));
     }
     if threads.is_empty() {
         return Ok(threads);
     }
     let keys = [from, to.saturating_add(1)].map(|root| ClusteringKey::Pair(root, 0).to_bytes());
-    let mut deleted: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+    let mut by_root: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for value in rows.range_by_key(Kind::DeletedReply, &bucket, keys, ROWS_MAX).await? {
         let DeletedReplyRow { root, seq, .. } = decode::<DeletedReplyRow>(rows, &value)?;
-        deleted.entry(root).or_default().insert(seq);
+        by_root.entry(root).or_default().push(seq);
     }
-    for thread in &mut threads {
-        let Some(deleted) = deleted.get(&thread.root) else { continue };
+    for (thread, deleted) in &mut threads {
+        *deleted = by_root.remove(&thread.root).unwrap_or_default();
+        // A reply may have been sent and deleted between the two reads.
+        deleted.retain(|seq| *seq <= thread.last_seq);
         let count = u32::try_from(deleted.len()).unwrap_or(u32::MAX);
         thread.replies = thread.replies.saturating_sub(count);
-        if thread.replies > 0 && deleted.contains(&thread.last_seq) {
+        if thread.replies > 0 && deleted.last() == Some(&thread.last_seq) {
             let replies = rows.replies(id, thread.root, 0, thread.last_seq, ROWS_MAX).await?;
-            let last = replies.into_iter().rfind(|seq| !deleted.contains(seq));
+            let last = replies.into_iter().rfind(|seq| deleted.binary_search(seq).is_err());
             thread.last_seq = last.unwrap_or(thread.last_seq);
         }
     }
-    threads.retain(|thread| thread.replies > 0);
     Ok(threads)
 }
 

@@ -148,7 +148,7 @@ impl MessagePayload {
 
     /// Adds the reactions and thread counters that history pages include.
     pub fn add_annotations(&mut self, annotations: MessageAnnotations) {
-        let MessageAnnotations { seq: _, reactions, thread_replies, thread_last_seq } = annotations;
+        let MessageAnnotations { reactions, thread_replies, thread_last_seq, .. } = annotations;
         let entry = |reaction: crate::command::Reaction| ReactionEntry {
             emoji: reaction.emoji.to_string(),
             count: reaction.count,

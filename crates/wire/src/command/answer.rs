@@ -164,6 +164,10 @@ pub struct MessageAnnotations {
     pub thread_replies: u32,
     /// The `seq` of the latest reply, or 0 if there is none.
     pub thread_last_seq: u64,
+    /// The replies whose deletion `thread_replies` already reflects. Only the node that read them
+    /// needs this, so it is not encoded.
+    #[serde(skip)]
+    pub deleted_replies: Vec<u64>,
 }
 
 /// The aggregate of one kind of reaction to a message.

@@ -454,7 +454,13 @@ pub(super) fn refusal() -> Refusal {
 
 pub(super) fn annotations() -> MessageAnnotations {
     let reactions = vec![Reaction { emoji: "👍".into(), count: 2, me: true }];
-    MessageAnnotations { seq: 8, reactions, thread_replies: 1, thread_last_seq: 9 }
+    MessageAnnotations {
+        seq: 8,
+        reactions,
+        thread_replies: 1,
+        thread_last_seq: 9,
+        deleted_replies: Vec::new(),
+    }
 }
 
 pub(super) fn receipt() -> Receipt {

@@ -155,6 +155,8 @@ export class Conversation {
   private handleChange(change: Change): void {
     const { type, payload } = change;
     if (type === "updated" || (type === "deleted" && payload.pins)) this.readGroupSoon();
+    if (type === "deleted" && payload.thread && this.timeline.find(payload.thread))
+      inBackground(this.recountReplies(payload.thread, payload.ver));
     this.openThread?.apply(change);
     const ver = this.cursor?.ver ?? 0;
     if (payload.ver <= ver) return;
@@ -209,6 +211,12 @@ export class Conversation {
 
   private history(query: Page) {
     return http.get("/v1/conversations/{id}/messages", { path: { id: this.id }, query });
+  }
+
+  /** Reloads the root of a thread, whose count may or may not reflect a deletion already. */
+  private async recountReplies(seq: number, at_least_ver: number): Promise<void> {
+    const { messages, ver } = await this.history({ after: seq - 1, limit: 1, at_least_ver });
+    if (messages[0]) this.timeline.replace(messages[0], ver);
   }
 
   private async readQuoted(seq: number): Promise<void> {

@@ -11,15 +11,17 @@ import type {
 import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { summaryOf } from "../text/files.ts";
-import { nameOf } from "./people.ts";
+import { blocked, nameOf } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
-export type Row = Omit<InboxEntry, "unread">;
+export type Row = InboxEntry;
 
 /**
  * The edge's inbox lags behind events, so a row changed by an event takes precedence for this long.
  */
 const LAG_MS = 5_000;
+/** Delay before counts that only the edge can compute are read again. */
+const RECOUNT_MS = 2_000;
 const PREVIEW_CHARS = 160;
 /** Maximum timer delay. Timers pause while the device sleeps, and overflow after 24 days. */
 const MUTE_CHECK_MS = 60_000;
@@ -30,6 +32,7 @@ const configuredAt = new Map<string, number>();
 const firstPageLoaded = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
 const refreshSoon = coalesce(500, () => inBackground(refresh()));
+const recountSoon = coalesce(RECOUNT_MS, refreshSoon);
 
 /** Updated whenever a mute may have expired, so that the badge and the rows are recomputed. */
 const mutesCheckedAt = signal(0);
@@ -63,8 +66,8 @@ export function row(id: string): Row | undefined {
   return rows.value.get(id);
 }
 
-export function unread({ head_seq, read_seq }: Row): number {
-  return Math.max(0, head_seq - read_seq);
+export function unread(row: Row): number {
+  return row.unread;
 }
 
 export function title(row: Row): string {
@@ -116,14 +119,22 @@ export function addGroup(group: GroupPayload | JoinedPayload): void {
   const other = kind === "direct" ? members.find(({ user_id }) => user_id !== me) : undefined;
   const old = row(conversation_id);
   if (!old) refreshSoon();
+  const read_seq = membership ? membership.joined_seq - 1 : head_seq;
   put({
     conversation_id,
     kind,
     head_seq,
-    read_seq: membership ? membership.joined_seq - 1 : head_seq,
+    read_seq,
+    unread: Math.max(0, head_seq - read_seq),
     mentions: 0,
     last_ts_ms: Date.now(),
-    settings: { muted_until_ms: null, notify: "all", archived: false, pinned: false },
+    settings: {
+      muted_until_ms: null,
+      notify: "all",
+      archived: false,
+      pinned: false,
+      marked_unread: false,
+    },
     ...old,
     name,
     counterpart: other?.user_id ?? old?.counterpart,
@@ -131,7 +142,12 @@ export function addGroup(group: GroupPayload | JoinedPayload): void {
 }
 
 export function markRead(conversation: string, seq: number): void {
-  if (seq <= (row(conversation)?.read_seq ?? Infinity)) return;
+  const old = row(conversation);
+  if (!old || (seq <= old.read_seq && !old.settings.marked_unread)) return;
+  if (old.settings.marked_unread) {
+    const payload = { ...old.settings, marked_unread: false };
+    apply({ type: "settings", conversation, payload });
+  }
   tabs.call("read", conversation, seq);
   // The edge notifies only the user's other sessions, and all tabs share this one.
   const payload = { user_id: me, kind: "read", seq } as const;
@@ -146,6 +162,7 @@ export async function configure(id: string, body: PatchConversationSettings): Pr
 export function apply(event: ClientEvent): void {
   // The first read may miss changes made just before the session started.
   if (event.type === "connected") setTimeout(refreshSoon, LAG_MS);
+  if (event.type === "blocked") recountSoon();
   if (event.type === "settings") configuredAt.set(event.conversation, Date.now());
   if (!("conversation" in event) || !event.conversation) return;
   const id = event.conversation;
@@ -169,6 +186,8 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
       return event.payload.seq > (row.last?.seq ?? 0) ? withMessage(row, event.payload) : undefined;
     case "edited":
     case "deleted": {
+      // Only the edge knows whether the message was counted, and whom it mentioned.
+      if (event.payload.seq > row.read_seq) recountSoon();
       const preview = event.type === "edited" ? event.payload.body.slice(0, PREVIEW_CHARS) : "";
       return row.last?.seq === event.payload.seq ? { last: { ...row.last, preview } } : undefined;
     }
@@ -186,29 +205,31 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
 }
 
 function withMessage(row: Row, message: MessagePayload): Row {
-  const { seq, sender, ts_ms, mentions } = message;
+  const { seq, sender, ts_ms, mentions, thread } = message;
+  const counts = sender !== me && !blocked.value.includes(sender);
+  const added = Math.max(0, seq - row.head_seq - (counts ? 0 : 1));
   const next = {
     ...row,
     head_seq: Math.max(row.head_seq, seq),
     last_ts_ms: ts_ms,
     last: { seq, sender, ts_ms, preview: summaryOf(message).slice(0, PREVIEW_CHARS) },
-    mentions: row.mentions + (mentions?.includes(me) ? 1 : 0),
+    unread: row.unread + added,
+    mentions: row.mentions + (counts && mentions?.includes(me) ? 1 : 0),
   };
-  return readUpTo(next, sender === me ? seq : 0);
+  return readUpTo(next, sender === me && !thread ? seq : 0);
 }
 
 function readUpTo(row: Row, seq: number): Row {
-  const next = { ...row, read_seq: Math.max(row.read_seq, seq) };
-  return { ...next, mentions: Math.min(row.mentions, unread(next)) };
+  const read_seq = Math.max(row.read_seq, seq);
+  const unread = Math.min(row.unread, Math.max(0, row.head_seq - read_seq));
+  return { ...row, read_seq, unread, mentions: Math.min(row.mentions, unread) };
 }
 
 function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {
   const row = old && oldIsFresh && old.head_seq > entry.head_seq ? old : entry;
-  // `unread` excludes messages written before the user joined.
-  const serverReadSeq = entry.head_seq - entry.unread;
   const localReadSeq = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
-  if (localReadSeq > serverReadSeq) tabs.call("read", row.conversation_id, localReadSeq);
-  return readUpTo(row, Math.max(serverReadSeq, localReadSeq));
+  if (localReadSeq > entry.read_seq) tabs.call("read", row.conversation_id, localReadSeq);
+  return readUpTo(row, Math.max(entry.read_seq, localReadSeq));
 }
 
 function put(row: Row): void {

@@ -113,6 +113,17 @@ export class Timeline {
     }
   }
 
+  /** Replaces a message in the window with its state as of `ver`. */
+  replace(message: Message, ver: number): void {
+    const window = this.window.value;
+    if (!window) return;
+    const current = this.recent
+      .filter(({ payload }) => payload.ver > ver)
+      .reduce((message, change) => applyChange(message, change, this.me), message);
+    const messages = window.messages.map((old) => (old.seq === message.seq ? current : old));
+    this.window.value = { ...window, messages };
+  }
+
   /** Shows a window that was read at `ver`, with all later changes applied. */
   show(window: Window, ver: number): void {
     this.ver = Math.max(this.ver, ver);

@@ -21,7 +21,7 @@ export function InboxRow({ row }: { row: Row }) {
         class="inbox-row"
         href={paths.conversation(id)}
         aria-current={id === openId() && "page"}
-        data-unread={count > 0}
+        data-unread={count > 0 || row.settings.marked_unread}
       >
         <ConversationAvatar row={row} />
         <span class="lines">

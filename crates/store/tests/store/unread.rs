@@ -1,0 +1,238 @@
+//! Compares the unread, mention and reply counts of the projections with a naive model, over random
+//! histories that the sequencer has decided.
+
+use conversation::log::LogFrame;
+use conversation::moving::DecisionContext;
+use conversation::projection::project_all;
+use conversation::sequencer::{Conversation, Decision};
+use conversation::shard::Starts;
+use hearth_store::Store;
+use hearth_store::conformance::{self, REGIONS};
+use hearth_store::simulated::{FaultProfile, Simulated, SimulatedOptions};
+use proptest::prelude::*;
+use proptest::sample::Index;
+use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
+use wire::limits::MENTIONS_COUNTED;
+use wire::receipt::Receipt;
+use wire::{
+    ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, Slot,
+    TenantId, UserId, ZoneId,
+};
+
+const SHARD: ShardId =
+    ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 1 };
+const ID: ConversationId =
+    ConversationId { kind: ConversationKind::Group, shard: SHARD, unique: [7; 16] };
+const USERS: usize = 3;
+
+fn user(n: usize) -> UserId {
+    UserId::new(format!("u{n}")).unwrap()
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// `count` equal messages. Bit `n` of `mentions` stands for user `n`.
+    Send {
+        by: usize,
+        mentions: u8,
+        thread: Option<Index>,
+        count: usize,
+    },
+    Edit {
+        message: Index,
+        mentions: u8,
+    },
+    /// Deletes up to `count` consecutive messages.
+    Delete {
+        from: Index,
+        count: usize,
+    },
+    Read {
+        by: usize,
+        up_to: Index,
+    },
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let count = || prop_oneof![9 => Just(1_usize), 1 => 40..70_usize];
+    let send = (0..USERS, 0..8_u8, any::<Option<Index>>(), count());
+    prop_oneof![
+        5 => send.prop_map(|(by, mentions, thread, count)| Step::Send { by, mentions, thread, count }),
+        1 => (any::<Index>(), 0..8_u8).prop_map(|(message, mentions)| Step::Edit { message, mentions }),
+        3 => (any::<Index>(), count()).prop_map(|(from, count)| Step::Delete { from, count }),
+        1 => (0..USERS, any::<Index>()).prop_map(|(by, up_to)| Step::Read { by, up_to }),
+    ]
+}
+
+#[derive(Clone, Copy)]
+struct Sent {
+    by: usize,
+    mentions: u8,
+    thread: Option<u64>,
+    is_deleted: bool,
+}
+
+/// A conversation in a store, and the model of it.
+struct History {
+    store: std::sync::Arc<dyn Store>,
+    state: Conversation,
+    slot: u64,
+    messages: Vec<Sent>,
+    read: [usize; USERS],
+}
+
+impl History {
+    async fn commit(&mut self, changes: Vec<wire::change::Change>, receipts: Vec<Receipt>) {
+        self.slot += 1;
+        let changes = changes.into_iter().map(Into::into).collect();
+        let frame =
+            LogFrame { epoch: Epoch(1), slot: Slot(self.slot), ts_ms: 1, changes, receipts };
+        for change in &frame.changes {
+            self.state.apply(change, frame.at()).unwrap();
+        }
+        self.store.project(SHARD, project_all(&[frame])).await.unwrap();
+    }
+
+    async fn run(&mut self, by: usize, command: UserCommand) {
+        let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
+        let command = Command::from(command);
+        if let Some(required) = self.state.needs_message(&actor, &command) {
+            let loaded = self.store.message(ID, &required).await.unwrap();
+            self.state.load_message(self.state.messages_generation(), &required, loaded);
+        }
+        let starts = Starts::default();
+        let context = DecisionContext {
+            now_ms: 1_000 + self.slot,
+            shard: SHARD,
+            epoch: Epoch(1),
+            starts: &starts,
+            edit_window_ms: None,
+            custom_reactions: &[],
+            has_forks: false,
+        };
+        match self.state.decide(context, &actor, command, None) {
+            Decision::Commit(changes) => self.commit(changes, Vec::new()).await,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn draft(&self, mentions: u8) -> Draft {
+        let mentions = (0..USERS).filter(|n| mentions & (1 << n) != 0).map(user).collect();
+        Draft { mentions, ..Draft::text(self.request_id(), "hi") }
+    }
+
+    fn request_id(&self) -> ClientMsgId {
+        ClientMsgId::new(format!("m{}", self.slot)).unwrap()
+    }
+
+    /// Amends a message as its author, unless it is deleted.
+    async fn amend(&mut self, index: usize, amendment: Amendment) {
+        let Sent { by, is_deleted, .. } = self.messages[index];
+        if !is_deleted {
+            let (client_msg_id, seq) = (self.request_id(), index as u64 + 1);
+            self.run(by, UserCommand::Amend { client_msg_id, seq, amendment }).await;
+        }
+    }
+
+    async fn step(&mut self, step: Step) {
+        let len = self.messages.len();
+        match step {
+            Step::Send { by, mentions, thread, count } => {
+                let root = thread.filter(|_| len > 0).map(|index| index.index(len));
+                let thread = root.map(|root| self.messages[root].thread.unwrap_or(root as u64 + 1));
+                for _ in 0..count {
+                    self.run(by, UserCommand::Send(Draft { thread, ..self.draft(mentions) })).await;
+                    self.messages.push(Sent { by, mentions, thread, is_deleted: false });
+                }
+                if thread.is_none() {
+                    self.read[by] = self.messages.len();
+                }
+            }
+            Step::Edit { .. } | Step::Delete { .. } | Step::Read { .. } if len == 0 => {}
+            Step::Edit { message, mentions } => {
+                self.amend(message.index(len), Amendment::Edit(self.draft(mentions))).await;
+                self.messages[message.index(len)].mentions = mentions;
+            }
+            Step::Delete { from, count } => {
+                for index in (from.index(len)..len).take(count) {
+                    self.amend(index, Amendment::Delete).await;
+                    self.messages[index].is_deleted = true;
+                }
+            }
+            Step::Read { by, up_to } => {
+                self.read[by] = self.read[by].max(up_to.index(len) + 1);
+                let (user, seq) = (user(by), up_to.index(len) as u64 + 1);
+                let receipt = Receipt {
+                    conversation: ID,
+                    user,
+                    read: true,
+                    device: None,
+                    seq,
+                    private: false,
+                };
+                self.commit(Vec::new(), vec![receipt]).await;
+            }
+        }
+    }
+
+    async fn check_inbox(&self, reader: usize, blocked: Option<usize>) {
+        let counts = |it: &&Sent| !it.is_deleted && it.by != reader && Some(it.by) != blocked;
+        let unread: Vec<_> = self.messages[self.read[reader]..].iter().filter(counts).collect();
+        let mentions = unread.iter().filter(|it| it.mentions & (1 << reader) != 0).count();
+        let expected = (self.read[reader], unread.len(), mentions.min(MENTIONS_COUNTED));
+
+        let (name, blocked) = (user(reader), Vec::from_iter(blocked.map(user)));
+        let lines = self.store.inbox_lines(&name, &[ID]).await.unwrap();
+        let preview = self.store.inbox_previews(&name, &blocked, &lines).await.unwrap().remove(0);
+        let unread = lines[0].head_seq() - lines[0].read_seq - u64::from(preview.uncounted);
+        let actual = (lines[0].read_seq as usize, unread as usize, preview.mentions as usize);
+        assert_eq!(actual, expected, "{name} with blocks {blocked:?}");
+    }
+
+    async fn check_threads(&self) {
+        let mut expected = std::collections::BTreeMap::new();
+        for (seq, message) in (1_u64..).zip(&self.messages).filter(|(_, it)| !it.is_deleted) {
+            if let Some(root) = message.thread {
+                let (replies, last_seq) = expected.entry(root).or_insert((0_u32, 0_u64));
+                (*replies, *last_seq) = (*replies + 1, seq);
+            }
+        }
+        let notes = self.store.notes(ID, 1, self.messages.len() as u64, &user(0)).await.unwrap();
+        let roots = notes.iter().filter(|it| it.thread_replies > 0);
+        let actual: Vec<_> =
+            roots.map(|it| (it.seq, (it.thread_replies, it.thread_last_seq))).collect();
+        assert_eq!(actual, Vec::from_iter(expected));
+    }
+}
+
+async fn check(steps: Vec<Step>) {
+    let world = Simulated::new(SimulatedOptions {
+        seed: 1,
+        regions: REGIONS.to_vec(),
+        zones: conformance::zones(),
+        fault_profile: FaultProfile::calm(),
+        sync_all: false,
+    });
+    let (store, state) = (world.store(SHARD.home), Conversation::empty(ID));
+    let mut history = History { store, state, slot: 0, messages: Vec::new(), read: [0; USERS] };
+    let members = (1..USERS).map(user).collect();
+    history.run(0, UserCommand::CreateGroup { name: "tea".into(), members }).await;
+    for step in steps {
+        history.step(step).await;
+        for reader in 0..USERS {
+            history.check_inbox(reader, None).await;
+            history.check_inbox(reader, Some((reader + 1) % USERS)).await;
+        }
+        history.check_threads().await;
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn counts_match_a_naive_model(steps in prop::collection::vec(step(), 1..25)) {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_time().start_paused(true).build().unwrap().block_on(check(steps));
+    }
+}

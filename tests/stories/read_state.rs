@@ -1,0 +1,343 @@
+//! Tests of read state: receipts and typing over HTTP, hidden receipts, unread counts and centred
+//! pages. The cases share one mesh, and each has its own users.
+
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use hearth_stories::events::Events;
+use hearth_stories::eventually;
+use hearth_stories::http::{self, HttpResponse};
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use serde_json::{Value, json};
+
+use crate::{group, text};
+
+/// A user at one edge, in one conversation.
+#[derive(Clone)]
+struct Member {
+    name: String,
+    edge: String,
+    token: String,
+    id: String,
+}
+
+/// Creates a group of the first user. The users are at different edges.
+async fn members<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [Member; N] {
+    let mut regions = mesh.regions().into_iter().cycle();
+    let mut members = names.map(|name| Member {
+        name: name.to_owned(),
+        edge: mesh.edge(&regions.next().unwrap()),
+        token: mesh.token(name),
+        id: String::new(),
+    });
+    let id = group(&members[0].edge, &members[0].token, "tea", &names[1..]).await;
+    members.iter_mut().for_each(|member| member.id.clone_from(&id));
+    members
+}
+
+impl Member {
+    /// Sends a request. A path without a leading slash is relative to the conversation.
+    async fn call(&self, method: &str, path: &str, body: Value) -> HttpResponse {
+        let base = format!("/v1/conversations/{}/", self.id);
+        let path = format!("{}{path}", if path.starts_with('/') { "" } else { &base });
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        http::request(method, &self.edge, &path, Some(&self.token), body).await.unwrap()
+    }
+
+    async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
+        let response = self.call(method, path, body).await;
+        assert!(response.status < 300, "{method} {path}: {}", response.body);
+        response.body
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.ok("GET", path, Value::Null).await
+    }
+
+    /// Sends a message with these additional fields, and returns its seq.
+    async fn say(&self, mut fields: Value) -> u64 {
+        static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+        let n = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        fields["conversation_id"] = json!(self.id);
+        fields["client_msg_id"] = json!(format!("m{n}"));
+        fields["body"] = fields.get("body").cloned().unwrap_or(json!("hi"));
+        self.ok("POST", "/v1/messages", fields).await["seq"].as_u64().unwrap()
+    }
+
+    async fn delete(&self, seq: u64) {
+        self.ok("DELETE", &format!("messages/{seq}"), Value::Null).await;
+    }
+
+    async fn read(&self, socket: &mut Socket, seq: u64) {
+        let payload = json!({"kind": "read", "seq": seq});
+        let frame = json!({"type": "receipt.send", "conversation_id": self.id, "payload": payload});
+        socket.send(frame).await.unwrap();
+    }
+
+    /// Waits for `[head_seq, read_seq, unread, mentions]` in the inbox.
+    async fn expect_counts(&self, expected: [u64; 4]) {
+        eventually(&format!("{} has the counts {expected:?}", self.name), || async {
+            let inbox = self.get("/v1/inbox").await;
+            let mut lines = inbox["conversations"].as_array()?.iter();
+            let line = lines.find(|line| line["conversation_id"] == self.id)?;
+            let counts = ["head_seq", "read_seq", "unread", "mentions"].map(|it| line[it].as_u64());
+            (counts == expected.map(Some)).then_some(())
+        })
+        .await;
+    }
+
+    async fn expect_totals(&self, [unread, mentions, conversations]: [u64; 3]) {
+        let totals =
+            json!({"unread": unread, "mentions": mentions, "conversations": conversations});
+        let matches = || async { (self.get("/v1/unread").await == totals).then_some(()) };
+        eventually(&format!("{} has the totals {totals}", self.name), matches).await;
+    }
+
+    async fn seqs(&self, query: &str) -> Vec<u64> {
+        let page = self.get(&format!("messages?{query}")).await;
+        page["messages"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()).collect()
+    }
+}
+
+async fn expect_read(socket: &mut Socket, user: &str, seq: u64) {
+    let payload = json!({"user_id": user, "kind": "read", "seq": seq});
+    socket.next_where(&payload.to_string(), |frame| frame["payload"] == payload).await;
+}
+
+/// Runs the cases concurrently, and reports all that fail.
+macro_rules! run_cases {
+    ($mesh:expr, $($case:ident),+ $(,)?) => {{
+        let cases = [$((stringify!($case), $case($mesh).boxed_local())),+];
+        let run = cases.map(|(name, case)| async move {
+            AssertUnwindSafe(case).catch_unwind().await.err().map(|_| name)
+        });
+        let failed: Vec<&str> = join_all(run).await.into_iter().flatten().collect();
+        assert!(failed.is_empty(), "failed cases: {failed:?}");
+    }};
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_state_is_correct_for_every_client() {
+    let mesh = Mesh::for_load("three-regions");
+    run_cases!(
+        &mesh,
+        signals_over_http_need_no_session,
+        a_receipt_beyond_the_head_does_not_suppress_later_ones,
+        read_positions_are_hidden_as_soon_as_the_setting_is_off,
+        a_block_hides_the_delivery_that_a_read_implies,
+        any_read_receipt_clears_a_mark_on_all_devices,
+        a_reply_in_a_thread_does_not_mark_the_conversation_as_read,
+        deleted_messages_and_mentions_do_not_count,
+        messages_of_blocked_users_do_not_count,
+        a_deleted_root_keeps_its_thread_and_deleted_replies_do_not_count,
+        totals_skip_muted_conversations,
+        pages_are_centred_on_a_seq_or_a_time,
+    );
+}
+
+async fn signals_over_http_need_no_session(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann1", "bob1"]).await;
+    ann.say(json!({})).await;
+    ann.expect_counts([1, 1, 0, 0]).await;
+    let mut events = Events::open(&ann.edge, &ann.token, None).await;
+    let requests =
+        [("typing", json!({"state": "start"})), ("receipts", json!({"kind": "read", "seq": 9}))];
+    let expected = [
+        json!({"user_id": "bob1", "state": "start", "expires_ms": 6000}),
+        json!({"user_id": "bob1", "kind": "read", "seq": 1}),
+    ];
+    let eve = Member { token: mesh.token("eve1"), ..bob.clone() };
+    for ((path, body), payload) in requests.into_iter().zip(expected) {
+        assert_eq!(bob.call("POST", path, body.clone()).await.status, 204);
+        while events.next().await.unwrap()["payload"] != payload {}
+        assert_eq!(eve.call("POST", path, body.clone()).await.code(), "not_a_member");
+        let mut unknown_field = body;
+        unknown_field["user_id"] = json!("ann1");
+        assert_eq!(bob.call("POST", path, unknown_field).await.code(), "bad_request");
+    }
+    bob.expect_counts([1, 1, 0, 0]).await;
+
+    // Signals are not stored, so only a poll that is already waiting receives one.
+    let cursor = text(&ann.get("/v1/poll?wait_ms=0").await["cursor"]);
+    eventually("a poll returns the typing signal", || async {
+        let typing = async {
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+            bob.ok("POST", "typing", json!({"state": "start"})).await;
+        };
+        let path = format!("/v1/poll?wait_ms=1500&cursor={cursor}");
+        let (page, ()) = tokio::join!(ann.get(&path), typing);
+        page["events"].as_array()?.iter().any(|event| event["type"] == "typing").then_some(())
+    })
+    .await;
+}
+
+async fn a_receipt_beyond_the_head_does_not_suppress_later_ones(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann2", "bob2"]).await;
+    ann.say(json!({})).await;
+    bob.expect_counts([1, 0, 1, 0]).await;
+    let mut phone = Socket::session(&bob.edge, &bob.token).await;
+    let mut desk = Socket::session(&bob.edge, &bob.token).await;
+    bob.read(&mut phone, 999).await;
+    expect_read(&mut desk, "bob2", 1).await;
+    ann.say(json!({})).await;
+    bob.read(&mut desk, 2).await;
+    expect_read(&mut phone, "bob2", 2).await;
+    ann.say(json!({})).await;
+    bob.read(&mut phone, 3).await;
+    expect_read(&mut desk, "bob2", 3).await;
+}
+
+async fn read_positions_are_hidden_as_soon_as_the_setting_is_off(mesh: &Mesh) {
+    let [ann, reader, writer] = members(mesh, ["ann3", "bob3", "cid3"]).await;
+    ann.say(json!({})).await;
+    writer.say(json!({})).await;
+    let mut socket = Socket::session(&reader.edge, &reader.token).await;
+    reader.read(&mut socket, 2).await;
+    reader.expect_counts([2, 2, 0, 0]).await;
+    assert_eq!(ann.get("receipts?seq=1").await["read_count"], 3);
+    for member in [&reader, &writer] {
+        member.ok("PATCH", "/v1/users/me", json!({"settings": {"read_receipts": false}})).await;
+    }
+    for (member, own) in [(&ann, 0), (&reader, 1)] {
+        let page = member.get("receipts?seq=1").await;
+        let shown = [0, 1, 2].map(|n| page["members"][n].get("read_seq").is_some());
+        assert_eq!((shown, &page["read_count"]), ([0, 1, 2].map(|n| n == own), &json!(1)));
+    }
+}
+
+async fn a_block_hides_the_delivery_that_a_read_implies(mesh: &Mesh) {
+    let [mut ann, mut bob] = members(mesh, ["ann4", "bob4"]).await;
+    let direct = json!({"kind": "direct", "user_id": "bob4"});
+    ann.id = text(&ann.ok("POST", "/v1/conversations", direct).await["conversation_id"]);
+    bob.id.clone_from(&ann.id);
+    ann.say(json!({})).await;
+    bob.ok("PUT", "/v1/blocks/ann4", Value::Null).await;
+    let mut socket = Socket::session(&bob.edge, &bob.token).await;
+    bob.read(&mut socket, 1).await;
+    bob.expect_counts([1, 1, 0, 0]).await;
+    let seen = &ann.get("receipts").await["members"][1];
+    assert_eq!((seen.get("read_seq"), &seen["delivered_seq"]), (None, &json!(0)));
+}
+
+async fn any_read_receipt_clears_a_mark_on_all_devices(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann5", "bob5"]).await;
+    bob.say(json!({})).await;
+    let mut phone = Socket::session(&bob.edge, &bob.token).await;
+    let mut desk = Socket::session(&ann.edge, &bob.token).await;
+    for over_http in [false, false, true] {
+        let settings = bob.ok("PATCH", "settings", json!({"marked_unread": true})).await;
+        for socket in [&mut phone, &mut desk] {
+            assert_eq!(socket.next_of("conversation.settings").await["payload"], settings);
+        }
+        bob.ok("POST", "receipts", json!({"kind": "delivered", "seq": 1})).await;
+        bob.expect_totals([0, 0, 1]).await;
+        if over_http {
+            bob.ok("POST", "receipts", json!({"kind": "read", "seq": 1})).await;
+        } else {
+            bob.read(&mut phone, 1).await;
+        }
+        for socket in [&mut phone, &mut desk] {
+            let event = socket.next_of("conversation.settings").await;
+            assert_eq!(event["payload"]["marked_unread"], false);
+        }
+    }
+    bob.expect_totals([0, 0, 0]).await;
+}
+
+async fn a_reply_in_a_thread_does_not_mark_the_conversation_as_read(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann6", "bob6"]).await;
+    let root = bob.say(json!({})).await;
+    for _ in 0..5 {
+        ann.say(json!({"mentions": ["bob6"]})).await;
+    }
+    bob.say(json!({"thread": root})).await;
+    bob.expect_counts([7, 1, 5, 5]).await;
+    bob.say(json!({})).await;
+    bob.expect_counts([8, 8, 0, 0]).await;
+}
+
+async fn deleted_messages_and_mentions_do_not_count(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann7", "bob7"]).await;
+    let mention = || ann.say(json!({"mentions": ["bob7"]}));
+    for _ in 0..11 {
+        join_all((0..5).map(|_| async { ann.delete(mention().await).await })).await;
+    }
+    let last = mention().await;
+    bob.expect_counts([56, 0, 1, 1]).await;
+    ann.delete(last).await;
+    bob.expect_counts([56, 0, 0, 0]).await;
+}
+
+async fn messages_of_blocked_users_do_not_count(mesh: &Mesh) {
+    let [ann, bob, eve] = members(mesh, ["ann8", "bob8", "eve8"]).await;
+    bob.ok("PUT", "/v1/blocks/eve8", Value::Null).await;
+    for sender in [&eve, &ann, &eve] {
+        sender.say(json!({"mentions": ["bob8"]})).await;
+    }
+    bob.expect_counts([3, 0, 1, 1]).await;
+    bob.ok("DELETE", "/v1/blocks/eve8", Value::Null).await;
+    bob.expect_counts([3, 0, 3, 3]).await;
+}
+
+async fn a_deleted_root_keeps_its_thread_and_deleted_replies_do_not_count(mesh: &Mesh) {
+    let [ann] = members(mesh, ["ann9"]).await;
+    let root = ann.say(json!({})).await;
+    ann.ok("PUT", "messages/1/reactions/%F0%9F%91%8D", Value::Null).await;
+    for _ in 0..3 {
+        ann.say(json!({"thread": root})).await;
+    }
+    ann.delete(root).await;
+    ann.delete(4).await;
+    for path in ["messages", "threads/1/messages"] {
+        let page = ann.get(path).await;
+        let shown = &page["messages"][0];
+        let thread = [&shown["deleted"], &shown["thread_replies"], &shown["thread_last_seq"]];
+        assert_eq!(json!(thread), json!([true, 2, 3]), "{path}");
+        assert_eq!((shown.get("reactions"), &page["messages"][1]["body"]), (None, &json!("hi")));
+    }
+    ann.say(json!({"thread": root})).await;
+    assert_eq!(ann.get("messages").await["messages"][0]["thread_replies"], 3);
+}
+
+async fn totals_skip_muted_conversations(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann10", "bob10"]).await;
+    let other = Member { id: group(&ann.edge, &ann.token, "jam", &["bob10"]).await, ..ann.clone() };
+    ann.say(json!({"mentions": ["bob10"]})).await;
+    ann.say(json!({})).await;
+    other.say(json!({})).await;
+    bob.expect_totals([3, 1, 2]).await;
+    bob.ok("PATCH", "settings", json!({"muted_until_ms": 4_000_000_000_000_u64})).await;
+    bob.expect_totals([1, 0, 1]).await;
+    bob.ok("PATCH", "settings", json!({"muted_until_ms": 1})).await;
+    bob.expect_totals([3, 1, 2]).await;
+}
+
+async fn pages_are_centred_on_a_seq_or_a_time(mesh: &Mesh) {
+    let [ann] = members(mesh, ["ann11"]).await;
+    assert!(ann.seqs("at_ms=0").await.is_empty());
+    for _ in 0..20 {
+        ann.say(json!({})).await;
+    }
+    for (query, first) in [("around=10", 8), ("around=1", 1), ("around=20", 16), ("around=99", 16)]
+    {
+        assert_eq!(ann.seqs(&format!("{query}&limit=5")).await, Vec::from_iter(first..first + 5));
+    }
+    let all = http::history(&ann.edge, &ann.id, &ann.token).await;
+    let times: Vec<u64> = all.iter().map(|it| it["ts_ms"].as_u64().unwrap()).collect();
+    for at_ms in [0, times[6], times[6] + 1, times[19], times[19] + 1] {
+        let first = times.partition_point(|ts_ms| *ts_ms < at_ms).min(19) as u64 + 1;
+        assert_eq!(ann.seqs(&format!("at_ms={at_ms}&limit=1")).await, [first]);
+    }
+    for path in
+        ["messages?around=3&before=9", "messages?around=3&at_ms=1", "threads/1/messages?around=1"]
+    {
+        assert_eq!(ann.call("GET", path, Value::Null).await.code(), "bad_request");
+    }
+    // These do not fit into one response, but the centre must.
+    for _ in 0..10 {
+        join_all((0..10).map(|_| ann.say(json!({"body": "x".repeat(16_000)})))).await;
+    }
+    assert!(ann.seqs("around=22&limit=200").await.contains(&22));
+}
