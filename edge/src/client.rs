@@ -221,6 +221,11 @@ impl Session {
         self.attached.lock().as_ref().is_some_and(|list| list.binary_search(conversation).is_ok())
     }
 
+    /// Returns the conversations to which the session is attached, or being attached.
+    pub(crate) fn attached(&self) -> Vec<ConversationId> {
+        self.attached.lock().clone().unwrap_or_default()
+    }
+
     /// Prevents further attaches and returns the attached conversations.
     pub(crate) fn take_attached(&self) -> Vec<ConversationId> {
         self.attached.lock().take().unwrap_or_default()

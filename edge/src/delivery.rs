@@ -29,6 +29,7 @@ use conversation::delivery::cursor::ChangeAt;
 use conversation::delivery::{
     ChangePosition, Effect, Pause, Progress, RejoinOutcome, StartAt, Watched,
 };
+use wire::change::Event;
 use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, Epoch, UserId};
 
@@ -69,6 +70,11 @@ pub(crate) struct Entry {
     pair: Vec<UserId>,
     /// The highest version that a response has shown to any client of this edge.
     shown_ver: u64,
+    /// No delivered change after this version has replaced any text. `None` until the owner has
+    /// responded.
+    revised_ver: Option<u64>,
+    /// The seq of the last message, as last reported by the owner.
+    head_seq: u64,
 }
 
 impl Entry {
@@ -186,7 +192,8 @@ impl Interest {
                 }
                 let decisions = watched.on_response(rid, head, head_epoch, is_member);
                 apply_decisions(conversation, self.streams, decisions, effects);
-                entry.pair = pair;
+                (entry.pair, entry.head_seq) = (pair, head_seq);
+                entry.revised_ver.get_or_insert(head_ver);
                 entry.add_direct_peer(effects);
                 self.queue_relay_watch(conversation);
             }
@@ -215,9 +222,13 @@ impl Interest {
     ) {
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
+        let ver = delivery.change.ver;
+        if matches!(delivery.change.event, Event::Revised(_) | Event::SettingsChanged(_)) {
+            entry.revised_ver = entry.revised_ver.max(Some(ver));
+        }
         let decisions = entry.watched.offer(encoder.encode(delivery), effects);
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
-            entry.shown_ver = 0;
+            (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
         }
         if !decisions.is_empty() {
             apply_decisions(conversation, self.streams, decisions, effects);

@@ -106,6 +106,9 @@ config::section! {
     internal {
         /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.
         page_wait: Duration = Duration::from_secs(5),
+        /// With `?resume=1`, how long events are held for the client's first frame, and then for the
+        /// response to it.
+        resume_wait: Duration = Duration::from_secs(10),
     }
 }
 

@@ -10,6 +10,8 @@ pub(crate) mod encoded;
 pub(crate) mod frame;
 pub(crate) mod lanes;
 pub(crate) mod memory;
+mod opening;
+pub(crate) mod sent;
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -24,6 +26,7 @@ use encoded::Encoded;
 pub(crate) use lanes::Bound;
 use lanes::{Lane, Lanes};
 use memory::Account;
+use sent::{ChangeId, SentEarly};
 
 pub(crate) struct Outbox {
     state: Mutex<State>,
@@ -42,6 +45,9 @@ struct State {
     settling: Settling,
     /// Whether any event has been sent.
     has_sent_event: bool,
+    /// Whether the client can send frames and has not synced yet.
+    awaits_sync: bool,
+    sent_early: SentEarly,
     closed: bool,
     close: Option<Close>,
     /// The backfill task, while it waits for space or for settling to end.
@@ -116,15 +122,36 @@ impl Outbox {
 
     /// Queues an event in a lane.
     pub(crate) fn push_to(&self, lane: Lane, event: Queued, bound: Bound) -> Pushed {
+        self.enqueue(lane, (event, None), bound)
+    }
+
+    /// Queues a change in a lane, unless the client received it before a late `resume`.
+    pub(crate) fn push_change(
+        &self,
+        lane: Lane,
+        (event, id): (Queued, ChangeId),
+        bound: Bound,
+    ) -> Pushed {
+        self.enqueue(lane, (event, Some(id)), bound)
+    }
+
+    fn enqueue(&self, lane: Lane, (event, id): (Queued, Option<ChangeId>), bound: Bound) -> Pushed {
         let mut state = self.state.lock();
         if state.closed {
             return Pushed::Closed;
+        }
+        let change = event.conversation.zip(id).filter(|_| lane == Lane::Messages);
+        if change.is_some_and(|(conversation, id)| state.sent_early.skips(&conversation, id)) {
+            return Pushed::Queued;
         }
         if self.account.sheds(lane) {
             return state.events.reject(lane);
         }
         let bound = self.effective_bound(bound);
         let pushed = self.update(&mut state, |state| state.events.push(lane, event, bound));
+        if let Some((conversation, id)) = change.filter(|_| pushed == Pushed::Queued) {
+            state.sent_early.record(conversation, id);
+        }
         let is_held_back = state.settling.holds_events();
         drop(state);
         if pushed == Pushed::Queued && !is_held_back {
@@ -160,7 +187,10 @@ impl Outbox {
 
     /// Queues a ping.
     pub(crate) fn ping(&self) {
-        self.state.lock().ping = true;
+        let mut state = self.state.lock();
+        // A client that was going to resume has done so by the first heartbeat.
+        (state.ping, state.sent_early) = (true, SentEarly::Off);
+        drop(state);
         self.waker.wake();
     }
 
@@ -204,6 +234,10 @@ impl Outbox {
         let was_held_back = state.settling.holds_events();
         change(&mut state.settling);
         let is_released = was_held_back && !state.settling.holds_events();
+        if is_released && state.awaits_sync {
+            // The announced `sync` did not arrive.
+            state.events.release();
+        }
         let backfill_waker = if is_released { state.backfill_waker.take() } else { None };
         drop(state);
         if is_released {

@@ -154,6 +154,7 @@ impl Sessions {
         session.begin_requests(backfill::weight(after.len()));
         // The sync must be counted before the backfill task can see it.
         session.outbox.settle(Settling::on_sync);
+        session.outbox.on_sync();
         self.backfills.request(session, BackfillRequest::Sync { re, after });
     }
 

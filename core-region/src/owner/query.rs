@@ -48,6 +48,13 @@ impl Queries {
                 let view = Box::new(entry.view(self.region, reader, members_after.as_ref()));
                 return to.reply(Ok(Answer::View { view, created: false }));
             }
+            // The edge resets a client whose position is beyond the head, so these heads must not be
+            // stale.
+            Query::History { after: Some(after), .. } if after > head_seq => {
+                let (messages, notes, has_more) = (Vec::new(), Vec::new(), false);
+                let empty = Answer::History { messages, head_seq, head_ver, has_more, notes };
+                return decider.reply(entry, to, Ok(empty));
+            }
             Query::History { before, after, limit, notes } => {
                 let reader = actor.filter(|_| notes).map(|actor| actor.user);
                 let page = Page::new(before, after, limit, head_seq);

@@ -61,6 +61,11 @@ pub trait Deliverable {
 
     /// Returns whether this change removes `user` from the conversation.
     fn removes(&self, user: &UserId) -> bool;
+
+    /// Returns whether this change edits or deletes the text that `earlier` carries.
+    fn replaces_text_of(&self, _earlier: &Self) -> bool {
+        false
+    }
 }
 
 /// The seq of the conversation's last message before and after a change.
@@ -110,6 +115,13 @@ impl Deliverable for Change {
     fn removes(&self, user: &UserId) -> bool {
         // The list is sorted.
         matches!(&self.event, Event::MembersChanged(changed) if changed.removed.binary_search(user).is_ok())
+    }
+
+    fn replaces_text_of(&self, earlier: &Self) -> bool {
+        let Event::Revised(revised) = &self.event else { return false };
+        let seq = revised.message.seq;
+        earlier.event.message().is_some_and(|message| message.seq == seq)
+            || matches!(&earlier.event, Event::Revised(edit) if edit.message.seq == seq)
     }
 }
 

@@ -26,6 +26,8 @@ pub(super) struct Job {
     pub(super) overflowed: bool,
     /// Whether the home has confirmed that the user may read the conversation.
     pub(super) probed: bool,
+    /// Whether the client's position has been compared with the head at the home.
+    pub(super) is_verified: bool,
     /// When the job started.
     pub(super) started_at: Instant,
 }
@@ -60,6 +62,11 @@ impl Job {
                 Query::History { before: None, after: Some(after), limit, notes: false },
                 true,
             )),
+            // A page after the last possible message has only the heads.
+            Step::Changes if self.must_verify() => {
+                let after = Some(u64::MAX);
+                Some((Query::History { before: None, after, limit: 1, notes: false }, false))
+            }
             // A removed user must still receive their removal, so the edge queries on its own
             // behalf and stops at that change.
             Step::Changes => {
@@ -68,13 +75,30 @@ impl Job {
         }
     }
 
+    /// Returns whether the client claims changes that this edge has not seen. Only the home can tell
+    /// whether the edge lags or the changes no longer exist.
+    fn must_verify(&self) -> bool {
+        !self.is_verified && self.progress.is_behind_client()
+    }
+
+    /// Compares the client's position with the head at the home. If it is beyond, continues from the
+    /// head and returns true.
+    pub(super) fn verify(&mut self, head: ChangePosition) -> bool {
+        self.is_verified = true;
+        let is_ahead = self.progress.is_client_beyond(head);
+        if is_ahead {
+            self.progress.set_client_ver(head.ver);
+        }
+        is_ahead
+    }
+
     /// Returns the range to fetch, if other sessions could share it.
     pub(super) fn gap(&self) -> Option<Gap> {
         let ChangePosition { ver, .. } = self.position();
         match self.step {
             Step::Probe { .. } | Step::Await { .. } => None,
             Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
-            Step::Changes => Some(Gap::Changes { after: ver }),
+            Step::Changes => (!self.must_verify()).then_some(Gap::Changes { after: ver }),
         }
     }
 
@@ -85,7 +109,7 @@ impl Job {
         after: SyncAfter,
         position: ChangePosition,
     ) -> Option<ChangePosition> {
-        self.live_until = position;
+        (self.live_until, self.is_verified) = (position, false);
         self.progress = Progress::from(position);
         match after {
             SyncAfter::Seq(after) => {
@@ -98,9 +122,12 @@ impl Job {
                 if position.ver.saturating_sub(after) > SYNC_CHANGES {
                     return Some(position);
                 }
-                // The `seq` at that version is unknown until the next message arrives.
-                self.progress =
-                    Progress::from(ChangePosition { ver: after.min(position.ver), seq: 0 });
+                if after < position.ver {
+                    // The `seq` at that version is unknown until the next message arrives.
+                    self.progress = Progress::from(ChangePosition { ver: after, seq: 0 });
+                } else {
+                    self.progress.set_client_ver(after);
+                }
                 None
             }
         }
@@ -132,6 +159,7 @@ impl Job {
 
     /// Handles another `sync` of the same conversation. Returns the same as [`Job::begin`].
     pub(super) fn restart(&mut self, after: SyncAfter) -> Option<ChangePosition> {
+        self.is_verified = false;
         match (self.step, after) {
             (Step::Probe { .. }, _) => self.step = Step::Probe { after },
             (Step::Await { .. }, _) => self.step = Step::Await { after },
@@ -161,6 +189,7 @@ mod tests {
             syncs: Vec::new(),
             overflowed: false,
             probed: false,
+            is_verified: false,
             started_at: Instant::now(),
         }
     }

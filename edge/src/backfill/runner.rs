@@ -1,5 +1,7 @@
 //! The task that processes a session's backfill requests.
 
+mod answers;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -24,8 +26,7 @@ use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
 use crate::delivery::effects::Effects;
-use crate::outbox::frame::{self, Echo};
-use crate::outbox::{Bound, Queued};
+use crate::outbox::Bound;
 use crate::problem::internal;
 use crate::route::feed::Feed as _;
 
@@ -50,6 +51,8 @@ struct Runner {
     counter: u64,
     /// When the session's outbox first overflowed.
     slow_since: Option<Instant>,
+    /// When the events that wait for the response to an announced `sync` are sent without it.
+    release_at: Option<Instant>,
 }
 
 /// Runs until no work remains or the session ends.
@@ -64,6 +67,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         paused: Vec::new(),
         counter: 0,
         slow_since: None,
+        release_at: None,
     };
     while !runner.session.outbox.is_closed() {
         runner.slow_since =
@@ -92,6 +96,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
             }
             request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.on_request(request),
             () = tokio::time::sleep(RETRY_DELAY), if !runner.paused.is_empty() => runner.retry_paused(),
+            () = tokio::time::sleep_until(runner.release_at.unwrap_or_else(Instant::now)), if runner.release_at.is_some() => runner.release(),
         }
     }
 }
@@ -130,7 +135,12 @@ impl Runner {
     fn sync(&mut self, re: Option<String>, after: BTreeMap<ConversationId, SyncAfter>) {
         self.counter += 1;
         let number = self.counter;
-        self.syncs.insert(number, Sync::new(re, after.len()));
+        let is_first = self.session.outbox.admit_named(after.keys().copied());
+        if is_first && self.session.outbox.is_holding() {
+            self.release_at = Some(Instant::now() + self.backfills.env.limits.resume_wait);
+        }
+        let named = is_first.then(|| after.keys().copied().collect());
+        self.syncs.insert(number, Sync::new(re, after.len(), named));
         for (conversation, after) in after {
             if let Err(refusal) =
                 self.backfills.env.check_conversation(&self.session.actor.tenant, &conversation)
@@ -160,6 +170,7 @@ impl Runner {
             syncs,
             overflowed: false,
             probed: false,
+            is_verified: false,
             started_at: Instant::now(),
         }
     }
@@ -173,7 +184,7 @@ impl Runner {
             Some(Pause::At(have)) => {
                 session.outbox.withdraw(&conversation, after);
                 if let Some(position) = job.begin(after, have) {
-                    session.outbox.push_always(sync::reset(conversation, position));
+                    session.outbox.push_always(sync::reset(conversation, position, None));
                 }
             }
             // A `Behind` request is on its way. Withdraw the queued events, because the sync
@@ -206,7 +217,7 @@ impl Runner {
             self.ready.push(conversation);
         }
         if let Some(position) = reset {
-            self.session.outbox.push_always(sync::reset(conversation, position));
+            self.session.outbox.push_always(sync::reset(conversation, position, None));
         }
     }
 
@@ -215,6 +226,10 @@ impl Runner {
         while self.in_flight.len() < IN_FLIGHT_MAX {
             let Some(conversation) = self.ready.pop() else { break };
             let Some(job) = self.jobs.get(&conversation) else { continue };
+            if self.session.outbox.holds(&conversation) {
+                self.paused.push(conversation);
+                continue;
+            }
             if job.step == Step::Changes && self.rejoin(conversation) {
                 continue;
             }
@@ -267,6 +282,9 @@ impl Runner {
                     .map(|change| Delivery { change, view: None });
                 (messages.collect(), Some(next))
             }
+            (Step::Changes, Ok(Answer::History { head_seq: seq, head_ver: ver, .. })) => {
+                return self.on_head(conversation, ChangePosition { ver, seq });
+            }
             (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
             _ => return self.on_refusal(conversation, &internal()),
         };
@@ -282,7 +300,7 @@ impl Runner {
         }
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         if is_empty && job.progress.is_behind_client() {
-            // The client claimed a position past the head.
+            // The job is at the head, even if it does not know the seq there.
             job.progress.set_client_seq(0);
             self.ready.push(conversation);
             return;
@@ -320,7 +338,7 @@ impl Runner {
         }
         // The wait above found space for an event of any size, so bypass the bound.
         let mut effects = Effects::new(Bound { events: usize::MAX, bytes: usize::MAX });
-        if !(advances && job.progress.has_message(event.seqs())) {
+        if !(advances && job.progress.has_change(event.ver(), event.seqs())) {
             let pushed = event.send(&self.session, &mut effects);
             debug_assert_eq!(pushed, Pushed::Queued);
         }
@@ -392,62 +410,6 @@ impl Runner {
         }
         job.probed = true;
         self.schedule(conversation, job);
-    }
-
-    fn on_refusal(&mut self, conversation: ConversationId, refusal: &Refusal) {
-        let Some(job) = self.jobs.get_mut(&conversation) else { return };
-        let syncs = std::mem::take(&mut job.syncs);
-        match job.step {
-            Step::Probe { .. } | Step::Await { .. } => {
-                self.jobs.remove(&conversation);
-            }
-            // The client gets the error and can retry. Continue with the changes, which include the
-            // user's removal if there was one.
-            Step::Messages { .. } => {
-                job.step = Step::Changes;
-                self.ready.push(conversation);
-            }
-            Step::Changes if refusal.code == ErrorCode::NotFound => {
-                self.jobs.remove(&conversation);
-                self.backfills
-                    .route
-                    .interest(&conversation, |i| i.remove(&self.session, &conversation, u64::MAX));
-            }
-            Step::Changes => self.paused.push(conversation),
-        }
-        self.send_error(&conversation, &syncs, refusal);
-        syncs.iter().for_each(|number| self.finish_sync(*number));
-    }
-
-    fn give_up(&mut self, conversation: &ConversationId, refusal: &Refusal) {
-        let Some(job) = self.jobs.remove(conversation) else { return };
-        self.send_error(conversation, &job.syncs, refusal);
-        job.syncs.iter().for_each(|number| self.finish_sync(*number));
-    }
-
-    /// Sends the client an error for a conversation that could not be synced.
-    fn send_error(&mut self, conversation: &ConversationId, syncs: &[u64], refusal: &Refusal) {
-        for number in syncs {
-            let Some(sync) = self.syncs.get_mut(number) else { continue };
-            sync.remaining -= 1;
-            let echo = Echo {
-                re: sync.re.clone(),
-                conversation_id: Some(conversation.to_string()),
-                client_msg_id: None,
-            };
-            let frame = frame::error(echo, refusal.clone());
-            self.session.outbox.push_always(Queued { conversation: None, seq: 0, frame });
-        }
-    }
-
-    fn finish_sync(&mut self, number: u64) {
-        if self.syncs.get(&number).is_some_and(|sync| sync.remaining == 0)
-            && let Some(sync) = self.syncs.remove(&number)
-        {
-            let weight = sync.weight;
-            self.session.outbox.push_always(sync.into_frame());
-            self.session.end_requests(weight);
-        }
     }
 
     fn retry_paused(&mut self) {

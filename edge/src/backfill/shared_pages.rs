@@ -4,6 +4,9 @@
 //! The home is queried once per page. Concurrent requests wait for that response. Later requests,
 //! at any edge of the region, find the page in the [region cache](region_cache). Pages start at
 //! multiples of [`PAGE_ALIGNMENT`] so that nearby positions map to the same page.
+//!
+//! A page contains the text as of its version. It is used only if this edge knows of no later edit
+//! or deletion in the conversation.
 
 use std::sync::Arc;
 
@@ -34,7 +37,9 @@ pub(super) async fn fetch(
     gap: Gap,
     (limit, reservation): (u16, Option<&Reservation>),
 ) -> Option<Result<Answer, Refusal>> {
-    let epoch = backfills.route.interest(&conversation, |i| i.epoch(&conversation))?;
+    let (epoch, min_ver) = backfills.route.interest(&conversation, |interest| {
+        interest.epoch(&conversation).zip(interest.oldest_current_ver(&conversation))
+    })?;
     let (has_changes, after) = match gap {
         Gap::Messages { after, .. } => (false, after),
         Gap::Changes { after } => (true, after),
@@ -51,7 +56,7 @@ pub(super) async fn fetch(
                     backfills.clone(),
                     tenant.clone(),
                     (key.clone(), number),
-                    gap,
+                    (gap, min_ver),
                     sender,
                 );
                 backfills.env.tasks.spawn_until_stop("page", flight);
@@ -64,6 +69,7 @@ pub(super) async fn fetch(
         }
         match &page.answer {
             Err(refusal) => return Some(Err(refusal.clone())),
+            Ok(answer) if is_older_than(answer, min_ver) => backfills.pages.remove(&key, number),
             Ok(answer) => match gap.extract(answer, limit, page.is_fresh) {
                 Part::Found(part) => return Some(Ok(part)),
                 Part::OutOfRange => return None,
@@ -74,15 +80,19 @@ pub(super) async fn fetch(
     None
 }
 
+fn is_older_than(page: &Answer, ver: u64) -> bool {
+    matches!(page, Answer::History { head_ver, .. } | Answer::Changes { head_ver, .. } if *head_ver < ver)
+}
+
 /// Loads a page, passes it to all waiters, and stores it in the region cache.
 async fn run_flight(
     backfills: Arc<Backfills>,
     tenant: TenantId,
     (key, number): (Key, u64),
-    gap: Gap,
+    wanted: (Gap, u64),
     sender: watch::Sender<Option<Arc<Page>>>,
 ) {
-    let page = Arc::new(load_page(&backfills, &tenant, &key, gap).await);
+    let page = Arc::new(load_page(&backfills, &tenant, &key, wanted).await);
     sender.send_replace(Some(page.clone()));
     if page.is_fresh
         && let Ok(answer) = &page.answer
@@ -99,8 +109,14 @@ pub(super) fn count_source(from: &'static str) {
 }
 
 /// Reads a page from the region cache, or else from the home.
-async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap: Gap) -> Page {
+async fn load_page(
+    backfills: &Arc<Backfills>,
+    tenant: &TenantId,
+    key: &Key,
+    (gap, min_ver): (Gap, u64),
+) -> Page {
     if let Some(answer) = cache_get(backfills, tenant, key).await
+        && !is_older_than(&answer, min_ver)
         && matches!(gap.extract(&answer, 1, false), Part::Found(_))
     {
         count_source("region");

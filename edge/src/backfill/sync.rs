@@ -1,5 +1,7 @@
 //! Builds the responses to a `sync` frame.
 
+use std::collections::BTreeSet;
+
 use conversation::delivery::ChangePosition;
 use wire::ConversationId;
 use wire::client::event::{SyncDonePayload, SyncResetPayload};
@@ -10,16 +12,22 @@ use crate::outbox::frame::{self, Echo};
 /// A `sync` in progress.
 pub(super) struct Sync {
     pub(super) re: Option<String>,
-    done: SyncDonePayload,
+    pub(super) done: SyncDonePayload,
     /// The number of conversations that are not finished.
     pub(super) remaining: usize,
     pub(super) weight: u32,
+    /// The conversations that the frame names, if it is the session's first.
+    pub(super) first_named: Option<BTreeSet<ConversationId>>,
 }
 
 impl Sync {
-    pub(super) fn new(re: Option<String>, conversations: usize) -> Self {
+    pub(super) fn new(
+        re: Option<String>,
+        conversations: usize,
+        first_named: Option<BTreeSet<ConversationId>>,
+    ) -> Self {
         let weight = super::weight(conversations);
-        Self { re, done: SyncDonePayload::default(), remaining: conversations, weight }
+        Self { re, done: SyncDonePayload::default(), remaining: conversations, weight, first_named }
     }
 
     /// Records that the client is caught up in a conversation.
@@ -36,13 +44,14 @@ impl Sync {
     }
 }
 
-/// Builds a `sync.reset` frame with the position to continue from, for a client that is too far
-/// behind.
+/// Builds a `sync.reset` frame with the position to continue from. Without a `reason`, the
+/// client is too far behind.
 pub(super) fn reset(
     conversation: ConversationId,
     ChangePosition { ver, seq: head_seq }: ChangePosition,
+    reason: Option<&str>,
 ) -> Queued {
-    let payload = SyncResetPayload { head_seq, ver };
+    let payload = SyncResetPayload { head_seq, ver, reason: reason.map(str::to_owned) };
     let frame = frame::notice("sync.reset", Some(conversation.to_string()), payload);
     Queued { conversation: None, seq: 0, frame }
 }

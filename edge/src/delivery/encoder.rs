@@ -24,6 +24,7 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
 use crate::outbox::lanes::Lane;
 use crate::outbox::memory::Memory;
+use crate::outbox::sent::ChangeId;
 use crate::outbox::{self, Queued};
 use crate::route::homes::Homes;
 
@@ -167,7 +168,8 @@ impl EncodedEvent {
         // state when it restarts.
         let is_own_stream = conversation.kind == ConversationKind::User;
         let lane = if is_own_stream { Lane::Receipts } else { Lane::Messages };
-        match session.outbox.push_to(lane, queued, effects.bound) {
+        let id = ChangeId { ver: self.ver(), epoch: self.epoch() };
+        match session.outbox.push_change(lane, (queued, id), effects.bound) {
             outbox::Pushed::Full => Pushed::Full,
             outbox::Pushed::Queued | outbox::Pushed::Shed | outbox::Pushed::Closed => {
                 Pushed::Queued
@@ -392,6 +394,10 @@ impl Deliverable for EncodedEvent {
 
     fn removes(&self, user: &UserId) -> bool {
         self.delivery.change.removes(user)
+    }
+
+    fn replaces_text_of(&self, earlier: &Self) -> bool {
+        self.delivery.change.replaces_text_of(&earlier.delivery.change)
     }
 }
 

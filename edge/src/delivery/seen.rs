@@ -8,8 +8,25 @@ use wire::stream::AsOf;
 
 use super::Interest;
 use super::recipient::Recipient;
+use crate::client::Session;
 
 impl Interest {
+    /// Returns the lowest `ver` at which a cached page has no text that this edge knows to be edited
+    /// or deleted. Changes that exist but have not arrived yet are assumed to be edits.
+    pub(crate) fn oldest_current_ver(&self, conversation: &ConversationId) -> Option<u64> {
+        let entry = self.conversations.get(conversation)?;
+        let known = entry.watched.head_ver().max(entry.shown_ver);
+        let undelivered = if known > entry.watched.last()? { known } else { 0 };
+        Some(entry.revised_ver?.max(undelivered))
+    }
+
+    /// Returns the seq of a conversation's last message, or 0 until the owner has confirmed that the
+    /// session's user is a member.
+    pub(crate) fn head_seq_for(&self, session: &Session, conversation: &ConversationId) -> u64 {
+        let entry = self.conversations.get(conversation);
+        entry.and_then(|it| Some(it.watched.seq_for(session.id())?.max(it.head_seq))).unwrap_or(0)
+    }
+
     /// Returns the highest version that any client here has received in an event or response, or 0
     /// if the conversation is not watched.
     pub(crate) fn highest_shown_ver(&self, conversation: &ConversationId) -> u64 {

@@ -2,7 +2,7 @@
 //! first, then presence, then receipts. Messages are never dropped: one that does not fit is
 //! rejected, and the session falls behind.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
@@ -48,6 +48,16 @@ pub(super) struct Lanes {
     bytes: usize,
     /// Whether a presence event was dropped, so that the client's view is stale.
     lost_presence: bool,
+    /// Set until the response to an announced `sync` is queued. The lossy lanes wait too.
+    held: Option<Box<Held>>,
+}
+
+/// The changes that wait for the response to an announced `sync`.
+#[derive(Default)]
+struct Held {
+    /// The conversations that the client has named. Their changes are part of the response.
+    named: BTreeSet<ConversationId>,
+    events: VecDeque<Queued>,
 }
 
 /// The index of the presence lane in `lossy`.
@@ -69,8 +79,48 @@ impl Lanes {
         }
         self.events += 1;
         self.bytes += len;
-        self.queue(lane).push_back(event);
+        let is_held =
+            lane == Lane::Messages && event.conversation.is_some_and(|id| self.holds(&id));
+        match &mut self.held {
+            Some(held) if is_held => held.events.push_back(event),
+            Some(_) | None => self.queue(lane).push_back(event),
+        }
         Pushed::Queued
+    }
+
+    /// Starts holding back the events of all conversations.
+    pub(super) fn hold(&mut self) {
+        self.held = Some(Box::default());
+    }
+
+    pub(super) fn is_holding(&self) -> bool {
+        self.held.is_some()
+    }
+
+    pub(super) fn holds(&self, conversation: &ConversationId) -> bool {
+        self.held.as_ref().is_some_and(|held| !held.named.contains(conversation))
+    }
+
+    /// Stops holding back the changes of these conversations.
+    pub(super) fn admit(&mut self, conversations: impl Iterator<Item = ConversationId>) {
+        let Some(held) = &mut self.held else { return };
+        held.named.extend(conversations);
+        for event in std::mem::take(&mut held.events) {
+            let is_named = event.conversation.is_some_and(|id| held.named.contains(&id));
+            let queue = if is_named { &mut self.messages } else { &mut held.events };
+            queue.push_back(event);
+        }
+    }
+
+    /// Stops holding back events.
+    pub(super) fn release(&mut self) {
+        self.messages.extend(self.held.take().into_iter().flat_map(|held| held.events));
+    }
+
+    /// Returns the conversation of each queued change.
+    pub(super) fn conversations(&self) -> impl Iterator<Item = ConversationId> {
+        let held = self.held.iter().flat_map(|held| &held.events);
+        self.messages.iter().chain(held).filter_map(|event| event.conversation)
     }
 
     /// Records that an event was not queued.
@@ -107,6 +157,7 @@ impl Lanes {
     pub(super) fn pop(&mut self) -> Option<Queued> {
         let event = match self.messages.pop_front() {
             Some(event) => Some(event),
+            None if self.is_holding() => None,
             None => self.lossy.as_mut()?.iter_mut().find_map(VecDeque::pop_front),
         };
         self.record_removal(event)
@@ -121,7 +172,8 @@ impl Lanes {
     }
 
     pub(super) fn peek_len(&self) -> Option<usize> {
-        let lossy = || self.lossy.as_ref()?.iter().find_map(VecDeque::front);
+        let lossy =
+            || self.lossy.as_ref().filter(|_| !self.is_holding())?.iter().find_map(VecDeque::front);
         self.messages.front().or_else(lossy).map(|event| event.frame.len())
     }
 
@@ -130,6 +182,11 @@ impl Lanes {
     }
 
     pub(super) fn is_half_empty(&self, bound: Bound) -> bool {
+        if self.is_holding() {
+            // The held events are sent only after the response, so they must not block it.
+            let bytes: usize = self.messages.iter().map(|event| event.frame.len()).sum();
+            return self.messages.len() <= bound.events / 2 && bytes <= bound.bytes / 2;
+        }
         self.events <= bound.events / 2 && self.bytes <= bound.bytes / 2
     }
 
@@ -154,7 +211,11 @@ impl Lanes {
     /// Frees the queues if they are empty.
     pub(super) fn shrink(&mut self) {
         if self.events == 0 {
-            *self = Self { lost_presence: self.lost_presence, ..Self::default() };
+            *self = Self {
+                lost_presence: self.lost_presence,
+                held: self.held.take(),
+                ..Self::default()
+            };
         }
     }
 

@@ -96,6 +96,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         RequestBody::Resume { ticket, after } => {
             session.begin_requests(backfill::weight(after.len()));
             session.outbox.settle(Settling::on_sync);
+            session.outbox.on_resume();
             sessions.presences.begin_resume(session);
             let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
             sessions.env.tasks.spawn_until_stop("resume", resuming);

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::ResumeTicket;
 use conversation::delivery::Settling;
@@ -25,6 +26,10 @@ use crate::client::Session;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
+
+/// How long events are held for the `sync` that follows a rejected `resume`, if the client announced
+/// it with `?resume=1`. It allows for a round trip on a slow link.
+const FALLBACK_WAIT: Duration = Duration::from_secs(2);
 
 /// Issues the resume ticket of a session.
 pub(super) fn issue_ticket(sessions: &Sessions, session: &Session) -> String {
@@ -65,7 +70,8 @@ pub(super) async fn resume(
             session.end_requests(backfill::weight(after.len()));
             // Give the client time to fall back to a `sync`.
             session.outbox.settle(Settling::cancel_sync);
-            tokio::time::sleep(sessions.env.limits.settle).await;
+            let minimum = if session.outbox.is_holding() { FALLBACK_WAIT } else { Duration::ZERO };
+            tokio::time::sleep(sessions.env.limits.settle.max(minimum)).await;
             session.outbox.settle(Settling::stop_waiting);
         }
     }

@@ -14,6 +14,8 @@ pub struct Progress {
     position: ChangePosition,
     /// The last seq that the client reports having. It may be ahead of this edge.
     client_seq: u64,
+    /// The last `ver` that the client reports having, if it syncs by `ver`.
+    client_ver: u64,
     /// The epochs of the changes sent, in ascending order, each with the last `ver` before that
     /// epoch.
     terms: Vec<(Epoch, u64)>,
@@ -22,7 +24,7 @@ pub struct Progress {
 impl Progress {
     #[must_use]
     pub fn from(position: ChangePosition) -> Self {
-        Self { position, client_seq: 0, terms: Vec::new() }
+        Self { position, client_seq: 0, client_ver: 0, terms: Vec::new() }
     }
 
     #[must_use]
@@ -32,13 +34,30 @@ impl Progress {
 
     /// Records that the client reports having all messages up to `seq`.
     pub fn set_client_seq(&mut self, seq: u64) {
-        self.client_seq = seq;
+        (self.client_seq, self.client_ver) = (seq, 0);
     }
 
-    /// Returns whether the client has messages that this backfill has not reached yet.
+    /// Records that the client reports having all changes up to `ver`.
+    pub fn set_client_ver(&mut self, ver: u64) {
+        (self.client_seq, self.client_ver) = (0, ver);
+    }
+
+    /// Returns whether the client reports having more than exists up to `head`.
+    #[must_use]
+    pub fn is_client_beyond(&self, head: ChangePosition) -> bool {
+        head.seq < self.client_seq || head.ver < self.client_ver
+    }
+
+    /// Returns whether the client already has the change with this `ver` and these `seqs`.
+    #[must_use]
+    pub fn has_change(&self, ver: u64, seqs: Option<Seqs>) -> bool {
+        ver <= self.client_ver || self.has_message(seqs)
+    }
+
+    /// Returns whether the client has changes that this backfill has not reached yet.
     #[must_use]
     pub fn is_behind_client(&self) -> bool {
-        self.position.seq < self.client_seq
+        self.is_client_beyond(self.position)
     }
 
     /// Returns whether the change with these `seqs` is a message that the client already has.

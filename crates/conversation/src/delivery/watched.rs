@@ -81,6 +81,19 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         self.position.map(|position| position.seq)
     }
 
+    /// Returns the last `ver` that the owner has reported or that was delivered.
+    #[must_use]
+    pub fn head_ver(&self) -> u64 {
+        self.head_ver
+    }
+
+    /// Returns the seq of the last delivered message, or 0 if that is not known. Returns `None`
+    /// unless the owner has confirmed that the subscriber's user is a member.
+    #[must_use]
+    pub fn seq_for(&self, id: SubscriberId) -> Option<u64> {
+        self.index_of(id).map(|_| self.position.map_or(0, |position| position.seq))
+    }
+
     /// Returns the epoch of the last delivered change, if known.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
@@ -379,6 +392,13 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         }
         if is_gone {
             self.subscribers.retain(|subscriber| subscriber.state != State::Gone);
+        }
+        if let Some(recent) = &mut self.recent
+            && let Some(replaced) = recent.iter().rposition(|it| event.replaces_text_of(it))
+        {
+            // The buffer must be contiguous. Backfills read these changes from history instead,
+            // which has only the current text.
+            recent.drain(..=replaced);
         }
         if is_paused {
             let recent = self.recent.get_or_insert_default();

@@ -184,17 +184,31 @@ pub struct SyncDonePayload {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub vers: BTreeMap<ConversationId, u64>,
+    /// The latest `seq` of each conversation of the user that the request did not name, or 0 while
+    /// its home has not responded. Filled only for the first `sync` or `resume` of a session.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub unknown: BTreeMap<ConversationId, u64>,
 }
 
-/// Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue
-/// from this position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible
+/// pages and continue from this one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SyncResetPayload {
     /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
     /// The `ver` of the latest change.
     pub ver: u64,
+    /// `ahead` if the client's position is beyond the head, so that it has changes which no longer
+    /// exist. Absent if too many changes are missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl SyncResetPayload {
+    /// The `reason` for a position beyond the head.
+    pub const AHEAD: &str = "ahead";
 }
 
 /// Payload of `goaway`.

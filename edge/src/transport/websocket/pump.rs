@@ -98,7 +98,9 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     session: &Arc<Session>,
     socket: &mut Socket<S>,
 ) -> End {
-    let settle = Some(Box::pin(tokio::time::sleep(shared.env.limits.settle)));
+    let limits = &shared.env.limits;
+    let wait = if session.outbox.is_holding() { limits.resume_wait } else { limits.settle };
+    let settle = Some(Box::pin(tokio::time::sleep(wait)));
     let (bad_frames, close_timer, throttled_read, throttled_write) = Default::default();
     let mut pump = Pump {
         shared,

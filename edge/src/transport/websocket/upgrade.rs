@@ -20,7 +20,7 @@ use crate::admission::addresses::AddressPermit;
 use crate::admission::counted_stream::CountedStream;
 use crate::auth::actor_of;
 use crate::extract::authenticate::{authenticate, forwarded_for, subprotocols};
-use crate::extract::{NoParams, Parameters, allows_origin};
+use crate::extract::{Parameters, allows_origin};
 use crate::problem::Refused;
 use crate::session::Starting;
 use crate::shared::Shared;
@@ -29,13 +29,21 @@ use crate::shared::Shared;
 /// listener provides it, because only the listener knows how it wrapped the stream.
 pub(crate) type IntoStream = fn(Upgraded) -> Result<(CountedStream, Bytes), Upgraded>;
 
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StreamParams {
+    /// 1 if the client's first frame will be `resume` or `sync`.
+    #[serde(default)]
+    resume: u8,
+}
+
 /// `GET /v1/stream`.
 pub(crate) async fn stream(
     State(shared): State<Arc<Shared>>,
     mut request: Request,
     into_stream: IntoStream,
 ) -> Response {
-    let claims =
+    let (claims, resumes) =
         match admit_stream(&shared, request.uri(), request.headers(), request.extensions()).await {
             Ok(claims) => claims,
             Err(refused) => return refused.into_response(),
@@ -65,7 +73,10 @@ pub(crate) async fn stream(
     }
     let upgrade = hyper::upgrade::on(&mut request);
     let tasks = shared.env.tasks.clone();
-    tasks.spawn("upgrade", upgraded(shared, claims, (upgrade, into_stream), starting, address));
+    tasks.spawn(
+        "upgrade",
+        upgraded(shared, (claims, resumes), (upgrade, into_stream), starting, address),
+    );
     response
 }
 
@@ -79,15 +90,18 @@ async fn admit_stream(
     uri: &http::Uri,
     headers: &HeaderMap,
     extensions: &Extensions,
-) -> Result<auth::Claims, Refused> {
+) -> Result<(auth::Claims, bool), Refused> {
     let claims = authenticate(shared, Endpoint::Stream, headers, extensions).await?;
-    Parameters::<NoParams>::from_uri(uri)?;
+    let StreamParams { resume } = Parameters::<StreamParams>::from_uri(uri)?;
+    if resume > 1 {
+        return Err(Refused::bad_request("resume must be 0 or 1"));
+    }
     match headers.get(ORIGIN) {
         Some(origin) if !allows_origin(&shared.origins, origin) => {
             let detail = "this origin is not allowed";
             Err(Refused::new(ErrorCode::Forbidden, detail))
         }
-        _ => Ok(claims),
+        _ => Ok((claims, resume == 1)),
     }
 }
 
@@ -95,13 +109,14 @@ async fn admit_stream(
 /// connection does not keep the memory of this future.
 async fn upgraded(
     shared: Arc<Shared>,
-    claims: auth::Claims,
+    (claims, resumes): (auth::Claims, bool),
     (upgrade, into_stream): (OnUpgrade, IntoStream),
     starting: Box<Starting>,
     address: AddressPermit,
 ) {
     let Ok(upgraded) = upgrade.await else { return };
     let session = shared.sessions.create(claims, &starting);
+    session.outbox.expect_sync(resumes);
     let tasks = shared.env.tasks.clone();
     match into_stream(upgraded) {
         Ok((stream, unparsed)) => {

@@ -87,7 +87,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             if is_lost {
                 return RejoinOutcome::Missing;
             }
-            let is_known = progress.has_message(event.seqs());
+            let is_known = progress.has_change(event.ver(), event.seqs());
             if !is_known && outboxes.push(&subscriber.client, event) == Pushed::Full {
                 return RejoinOutcome::Missing;
             }

@@ -1,0 +1,110 @@
+//! Ends backfills and `sync` frames with `sync.done`, `sync.reset` or an error.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conversation::delivery::ChangePosition;
+use wire::client::event::SyncResetPayload;
+use wire::command::Refusal;
+use wire::{ConversationId, ConversationKind, ErrorCode};
+
+use super::Runner;
+use crate::backfill::job::Step;
+use crate::backfill::sync;
+use crate::outbox::Queued;
+use crate::outbox::frame::{self, Echo};
+
+impl Runner {
+    /// Handles the home's head for a client whose position this edge has not reached.
+    pub(super) fn on_head(&mut self, conversation: ConversationId, head: ChangePosition) {
+        let Some(job) = self.jobs.get_mut(&conversation) else { return };
+        if job.verify(head) {
+            let reset = sync::reset(conversation, head, Some(SyncResetPayload::AHEAD));
+            self.session.outbox.push_always(reset);
+        }
+        self.ready.push(conversation);
+    }
+
+    pub(super) fn on_refusal(&mut self, conversation: ConversationId, refusal: &Refusal) {
+        let Some(job) = self.jobs.get_mut(&conversation) else { return };
+        let syncs = std::mem::take(&mut job.syncs);
+        match job.step {
+            Step::Probe { .. } | Step::Await { .. } => {
+                self.jobs.remove(&conversation);
+            }
+            // The client gets the error and can retry. Continue with the changes, which include the
+            // user's removal if there was one.
+            Step::Messages { .. } => {
+                job.step = Step::Changes;
+                self.ready.push(conversation);
+            }
+            Step::Changes if refusal.code == ErrorCode::NotFound => {
+                self.jobs.remove(&conversation);
+                self.backfills
+                    .route
+                    .interest(&conversation, |i| i.remove(&self.session, &conversation, u64::MAX));
+            }
+            Step::Changes => self.paused.push(conversation),
+        }
+        self.send_error(&conversation, &syncs, refusal);
+        syncs.iter().for_each(|number| self.finish_sync(*number));
+    }
+
+    pub(super) fn give_up(&mut self, conversation: &ConversationId, refusal: &Refusal) {
+        let Some(job) = self.jobs.remove(conversation) else { return };
+        self.send_error(conversation, &job.syncs, refusal);
+        job.syncs.iter().for_each(|number| self.finish_sync(*number));
+    }
+
+    /// Sends the client an error for a conversation that could not be synced.
+    pub(super) fn send_error(
+        &mut self,
+        conversation: &ConversationId,
+        syncs: &[u64],
+        refusal: &Refusal,
+    ) {
+        for number in syncs {
+            let Some(sync) = self.syncs.get_mut(number) else { continue };
+            sync.remaining -= 1;
+            let echo = Echo {
+                re: sync.re.clone(),
+                conversation_id: Some(conversation.to_string()),
+                client_msg_id: None,
+            };
+            let frame = frame::error(echo, refusal.clone());
+            self.session.outbox.push_always(Queued { conversation: None, seq: 0, frame });
+        }
+    }
+
+    pub(super) fn finish_sync(&mut self, number: u64) {
+        if self.syncs.get(&number).is_some_and(|sync| sync.remaining == 0)
+            && let Some(mut sync) = self.syncs.remove(&number)
+        {
+            let (weight, first_named) = (sync.weight, sync.first_named.take());
+            if let Some(named) = &first_named {
+                sync.done.unknown = self.heads_except(named);
+            }
+            self.session.outbox.push_always(sync.into_frame());
+            if first_named.is_some() {
+                self.release();
+            }
+            self.session.end_requests(weight);
+        }
+    }
+
+    /// Returns the last seq of each of the user's conversations that is not in `named`.
+    fn heads_except(&self, named: &BTreeSet<ConversationId>) -> BTreeMap<ConversationId, u64> {
+        let is_unknown =
+            |id: &ConversationId| id.kind != ConversationKind::User && !named.contains(id);
+        let route = &self.backfills.route;
+        let head = |id: ConversationId| {
+            (id, route.interest(&id, |interest| interest.head_seq_for(&self.session, &id)))
+        };
+        self.session.attached().into_iter().filter(is_unknown).map(head).collect()
+    }
+
+    /// Sends the events that were waiting for the response to an announced `sync`.
+    pub(super) fn release(&mut self) {
+        self.release_at = None;
+        self.session.outbox.release();
+    }
+}

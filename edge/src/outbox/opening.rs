@@ -1,0 +1,57 @@
+//! The state of an outbox between `hello` and the response to the client's first `sync` or
+//! `resume`.
+
+use std::collections::BTreeMap;
+
+use wire::ConversationId;
+
+use super::Outbox;
+use super::sent::SentEarly;
+
+impl Outbox {
+    /// Prepares for a client that can send frames. If it has announced a `sync` or `resume`, only
+    /// the conversations that it names are delivered until [`Self::release`] is called.
+    pub(crate) fn expect_sync(&self, is_announced: bool) {
+        let mut state = self.state.lock();
+        state.awaits_sync = true;
+        state.sent_early = SentEarly::Recording(BTreeMap::new());
+        if is_announced {
+            state.events.hold();
+        }
+    }
+
+    /// Records that the client sent `resume`, whose response omits the changes already sent.
+    pub(crate) fn on_resume(&self) {
+        let state = &mut *self.state.lock();
+        state.sent_early.on_resume(state.events.conversations());
+    }
+
+    /// Records that the client sent `sync`, whose response omits nothing.
+    pub(crate) fn on_sync(&self) {
+        self.state.lock().sent_early = SentEarly::Off;
+    }
+
+    /// Lets the events of the conversations that a `sync` or `resume` names pass. Returns whether it
+    /// is the first such frame of the client.
+    pub(crate) fn admit_named(&self, named: impl Iterator<Item = ConversationId>) -> bool {
+        let mut state = self.state.lock();
+        state.events.admit(named);
+        std::mem::take(&mut state.awaits_sync)
+    }
+
+    /// Returns whether any events wait for the response to an announced `sync`.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.state.lock().events.is_holding()
+    }
+
+    /// Returns whether the events of this conversation wait for that response.
+    pub(crate) fn holds(&self, conversation: &ConversationId) -> bool {
+        self.state.lock().events.holds(conversation)
+    }
+
+    /// Queues the held events behind all others.
+    pub(crate) fn release(&self) {
+        self.state.lock().events.release();
+        self.waker.wake();
+    }
+}
