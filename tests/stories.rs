@@ -63,6 +63,8 @@ mod relays;
 mod residency;
 #[path = "stories/resume.rs"]
 mod resume;
+#[path = "stories/rights.rs"]
+mod rights;
 #[path = "stories/slow_reader.rs"]
 mod slow_reader;
 #[path = "stories/stale.rs"]

@@ -171,7 +171,66 @@ paths:
       responses:
         "204": { description: The caller is no longer a member. }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/bans:
+    get:
+      operationId: listBans
+      tags: [conversations]
+      summary: List the bans and mutes of a group
+      description: Requires the admin or owner role.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/UserCursor"
+        - $ref: "#/components/parameters/UserLimit"
+      responses:
+        "200":
+          description: A page of bans and mutes.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/BansResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/bans/{user}:
+    put:
+      operationId: ban
+      tags: [conversations]
+      summary: Ban or mute a user
+      description: Replaces the user's earlier ban or mute. Admins can restrict members and non-members, and owners anyone but themselves.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/UserId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PutBan" }
+      responses:
+        "204": { description: The restriction is in force. }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: liftBan
+      tags: [conversations]
+      summary: Lift a ban or mute
+      description: Succeeds if there is none.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/UserId"
+      responses:
+        "204": { description: The user is not restricted. }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/groups/{id}/invites:
+    get:
+      operationId: listInvites
+      tags: [conversations]
+      summary: List the usable invite links of a group
+      description: Requires the admin or owner role.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      responses:
+        "200":
+          description: The links, without their codes.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/InvitesResponse" }
+        default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: createInvite
       tags: [conversations]
@@ -199,7 +258,33 @@ paths:
       responses:
         "204": { description: The invite links were revoked. }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/invites/{invite_id}:
+    delete:
+      operationId: revokeListedInvite
+      tags: [conversations]
+      summary: Revoke a listed invite link
+      description: Allowed for admins, owners and the link's creator.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/InviteId"
+      responses:
+        "204": { description: The invite link was revoked. }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/invites/{code}:
+    get:
+      operationId: previewInvite
+      tags: [conversations]
+      summary: Describe the group behind an invite link
+      description: Fails with the same errors as joining.
+      parameters:
+        - $ref: "#/components/parameters/InviteCode"
+      responses:
+        "200":
+          description: The preview.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/InvitePreview" }
+        default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: joinByInvite
       tags: [conversations]
@@ -436,6 +521,24 @@ paths:
         "200": { $ref: "#/components/responses/Ack" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/messages/{seq}/reactions/{emoji}:
+    get:
+      operationId: listReactors
+      tags: [messages]
+      summary: List the users who reacted with an emoji
+      description: In a channel, ordinary readers see only themselves.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/Emoji"
+        - $ref: "#/components/parameters/UserCursor"
+        - $ref: "#/components/parameters/UserLimit"
+      responses:
+        "200":
+          description: A page of users.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ReactorsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
     put:
       operationId: react
       tags: [messages]
@@ -453,7 +556,16 @@ paths:
       operationId: takeReactionBack
       tags: [messages]
       summary: Remove a reaction
+      description: Removes the caller's reaction. Admins and owners can remove those of other users with `user_id` or `all`.
       parameters:
+        - name: user_id
+          in: query
+          description: The user whose reaction to remove.
+          schema: { type: string, minLength: 1, maxLength: 128 }
+        - name: all
+          in: query
+          description: Whether to remove this reaction for all users. Cannot be combined with `user_id`.
+          schema: { type: boolean }
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
         - $ref: "#/components/parameters/Emoji"
@@ -1876,6 +1988,20 @@ components:
       required: true
       schema: { type: string, minLength: 1, maxLength: 128 }
       example: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
+    InviteId:
+      name: invite_id
+      in: path
+      required: true
+      schema: { type: string, pattern: "^[0-9a-f]{32}$" }
+    UserCursor:
+      name: cursor
+      in: query
+      description: The `next` value from the previous page.
+      schema: { type: string, minLength: 1, maxLength: 128, pattern: "^[A-Za-z0-9_@-][A-Za-z0-9._@-]*$" }
+    UserLimit:
+      name: limit
+      in: query
+      schema: { type: integer, minimum: 1, maximum: 1000, default: 100 }
     AtLeastVer:
       name: at_least_ver
       in: query
@@ -1917,8 +2043,9 @@ components:
       name: emoji
       in: path
       required: true
-      description: The reaction, 1 to 64 bytes of UTF-8 without control characters.
+      description: One emoji, or the `:name:` of one of the tenant's custom reactions.
       schema: { type: string, minLength: 1, maxLength: 64, pattern: "^[^\\x00-\\x1f\\x7f-\\x9f/]+$" }
+      example: 👍
     ClientMsgId:
       name: client_msg_id
       in: query

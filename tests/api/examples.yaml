@@ -9,6 +9,10 @@ AuditEntry:
   - {ts_ms: 1767225600000, by: ada, action: user.reinstate, detail: {user_id: mal}}
 AuditPage:
   - {entries: [], next: null}
+BanEntry:
+  - {user_id: mallory, kind: mute, until_ms: 1767312000000, by: alice}
+BansResponse:
+  - {bans: [{user_id: mallory, kind: mute, until_ms: 1767312000000, by: alice}], next: null}
 BehindPayload:
   - {from_seq: 43, to_seq: 61}
 BlockedPayload:
@@ -93,8 +97,14 @@ InboxEntry:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
 InboxResponse:
   - {conversations: [], next: null}
+InviteEntry:
+  - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3}
+InvitePreview:
+  - {name: lighthouse keepers, member_count: 3, invited_by: alice}
 InviteResponse:
   - {code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, url: 'http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6', expires_at_ms: 1767312000000}
+InvitesResponse:
+  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3}]}
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
@@ -150,6 +160,8 @@ PresenceWatchPayload:
   - {user_ids: [bob, cid]}
 Problem:
   - {type: 'about:blank', title: Wrong zone, status: 421, code: wrong_zone, detail: this edge may not serve the tenant's zone, alternatives: ['http://127.0.0.1:8081']}
+PutBan:
+  - {kind: mute, until_ms: 1767312000000}
 RateCondition:
   - {kind: rate, messages: 20, window_s: 10}
 ReactPayload:
@@ -158,6 +170,8 @@ ReactionEntry:
   - {emoji: 👍, count: 2, me: true}
 ReactionPayload:
   - {seq: 42, ver: 48, epoch: 3, sender: bob, ts_ms: 1767225630000, emoji: 👍, active: true, count: 2}
+ReactorsResponse:
+  - {users: [alice, bob], next: null}
 ReceiptPayload:
   - {user_id: bob, kind: read, seq: 42}
 ReceiptSendPayload:

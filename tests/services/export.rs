@@ -116,7 +116,12 @@ async fn make_public_and_private_changes(ann: &Sender, group: &str) {
     let messages = format!("/v1/conversations/{group}/messages");
     ann.request("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "new"}))
         .await;
-    ann.request("PUT", &format!("{messages}/1/reactions/x?client_msg_id=r"), Value::Null).await;
+    ann.request(
+        "PUT",
+        &format!("{messages}/1/reactions/%F0%9F%91%8D?client_msg_id=r"),
+        Value::Null,
+    )
+    .await;
     ann.request("DELETE", &format!("{messages}/2?client_msg_id=d"), Value::Null).await;
     ann.request("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["cem"]})).await;
     ann.request("PATCH", "/v1/users/me", json!({"display_name": "secret name"})).await;

@@ -58,7 +58,7 @@ impl Writer {
                 changes += 1;
             }
             if n % 4 == 0 {
-                let path = format!("{path}/reactions/ok");
+                let path = format!("{path}/reactions/%F0%9F%91%8D");
                 self.amend("PUT", &path, json!({"client_msg_id": format!("r{n}")})).await;
                 changes += 1;
             }

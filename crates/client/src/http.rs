@@ -13,6 +13,7 @@ mod moderation;
 mod people;
 mod push;
 mod read_state;
+mod rights;
 mod search;
 mod transport;
 

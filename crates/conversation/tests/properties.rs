@@ -13,7 +13,9 @@ use hearth_conversation::projection::{
 use hearth_conversation::sequencer::{Conversation, Decision, LoadedConversation};
 use hearth_conversation::shard::Starts;
 use proptest::prelude::*;
-use wire::change::{Activity, Change, Event, JoinPolicy, PostPolicy, Role, Setting};
+use wire::change::{
+    Activity, Change, Event, JoinPolicy, PostPolicy, RestrictionKind, Role, Setting,
+};
 use wire::command::{Actor, Command, Draft, MeshCommand, UserCommand};
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{
@@ -83,7 +85,7 @@ fn setting() -> impl Strategy<Value = Setting> {
     ]
 }
 
-/// Generates commands that change a group's settings or manage and use its invites.
+/// Generates commands that change a group's settings, restrict users, or manage and use invites.
 fn settings_or_invite() -> impl Strategy<Value = UserCommand> {
     let key = || (0..3u8).prop_map(|n| [n; 16]);
     prop_oneof![
@@ -94,6 +96,10 @@ fn settings_or_invite() -> impl Strategy<Value = UserCommand> {
         3 => key().prop_map(|key| UserCommand::Join { key }),
         1 => proptest::option::of(key()).prop_map(|key| UserCommand::RevokeInvites { key }),
         1 => Just(UserCommand::Leave),
+        3 => (1..5u8, 0..3usize, proptest::option::of(1_000..1_060u64)).prop_map(|(n, kind, until_ms)| {
+            let kind = [None, Some(RestrictionKind::Ban), Some(RestrictionKind::Mute)][kind];
+            UserCommand::Restrict { user: user(n), kind, until_ms }
+        }),
     ]
 }
 
@@ -250,20 +256,20 @@ fn replay(state: &mut Conversation, frames: &[LogFrame]) {
     }
 }
 
-/// Returns the observable state, including the result of a non-member joining with each invite key.
+/// Returns the observable state, including each user's restriction and use of each invite key.
 /// Dedupe state is compared separately, through retries.
 fn observable(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
     let view = state.view(RegionId(1), None, None);
     let starts = Starts::default();
     let moment = context(state.location().placement.shard, 30, &starts);
-    let outsider = Actor { tenant: tenant(), user: user(9), device: None };
-    let join = |n| {
-        let command = UserCommand::Join { key: [n; 16] };
-        state.decide(moment, &outsider, command, None)
+    let rights = |n| {
+        let actor = Actor { tenant: tenant(), user: user(n), device: None };
+        let join = |key| state.decide(moment, &actor, UserCommand::Join { key: [key; 16] }, None);
+        ([0, 1, 2].map(join), state.check_not_muted(&actor.user, moment.now_ms))
     };
     (
         view,
-        [0, 1, 2].map(join),
+        [0, 1, 2, 3, 4, 9].map(rights),
         state.facts().cloned(),
         (state.inbox().clone(), state.person().clone()),
         state.last_ts_ms(),
@@ -376,6 +382,35 @@ proptest! {
         }
         let members = run.states[0].members();
         prop_assert!(members.is_empty() || members.values().any(|member| member.role == Role::Owner));
+    }
+
+    #[test]
+    fn nobody_sends_or_joins_against_a_restriction_or_removal(commands in history()) {
+        let run = run(commands);
+        let (mut restrictions, mut removed_at) = (HashMap::new(), HashMap::new());
+        for change in run.frames.iter().flat_map(|frame| &frame.changes) {
+            let in_force = |user: &UserId| {
+                restrictions.get(user).and_then(|it: &wire::change::Restriction| it.in_force(change.ts_ms))
+            };
+            if let Event::Message(message) = &change.event {
+                prop_assert_eq!(in_force(&message.sender), None);
+            }
+            let Event::MembersChanged(changed) = &change.event else { continue };
+            for (user, _) in &changed.added {
+                prop_assert_ne!(in_force(user), Some(RestrictionKind::Ban));
+                let removed = removed_at.remove(user).unwrap_or(0);
+                prop_assert!(changed.invite.as_ref().is_none_or(|invite| invite.created_ver > removed));
+            }
+            for user in changed.removed.iter().filter(|user| **user != changed.by) {
+                removed_at.insert(user.clone(), change.ver);
+            }
+            if let Some(banned) = changed.banned() {
+                removed_at.remove(banned);
+            }
+            if let Some(restriction) = changed.restriction.as_deref() {
+                restrictions.insert(restriction.user.clone(), restriction.clone());
+            }
+        }
     }
 
     #[test]

@@ -102,8 +102,11 @@ impl Controller {
             failures: Vec::new(),
         };
         controller.opening += 1;
-        controller.spawn_request(|http| async move { Outcome::Inbox(http.inbox().await) });
-        controller.spawn_request(|http| async move { Outcome::Blocks(http.blocks().await) });
+        controller.spawn_request(|http| async move {
+            let (inbox, blocks) = tokio::join!(Box::pin(http.inbox()), Box::pin(http.blocks()));
+            // Without the list, messages are not folded.
+            Outcome::Inbox(inbox, blocks.unwrap_or_default())
+        });
         (controller, events)
     }
 
@@ -419,8 +422,8 @@ impl Controller {
                 self.model.on_updated(conversation, &update);
                 self.watch_members();
             }
-            Event::Blocked(change) => self.model.on_blocked(change),
             Event::Presence(presence) => self.model.on_presence(presence),
+            Event::Blocked(block) => self.model.set_blocked(&block.user_id, block.blocked),
             Event::Edited { conversation, edit } => self.model.on_edit(conversation, &edit),
             Event::Deleted { conversation, deletion } => {
                 self.model.on_delete(conversation, &deletion);

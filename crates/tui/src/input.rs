@@ -40,7 +40,7 @@ pub(super) enum Input {
     Whois(String),
     /// Finds users whose name or ID starts with this text.
     Find(String),
-    /// Blocks or unblocks direct messages from a user.
+    /// Blocks or unblocks a user.
     Block {
         user: String,
         blocked: bool,
@@ -145,7 +145,7 @@ pub(super) const HELP: &[&str] = &[
     "/name NAME         set your display name",
     "/whois USER        show a user's profile",
     "/find NAME         find users whose name starts with NAME",
-    "/block USER        block direct messages from a user; /unblock USER",
+    "/block USER        block a user and fold their messages; /unblock USER",
     "/top               pin this room to the top of the list on all your devices; /untop",
     "/mute              silence this room while another is open; /unmute",
     "/quit              exit",

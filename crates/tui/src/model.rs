@@ -9,6 +9,7 @@
 //! | [`settings`] | group settings and pinned messages |
 //! | [`presence`] | presence of other users |
 //! | [`amendments`] | edits, deletions, reactions and typing indicators |
+//! | [`blocks`] | blocked users, whose messages are folded |
 //! | [`files`], [`search`], [`bell`] | attachments, search results and the terminal bell |
 //!
 //! To display something new about a room, add a module beside these, with its fields of [`Room`]
@@ -16,6 +17,7 @@
 
 mod amendments;
 mod bell;
+mod blocks;
 mod files;
 mod members;
 mod messages;
@@ -58,8 +60,8 @@ pub(super) struct Model {
     output: VecDeque<OutputLine>,
     /// Presence of the current room's members and of the user's direct contacts.
     presences: BTreeMap<String, PresenceState>,
-    /// The users whom the user has blocked. Their messages do not count as unread.
-    pub(super) blocked: BTreeSet<String>,
+    /// The users whom the user has blocked. Their messages are folded and do not count as unread.
+    blocked: BTreeSet<String>,
 }
 
 /// The state of the connection.

@@ -40,7 +40,8 @@ pub enum ErrorCode {
     ///
     /// Join the conversation first.
     NotAMember,
-    /// The other user of the direct conversation has blocked the caller.
+    /// The other user of the direct conversation, or a user being added to a group, has blocked the
+    /// caller.
     ///
     /// Do not retry. Only that user can lift the block.
     Blocked,

@@ -63,7 +63,7 @@ async fn amendments_count_toward_the_message_rate_limit() {
     for n in 0..100 {
         ann.send(
             json!({"type": "reaction.set", "conversation_id": group, "client_msg_id": format!("r{n}"),
-            "payload": {"seq": 1, "emoji": "+1", "active": n % 2 == 0}}),
+            "payload": {"seq": 1, "emoji": "👍", "active": n % 2 == 0}}),
         )
         .await;
     }
@@ -76,7 +76,7 @@ async fn amendments_count_toward_the_message_rate_limit() {
     );
 
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
-    let path = format!("/v1/conversations/{group}/messages/1/reactions/+1");
+    let path = format!("/v1/conversations/{group}/messages/1/reactions/%F0%9F%91%8D");
     let mut tries = 0;
     loop {
         tries += 1;

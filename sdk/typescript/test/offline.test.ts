@@ -30,7 +30,7 @@ test("the same id is queued once, and rejected if its content differs", async ()
 test("entries of every kind survive close, and precede those of the next run", async () => {
   const store = new MemoryStore();
   const first = offline({ store });
-  const sent = [first.edit(GROUP, 1, HI), first.react(GROUP, 1, "+"), first.delete(GROUP, 1)];
+  const sent = [first.edit(GROUP, 1, HI), first.react(GROUP, 1, "👍"), first.delete(GROUP, 1)];
   await first.close();
   for (const { acked } of sent) await expect(acked).rejects.toMatchObject({ code: "closed" });
   const second = offline({ store });

@@ -5,7 +5,9 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use wire::client::{Envelope, Request, content, event, http, media, person, read_state, request};
+use wire::client::{
+    Envelope, Request, content, event, http, media, person, read_state, request, rights,
+};
 
 use crate::documents::{LOCAL_REF_PREFIX, Schemas};
 use crate::normalize::normalize;
@@ -38,6 +40,7 @@ fn requests() -> Vec<Type> {
         media: CreateMedia;
         person: PatchConversationSettings PatchMe PatchUserSettings;
         read_state: PostReceipt PostTyping;
+        rights: PutBan;
         request: DeletePayload EditPayload PresenceSetPayload PresenceWatchPayload ReactPayload
             ReceiptSendPayload RenewTokenPayload ResumePayload SyncPayload TypingSendPayload;
     }
@@ -60,6 +63,7 @@ fn responses() -> Vec<Type> {
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
         read_state: UnreadResponse;
+        rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse ReactorsResponse;
     };
     types.push(api_type::<Envelope<Value>>());
     types

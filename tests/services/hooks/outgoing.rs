@@ -25,7 +25,7 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
     ann.send(&group, "helo").await;
     let message = format!("/v1/conversations/{group}/messages/2");
     ann.request_ok("PATCH", &message, json!({"client_msg_id": "e", "body": "hello"})).await;
-    ann.request_ok("PUT", &format!("{message}/reactions/x"), Value::Null).await;
+    ann.request_ok("PUT", &format!("{message}/reactions/%F0%9F%91%8D"), Value::Null).await;
     all.events(3).await;
     ann.request_ok("DELETE", &format!("{message}?client_msg_id=d"), Value::Null).await;
     ann.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["bob"]})).await;

@@ -77,6 +77,15 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         recovered_from: None,
         restriction: None,
     };
+    let restriction = Some(Box::new(wire::change::Restriction {
+        number: 1,
+        user: user("bob"),
+        kind: Some(wire::change::RestrictionKind::Ban),
+        until_ms: Some(2_000),
+        by: user("ann"),
+        since: StreamPosition { epoch: Epoch(4), ver: 1 },
+    }));
+    let banned = MembersChanged { added: vec![], roles: vec![], restriction, ..changed.clone() };
     let conversation = id(ConversationKind::Group);
     let joined = Joined { conversation, name: Some("tea".into()), joined_seq: 9, at_ver: 3 };
     let left = Left { conversation, at_ver: 4 };
@@ -193,6 +202,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("configured", frame(stream, vec![Event::Configured(configured)])),
         ("listed", frame(ConversationKind::People, vec![Event::Listed(listed)])),
         ("stored", frame(ConversationKind::Registry, vec![Event::Stored(stored)])),
+        ("banned", frame(group, vec![Event::MembersChanged(banned)])),
         ("deleted-reply", frame(group, vec![Event::Revised(deleted)])),
     ]
 }

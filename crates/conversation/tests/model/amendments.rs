@@ -16,6 +16,7 @@ use hearth_conversation::projection::{
 };
 use hearth_conversation::sequencer::{Conversation, Decision, LoadedConversation, LoadedMessage};
 use hearth_conversation::shard::Starts;
+use wire::change::Reactors;
 use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
 use wire::{ClientMsgId, ConversationId, Epoch, Slot, TenantId, UserId};
 
@@ -30,12 +31,14 @@ enum Request {
     AnnReacts,
     CatReacts,
     CatRetracts,
+    /// Removes everyone's reaction.
+    AnnClears,
 }
 
-use Request::{AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatRetracts};
+use Request::{AnnClears, AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatRetracts};
 
-const REQUESTS: [Request; 6] =
-    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatRetracts];
+const REQUESTS: [Request; 7] =
+    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatRetracts, AnnClears];
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -99,6 +102,18 @@ impl Request {
             AnnReacts => ("ann", amend(react(true))),
             CatReacts => ("cat", amend(react(true))),
             CatRetracts => ("cat", amend(react(false))),
+            AnnClears => {
+                let (client_msg_id, emoji) = (ClientMsgId::new("clear").unwrap(), "👍".into());
+                (
+                    "ann",
+                    UserCommand::RemoveReactions {
+                        client_msg_id,
+                        seq: 1,
+                        emoji,
+                        of: Reactors::All,
+                    },
+                )
+            }
         }
     }
 }
@@ -125,9 +140,11 @@ impl State {
         if message.is_deleted() != is_deleted || (message.draft.body == body) == is_deleted {
             return Err(format!("the row shows {message:?}"));
         }
-        let cat_reacts = self.ack_index(CatReacts) > self.ack_index(CatRetracts);
+        let cleared = self.ack_index(AnnClears);
+        let ann_reacts = self.ack_index(AnnReacts) > cleared;
+        let cat_reacts = self.ack_index(CatReacts) > self.ack_index(CatRetracts).max(cleared);
         let count: u32 = self.read::<ReactionRow>().map(|row| row.count).sum();
-        if !is_deleted && count != u32::from(self.is_acked(AnnReacts)) + u32::from(cat_reacts) {
+        if !is_deleted && count != u32::from(ann_reacts) + u32::from(cat_reacts) {
             return Err(format!("the row counts {count} reactions"));
         }
         Ok(())
@@ -142,12 +159,15 @@ impl Amendments {
         if let Some(needed) = state.owner.needs_message(&actor, &command) {
             let is_known = self.0 != Some(Mutant::ReactorsForgotten);
             let own = state.read::<ReactorRow>().filter(|row| row.user == actor.user && row.active);
+            let generations: Vec<_> =
+                state.read::<ReactionRow>().map(|row| (row.emoji, row.generation)).collect();
+            let own = own.filter(|row| generations.contains(&(row.emoji.clone(), row.generation)));
             let loaded = LoadedMessage {
                 change: state.read::<MessageRow>().next(),
                 reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
                 user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
                 replies: 0,
-                generations: Vec::new(),
+                generations: generations.clone(),
             };
             state.owner.load_message(state.owner.messages_generation(), &needed, loaded);
         }
@@ -248,7 +268,7 @@ impl Model for Amendments {
 
 #[test]
 fn a_message_reflects_its_acknowledged_changes_in_every_order() {
-    let outcome = search(&Amendments(None), 100_000);
+    let outcome = search(&Amendments(None), 1_000_000);
     println!("{} states", outcome.states);
     assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
 }

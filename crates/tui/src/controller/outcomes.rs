@@ -13,8 +13,8 @@ use crate::profile::Notice;
 
 /// The result of a background task.
 pub(in super::super) enum Outcome {
-    Inbox(Result<Vec<InboxEntry>, HttpError>),
-    Blocks(Result<Vec<String>, HttpError>),
+    /// The inbox and the blocked users, loaded at startup.
+    Inbox(Result<Vec<InboxEntry>, HttpError>, Vec<String>),
     Opened(Result<GroupPayload, HttpError>),
     Details(Result<GroupPayload, HttpError>),
     /// Details of a conversation to which another user added this user.
@@ -43,7 +43,8 @@ pub(in super::super) enum Outcome {
 impl Controller {
     pub(super) fn apply_outcome(&mut self, outcome: Outcome) {
         match outcome {
-            Outcome::Inbox(inbox) => {
+            Outcome::Inbox(inbox, blocked) => {
+                blocked.iter().for_each(|user| self.model.set_blocked(user, true));
                 self.opening -= 1;
                 match inbox {
                     Ok(entries) => self.on_inbox(&entries),
@@ -51,7 +52,6 @@ impl Controller {
                 }
                 self.open_initial_room();
             }
-            Outcome::Blocks(users) => self.model.blocked.extend(users.unwrap_or_default()),
             Outcome::Opened(opened) => {
                 self.opening -= 1;
                 match opened {

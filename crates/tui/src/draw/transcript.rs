@@ -81,7 +81,9 @@ impl Block<'_> {
                 lines.map(|line| Line::styled(line, dim())).collect()
             }
             Self::Posted(
-                DisplayedMessage { time, sender, body, delivery, replies_to, amendments, .. },
+                message @ DisplayedMessage {
+                    time, sender, delivery, replies_to, amendments, ..
+                },
                 receipt,
             ) => {
                 let read = matches!(receipt, Some(ReceiptStatus::Read { .. }));
@@ -100,7 +102,7 @@ impl Block<'_> {
                 let mark = (!labels.is_empty()).then(|| (labels.join("  "), color));
                 let quote =
                     replies_to.as_ref().map(|quote| format!("{quote}\n")).unwrap_or_default();
-                entry(time, sender, &format!("{quote}{body}"), mark, width)
+                entry(time, sender, &format!("{quote}{}", message.text()), mark, width)
             }
             Self::Pending { body, state } => {
                 let mark = match state {

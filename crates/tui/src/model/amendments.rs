@@ -59,7 +59,8 @@ impl Model {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
         let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
         let user = sanitize(&edit.sender);
-        self.amend(id, edit.seq, format!("{user} edited message {}: {body}", edit.seq), |shown| {
+        let text = if self.folds(id, &edit.sender) { super::blocks::FOLDED } else { body.as_str() };
+        self.amend(id, edit.seq, format!("{user} edited message {}: {text}", edit.seq), |shown| {
             shown.0.clone_from(&body);
             shown.1.is_edited = true;
         });
@@ -80,8 +81,8 @@ impl Model {
 
     /// Applies an added or removed reaction.
     pub(in super::super) fn on_reaction(&mut self, id: ConversationId, reaction: &ReactionPayload) {
-        let ReactionPayload { seq, sender, emoji, active, count, .. } = reaction;
-        let (user, emoji) = (sanitize(sender), sanitize(emoji));
+        let ReactionPayload { seq, sender, emoji, active, count, removed_by, .. } = reaction;
+        let (user, emoji) = (sanitize(removed_by.as_ref().unwrap_or(sender)), sanitize(emoji));
         let action = if *active { "reacted to" } else { "removed a reaction from" };
         self.amend(id, *seq, format!("{user} {action} message {seq}: {emoji}"), |shown| {
             if *count == 0 {

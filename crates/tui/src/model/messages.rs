@@ -10,6 +10,7 @@ use wire::client::http::HistoryResponse;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId};
 
 use super::amendments::Amendments;
+use super::blocks::FOLDED;
 use super::members::direct_title;
 use super::{Model, OutputLine, with_files};
 
@@ -19,6 +20,9 @@ const MESSAGES_MAX: usize = 5_000;
 /// A message in a room's transcript.
 pub(in super::super) struct DisplayedMessage {
     pub(in super::super) sender: String,
+    pub(super) sender_id: String,
+    /// Whether the sender is blocked, so that the text is not displayed.
+    pub(super) is_folded: bool,
     pub(in super::super) time: String,
     /// The text, sanitised for the terminal.
     pub(in super::super) body: String,
@@ -59,6 +63,7 @@ impl Model {
         let is_current = self.current == Some(n);
         let time = self.format_time(message.ts_ms);
         let is_own = message.sender == self.me.as_str();
+        let is_folded = self.folds(id, &message.sender);
         let room = &mut self.rooms[n];
         // The conversation's details may not have arrived yet.
         if id.kind == ConversationKind::Direct && !is_own {
@@ -79,6 +84,8 @@ impl Model {
         let pending = pending.map(|index| room.pending.remove(index));
         let shown = DisplayedMessage {
             sender: sender_of(message),
+            sender_id: message.sender.clone(),
+            is_folded,
             files: message.content.attachments.clone(),
             time,
             body: body_of(message),
@@ -97,7 +104,7 @@ impl Model {
         if !is_muted && pending.as_ref().is_none_or(|pending| pending.state == Delivery::Sending) {
             let (time, sender) = (shown.time.clone(), shown.sender.clone());
             let summary = shown.amendments.summary().map(|summary| format!("({summary})"));
-            let parts = [shown.replies_to.clone(), Some(shown.body.clone()), summary];
+            let parts = [shown.replies_to.clone(), Some(shown.text().to_owned()), summary];
             let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
             let body = parts.collect::<Vec<_>>().join(" ");
             self.output.push_back(match pending {
@@ -130,7 +137,9 @@ impl Model {
         for message in &page.messages {
             let (time, sender) = (self.format_time(message.ts_ms), sanitize(&message.sender));
             let prefix = if message.content.thread.is_none() { "thread" } else { "     ↳" };
-            self.show_status(format!("{prefix} {time} {sender}: {}", body_of(message)));
+            let is_folded = self.room().is_some_and(|room| self.folds(room.id, &message.sender));
+            let body = if is_folded { FOLDED.to_owned() } else { body_of(message) };
+            self.show_status(format!("{prefix} {time} {sender}: {body}"));
         }
         if page.has_more {
             self.show_status("(older messages not shown)".into());

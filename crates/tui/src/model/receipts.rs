@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire::client::event::{MessagePayload, ReceiptKind, ReceiptPayload};
 use wire::client::http::ReceiptsResponse;
-use wire::client::person::BlockedPayload;
 use wire::{ConversationId, UserId};
 
 use super::{Model, Room};
@@ -70,15 +69,6 @@ impl Model {
         let last = room.last_seq().filter(is_due)?;
         (room.read_state.own, room.read_state.is_marked) = (last, false);
         Some((room.id, last))
-    }
-
-    /// Records that the user has blocked or unblocked another user.
-    pub(in super::super) fn on_blocked(&mut self, change: BlockedPayload) {
-        if change.blocked {
-            self.blocked.insert(change.user_id);
-        } else {
-            self.blocked.remove(&change.user_id);
-        }
     }
 
     /// Updates the unread count of room `n` for a new message.

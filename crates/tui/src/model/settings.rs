@@ -88,7 +88,7 @@ impl Room {
 
     fn format_message(&self, seq: u64) -> String {
         match self.messages.get(&seq) {
-            Some(shown) => format!("{}: {}", shown.sender, shown.body),
+            Some(shown) => format!("{}: {}", shown.sender, shown.text()),
             None => format!("message {seq} (not loaded)"),
         }
     }

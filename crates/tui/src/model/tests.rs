@@ -223,3 +223,23 @@ fn a_mention_rings_once_in_a_burst_and_never_in_a_muted_room() {
     });
     assert_eq!(rings, [false, false, true, false, true]);
 }
+
+#[test]
+fn the_messages_of_a_blocked_user_are_folded_until_they_are_unblocked() {
+    let mut model = model();
+    let group = ConversationId { kind: wire::ConversationKind::Group, ..id(1) };
+    let n = model.ensure_room(group, group.kind, None);
+    model.add_message(group, &message(1, "bob", "a", "before"), true);
+    model.set_blocked("bob", true);
+    model.take_output().for_each(drop);
+    model.add_message(group, &message(2, "bob", "b", "after"), true);
+    model.add_message(group, &message(3, "cid", "c", "other"), true);
+    let printed = format!("{:?}", model.take_output().collect::<Vec<_>>());
+    assert!(!printed.contains("after") && printed.contains("other"), "{printed}");
+    let texts = |model: &Model| -> Vec<String> {
+        model.rooms[n].messages.values().map(|shown| shown.text().to_owned()).collect()
+    };
+    assert_eq!(texts(&model), [blocks::FOLDED, blocks::FOLDED, "other"]);
+    model.set_blocked("bob", false);
+    assert_eq!(texts(&model), ["before", "after", "other"]);
+}

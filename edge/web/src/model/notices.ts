@@ -8,7 +8,7 @@ import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { excerpt } from "../text/markdown.tsx";
 import * as inbox from "./inbox.ts";
-import { availability, nameOf } from "./people.ts";
+import { availability, isBlocked, nameOf } from "./people.ts";
 import { notifySystem } from "./push.ts";
 import { coalesce } from "./schedule.ts";
 
@@ -47,7 +47,7 @@ export function apply(event: ClientEvent): void {
 
 function notify({ conversation, payload }: EventOf<"message">): void {
   const row = inbox.row(conversation);
-  if (!row || payload.sender === me) return;
+  if (!row || payload.sender === me || isBlocked(payload.sender)) return;
   if (payload.seq <= Math.max(row.read_seq, lastNotifiedSeq.get(conversation) ?? 0)) return;
   lastNotifiedSeq.set(conversation, payload.seq);
   const subscribed = row.settings.notify === "all" || payload.mentions?.includes(me);

@@ -23,6 +23,8 @@ const WATCHED_MAX = 200;
 
 export const ownProfile = signal<MePayload | undefined>(undefined);
 export const blocked = signal<string[]>([]);
+/** Whether a user is blocked. Their messages are folded and raise no notifications. */
+export const isBlocked = (user: string): boolean => blocked.value.includes(user);
 export const presence = signal(new Map<string, PresencePayload>());
 export let availability: Signal<PresenceChoice>;
 

@@ -82,6 +82,8 @@ export const ar = {
   }),
   edited: "معدّلة",
   deleted: "حُذفت الرسالة",
+  folded: "رسالة من شخص محظور",
+  unfold: "إظهار",
   unreadable: "لا يمكن عرض هذه الرسالة هنا.",
   recovered: "مستعادة",
   recoveredHint: "كُتبت سابقًا وعادت بعودة منطقتها.",

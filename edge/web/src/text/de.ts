@@ -65,6 +65,8 @@ export const de = {
   replies: plural("de", { one: "# Antwort", other: "# Antworten" }),
   edited: "bearbeitet",
   deleted: "Nachricht gelöscht",
+  folded: "Nachricht einer blockierten Person",
+  unfold: "Anzeigen",
   unreadable: "Diese Nachricht kann hier nicht angezeigt werden.",
   recovered: "wiederhergestellt",
   recoveredHint: "Früher geschrieben. Sie kam mit ihrer Region zurück.",

@@ -63,6 +63,8 @@ export const en = {
   replies: plural("en", { one: "# reply", other: "# replies" }),
   edited: "edited",
   deleted: "Message deleted",
+  folded: "Message from a blocked person",
+  unfold: "Show",
   unreadable: "This message cannot be shown here.",
   recovered: "recovered",
   recoveredHint: "Written earlier. It came back with its region.",

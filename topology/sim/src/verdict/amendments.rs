@@ -27,11 +27,11 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
             }
             Event::Reacted(reacted) => {
                 let users = reactors.entry((seq, &reacted.emoji)).or_default();
-                if reacted.active {
-                    users.insert(&reacted.by)
-                } else {
-                    users.remove(&reacted.by)
-                };
+                match reacted.reactor() {
+                    Some(user) if reacted.active => _ = users.insert(user),
+                    Some(user) => _ = users.remove(user),
+                    None => users.clear(),
+                }
                 if users.len() != reacted.count as usize {
                     let (count, expected) = (reacted.count, users.len());
                     return Some(format!(

@@ -14,7 +14,7 @@ use super::{Phase, SimConversation, Workload, marker};
 
 /// Number of most recent messages from which the target is chosen.
 const NEWEST: u16 = 6;
-const REACTIONS: [&str; 2] = ["+1", "-1"];
+const REACTIONS: [&str; 2] = ["👍", "👎"];
 
 /// Changes random messages. The verdict checks only the changes in the log, so a rejection is not
 /// an error.

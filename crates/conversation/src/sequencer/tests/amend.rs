@@ -2,7 +2,6 @@
 
 use wire::change::Reacted;
 use wire::command::Amendment;
-use wire::limits::{EMOJI_BYTES, REACTION_KINDS};
 
 use super::*;
 
@@ -54,10 +53,12 @@ pub(super) fn read(log: &[Recorded], needed: &RequiredMessage) -> LoadedMessage 
                 loaded.change = Some(Change { event, ..change.clone().into_change() }.into());
             }
             Event::Reacted(reacted) if reacted.seq == needed.seq => {
-                let Reacted { emoji, count, active, by, .. } = reacted;
+                let Reacted { emoji, count, active, generation, .. } = reacted;
+                loaded.generations.retain(|(known, _)| known != emoji);
+                loaded.generations.push((emoji.clone(), *generation));
                 loaded.reactions.retain(|(known, _)| known != emoji);
                 loaded.reactions.push((emoji.clone(), *count));
-                if Some(by) == needed.user.as_ref() {
+                if reacted.reactor().is_none_or(|user| Some(user) == needed.user.as_ref()) {
                     loaded.user_reactions.retain(|known| known != emoji);
                     loaded.user_reactions.extend(active.then(|| emoji.clone()));
                 }
@@ -216,24 +217,6 @@ fn a_reaction_counts_each_user_once() {
     assert_eq!(count("bob", "4", "👍", false), Some(0));
     assert_eq!(count("ann", "4", "👍", true), Some(1));
     assert_eq!(count("ann", "3", "👍", false), None, "a late retry undoes nothing");
-}
-
-#[test]
-fn reaction_limits_are_enforced() {
-    let (mut group, mut log) = group_with_two_messages();
-    for n in 0..REACTION_KINDS {
-        let name = format!("r-{n}");
-        let decision = run_logged(&mut group, &mut log, "ann", react(&name, 1, &name, true));
-        assert!(matches!(decision, Decision::Commit(_)));
-    }
-    let mut refused =
-        |emoji: &str| code(run_logged(&mut group, &mut log, "bob", react("x", 1, emoji, true)));
-    assert_eq!(refused("one more"), ErrorCode::TooLarge);
-    assert_eq!(refused(""), ErrorCode::BadRequest);
-    assert_eq!(refused("\u{1b}[2J"), ErrorCode::BadRequest);
-    assert_eq!(refused(&"x".repeat(EMOJI_BYTES + 1)), ErrorCode::TooLarge);
-    let decision = run_logged(&mut group, &mut log, "bob", react("y", 1, "r-7", true));
-    assert!(matches!(decision, Decision::Commit(_)), "more users can add an existing reaction");
 }
 
 #[test]

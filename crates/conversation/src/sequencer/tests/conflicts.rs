@@ -2,9 +2,11 @@
 //! a fork and its salvage must end in the same state as running the same requests in real-time
 //! order.
 
-use wire::change::Setting;
+use wire::change::{RestrictionKind, Setting};
 
 use super::amend::{delete, edit, react, read};
+use super::reactions::remove;
+use super::restrictions::restrict;
 use super::*;
 
 /// One region's copy of a group, driven as its shard owner would.
@@ -84,7 +86,9 @@ impl Side {
         let mut settings = self.state.settings.list();
         settings.retain(|setting| *setting != Setting::Topic("".into()));
         let (body, pins) = (self.message(1).draft.body, &self.state.pins);
-        format!("{body:?} {:?} {pins:?} {roles:?} {settings:?}", mine.user_reactions)
+        let restricted =
+            ["bob", "eve"].map(|name| self.state.restrictions.in_force(&user(name), NOW));
+        format!("{body:?} {:?} {pins:?} {roles:?} {settings:?} {restricted:?}", mine.user_reactions)
     }
 }
 
@@ -97,7 +101,11 @@ fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> Command {
     UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles }.into()
 }
 
-const REQUESTS: [Request; 6] = [
+const REQUESTS: [Request; 10] = [
+    |_, on| restrict("bob", on.then_some(RestrictionKind::Mute)),
+    |_, on| restrict("eve", on.then_some(RestrictionKind::Ban)),
+    |id, on| if on { react(id, 1, "👍", true) } else { remove(id, "👍", None) },
+    |id, on| if on { react(id, 1, "👍", true) } else { remove(id, "👍", Some("ann")) },
     |id, on| edit(id, 1, if on { "20" } else { "30" }),
     |id, on| react(id, 1, "👍", on),
     |_, on| UserCommand::Pin { seq: 1, pinned: on }.into(),
@@ -138,14 +146,14 @@ fn violations(request: Request, mutate: impl Fn(&mut Side)) -> usize {
 
 #[test]
 fn a_fork_and_its_salvage_end_like_sequential_execution() {
-    assert_eq!(REQUESTS.map(|request| violations(request, |_| {})), [0; 6]);
+    assert_eq!(REQUESTS.map(|request| violations(request, |_| {})), [0; 10]);
 }
 
 #[test]
 fn a_salvage_that_ignores_newer_changes_is_caught() {
     let caught = REQUESTS.map(|it| violations(it, |side| side.reads_conflicts = false) > 0);
-    // Settings carry their own epoch.
-    assert_eq!(caught, [true, true, true, true, true, false]);
+    // Restrictions and settings carry their own position.
+    assert_eq!(caught, [false, false, true, true, true, true, true, true, true, false]);
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn a_blocked_user_cannot_open_or_send_to_the_direct_conversation() {
             let client_msg_id = ClientMsgId::new("r").unwrap();
             UserCommand::Amend { client_msg_id, seq: 1, amendment }
         };
-        let react = Amendment::React { emoji: "x".into(), active: true };
+        let react = Amendment::React { emoji: "👍".into(), active: true };
         assert_eq!(code(run(direct, "bob", amend(react))), ErrorCode::Blocked);
         run(direct, "ann", note("bob", false, 1, 6));
         assert!(matches!(run(direct, "bob", send("b1", "hi")), Decision::Commit(_)));

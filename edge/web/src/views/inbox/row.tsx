@@ -2,7 +2,7 @@ import { me } from "../../connection/session.ts";
 import { savedText } from "../../model/draft.ts";
 import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
 import { failures } from "../../model/outbox.ts";
-import { nameOf } from "../../model/people.ts";
+import { isBlocked, nameOf } from "../../model/people.ts";
 import { typingUsers } from "../../model/typing.ts";
 import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
@@ -69,6 +69,7 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
       </>
     );
   if (!last) return t.noMessages;
+  if (isBlocked(last.sender)) return <em class="clip">{t.folded}</em>;
   const sender = last.sender === me ? t.you : kind === "group" && nameOf(last.sender).split(" ")[0];
   return (
     <>

@@ -1,5 +1,5 @@
 import type { Conversation } from "../../model/conversation.ts";
-import { nameOf } from "../../model/people.ts";
+import { isBlocked, nameOf } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
@@ -19,10 +19,11 @@ export function Quote({
   onClick(): void;
 }) {
   const message = conversation.message(seq);
+  const text = message && (isBlocked(message.sender) ? t.folded : excerpt(summaryOf(message)));
   return (
     <button type="button" class="quote" style={hueOf(message?.sender ?? "")} onClick={onClick}>
       <bdi class="sender clip">{message ? nameOf(message.sender) : "…"}</bdi>
-      <bdi class="clip">{message ? excerpt(summaryOf(message)) || t.deleted : t.loading}</bdi>
+      <bdi class="clip">{message ? text || t.deleted : t.loading}</bdi>
     </button>
   );
 }

@@ -5,7 +5,7 @@ import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { nameOf } from "../../model/people.ts";
+import { isBlocked, nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
 import { paths } from "../../route.ts";
 import { summaryOf } from "../../text/files.ts";
@@ -40,6 +40,8 @@ export const MessageRow = memo((props: Props) => {
   const ref = useRef<HTMLElement>(null);
   const [hovered, setHovered] = useState(false);
   const [focused, setFocused] = useState(false);
+  const [unfolded, setUnfolded] = useState(false);
+  const folded = !unfolded && !message.deleted && isBlocked(message.sender);
   // Links and buttons are reachable with Tab only while the focus is inside their message.
   useLayoutEffect(() => {
     for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
@@ -54,6 +56,7 @@ export const MessageRow = memo((props: Props) => {
     .join(" · ");
   const continues =
     !heading &&
+    !unfolded &&
     previous?.sender === message.sender &&
     previous.thread === message.thread &&
     previous.username === message.username &&
@@ -82,7 +85,14 @@ export const MessageRow = memo((props: Props) => {
           <span>{heading}</span>
         </h3>
       )}
-      {message.thread && !inThread ? (
+      {folded ? (
+        <p id={id} class="thread-reply">
+          <em class="clip">{t.folded}</em>
+          <button type="button" class="chip" onClick={() => setUnfolded(true)}>
+            {t.unfold}
+          </button>
+        </p>
+      ) : message.thread && !inThread ? (
         <ThreadReply {...props} id={id} />
       ) : (
         <Message {...props} id={id} continues={continues} active={hovered || focused} />
