@@ -226,13 +226,7 @@ impl Incoming {
                     "the hook's creator is muted, or is no longer an admin of the conversation",
                 )
             }
-            Err(refusal) => Err(refusal),
-            Ok(id) => match self.context.query(id, Some(creator), Query::MayPost).await {
-                Err(refusal) if refusal.code == ErrorCode::Forbidden => {
-                    forbidden("the hook's creator is muted")
-                }
-                checked => checked.map(drop),
-            },
+            checked => checked.map(drop),
         }
     }
 
