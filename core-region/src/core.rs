@@ -22,6 +22,7 @@ use crate::limits::Limits;
 use crate::ownership::{Ownership, OwnershipOptions};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
+use crate::replication::heads::Heads;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
 use crate::status::CoreStatus;
@@ -92,10 +93,12 @@ impl Core {
             Failover::start(node.clone(), world.clone(), mesh.clone(), store.clone(), &tasks);
         let followers =
             Followers::start(node.clone(), world.clone(), mesh.clone(), store.clone(), &tasks);
+        let heads = Heads::start(world.clone(), mesh.clone(), store.clone(), &tasks);
         let replica = Replica::new(
             &store,
             shard_client.clone(),
             followers.clone(),
+            heads.clone(),
             mesh.wall_clock(),
             limits.reads_at_once,
         );
@@ -108,6 +111,7 @@ impl Core {
             tasks: tasks.clone(),
             shard_client: shard_client.clone(),
             consumers,
+            heads: heads.clone(),
             lease_renewers,
             failed_over: failover.subscribe(),
         };
@@ -118,6 +122,7 @@ impl Core {
             shard_table: shards.shard_table.clone(),
             handoffs: shards.handoffs.clone(),
             replica,
+            announcer: heads.announcer,
             relays: Relays::new(mesh.clone(), limits.clone(), tasks.clone()),
             limits,
             tasks: tasks.clone(),

@@ -24,6 +24,7 @@ use wire::stream::Purpose;
 use self::stream::StreamKind;
 use crate::feed::relay::Relays;
 use crate::limits::Limits;
+use crate::replication::heads::announcer::Announcer;
 use crate::replication::replica::Replica;
 use crate::shard_table::{HandoffSenders, ShardTable};
 
@@ -35,6 +36,7 @@ pub(crate) struct Intake {
     pub(crate) relays: Relays,
     pub(crate) handoffs: HandoffSenders,
     pub(crate) replica: Replica,
+    pub(crate) announcer: Announcer,
     pub(crate) limits: Arc<Limits>,
     pub(crate) tasks: Tasks,
     /// Whether this core is draining and accepts no more shards.

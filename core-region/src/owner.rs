@@ -69,6 +69,7 @@ use crate::input::{Input, OwnerRequest};
 use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
 use crate::outbox::Outbox;
+use crate::replication::heads::Heads;
 use crate::status::Progress;
 use consumer::Consumers;
 use shard_client::ShardClient;
@@ -90,6 +91,7 @@ pub(crate) struct OwnerOptions {
     pub(crate) consumers: Consumers,
     pub(crate) progress: Arc<Progress>,
     pub(crate) world: Arc<World>,
+    pub(crate) heads: Heads,
     /// The source of message timestamps.
     pub(crate) wall_clock: WallClock,
     /// The timed lease of this process, or `None` if it holds none in this zone.

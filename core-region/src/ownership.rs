@@ -22,6 +22,7 @@ use wire::{NodeId, NodeRole, ShardId};
 use self::runner::{Runner, RunnerOptions};
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
+use crate::replication::heads::Heads;
 use crate::shard_table::HandoffSenders;
 use crate::shard_table::{ShardState, ShardTable};
 use crate::status::{Progress, Stage};
@@ -53,6 +54,7 @@ pub(crate) struct OwnershipOptions {
     pub(crate) tasks: Tasks,
     pub(crate) shard_client: ShardClient,
     pub(crate) consumers: Consumers,
+    pub(crate) heads: Heads,
     pub(crate) lease_renewers: LeaseRenewers,
     pub(crate) failed_over: watch::Receiver<FailedOver>,
 }

@@ -27,6 +27,7 @@ use self::reactors::ReactorsRead;
 use self::thread::ThreadPage;
 use crate::input::{Holder, Turns};
 use crate::outbox::{Outbox, Outcome};
+use crate::replication::heads::Heads;
 use consumer::log_tail::CommittedLog;
 use consumer::retry::retry_within;
 use shard_client::ShardClient;
@@ -99,16 +100,28 @@ pub(crate) struct Reads {
 pub(crate) struct Pages {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) shard_client: ShardClient,
+    /// If present, inbox lines are read in this region wherever they are known to be current.
+    /// Otherwise they are all read from `store`.
+    pub(crate) heads: Option<Heads>,
     /// One permit per running store read.
     pub(crate) read_permits: Arc<Semaphore>,
 }
 
 impl Reads {
     /// Creates the reader for the shard and term of `log`.
-    pub(crate) fn new(log: CommittedLog, shard_client: ShardClient, concurrency: usize) -> Self {
+    pub(crate) fn new(
+        log: CommittedLog,
+        shard_client: ShardClient,
+        heads: Heads,
+        concurrency: usize,
+    ) -> Self {
         let store = log.store.clone();
-        let pages =
-            Pages { store, shard_client, read_permits: Arc::new(Semaphore::new(concurrency)) };
+        let pages = Pages {
+            store,
+            shard_client,
+            heads: Some(heads),
+            read_permits: Arc::new(Semaphore::new(concurrency)),
+        };
         let admitted = Pool::reserving(Capacity::new(concurrency * 16));
         let (admitted_per_user, running) = (concurrency * 4, Turns::new(concurrency));
         Self { pages, log, admitted, admitted_per_user, running }

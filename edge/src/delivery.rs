@@ -50,6 +50,7 @@ pub(crate) struct Interest {
     /// Conversations without sessions, and since when.
     idle: Vec<(ConversationId, Instant)>,
     unwatch: Vec<ConversationId>,
+    recently_shown: seen::RecentlyShown,
     /// `None` while there is no feed relay.
     relay: Option<ToRelay>,
     next_rid: u64,

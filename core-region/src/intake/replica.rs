@@ -1,15 +1,14 @@
-//! The replica channel, on which an edge reads this region's copy of conversations that are served
-//! in other regions.
+//! The replica channel, on which an edge reads this region's copy of conversations, or a core
+//! subscribes to this core's announcements.
 
 use std::sync::Arc;
 
 use mesh::Channel;
 use wire::command::{Actor, Query, Refusal};
-use wire::stream::{AsOf, FromOwner, ToOwner, ToReplica};
-use wire::{ConversationId, ErrorCode, NodeId};
+use wire::stream::{FromOwner, ToOwner, ToReplica};
+use wire::{ConversationId, ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate, stream};
-use crate::outbox::Outcome;
 
 /// Serves the channel until the edge closes it, one request at a time.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
@@ -18,8 +17,28 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
         let reply = match ToReplica::from_bytes(&bytes) {
             Ok(ToReplica::Read { rid, reader, conversation, query, as_of }) => {
-                let outcome = read(&intake, &peer, (reader, conversation), query, as_of).await;
+                let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
+                    Ok(()) => intake.replica.serve(reader, conversation, query, as_of).await,
+                    Err(refusal) => Err(refusal),
+                };
                 stream::reply(rid, outcome)
+            }
+            Ok(ToReplica::ReadLatest { rid, reader, conversation, shard, query, at_least_ver }) => {
+                let place = (conversation, shard);
+                let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
+                    Ok(()) => intake.replica.serve_latest(reader, place, query, at_least_ver).await,
+                    Err(refusal) => Err(refusal),
+                };
+                stream::reply(rid, outcome)
+            }
+            Ok(ToReplica::Subscribe) => {
+                if peer.role == NodeRole::Core {
+                    let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);
+                    stopping
+                        .run_until_cancelled(intake.announcer.serve(&mut sender, may_see))
+                        .await;
+                }
+                return;
             }
             Ok(ToReplica::Unsupported { .. }) => continue,
             Ok(ToReplica::Unknown(unknown)) if unknown.is_skippable() => continue,
@@ -37,15 +56,14 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     }
 }
 
-/// Serves one read. Applies the same authorization as an owner, and also rejects zones whose data
+/// Applies the same authorization as an owner, and also rejects zones whose data
 /// this region may not store.
-async fn read(
+fn check(
     intake: &Intake,
     peer: &NodeId,
-    (reader, conversation): (Actor, ConversationId),
-    query: Query,
-    as_of: AsOf,
-) -> Outcome {
+    (reader, conversation): (&Actor, ConversationId),
+    query: &Query,
+) -> Result<(), Refusal> {
     let shard = conversation.shard;
     if ![peer, intake.mesh.node()].iter().all(|node| gate::may_open(&intake.world, &shard, node)) {
         let message = "this node or the peer may not carry this zone's data";
@@ -54,6 +72,5 @@ async fn read(
     let (actor, request) = (Some(reader.clone()), query.clone());
     let request = ToOwner::Query { rid: 0, actor, conversation, query: request };
     gate::check_feature(intake.mesh.features(), &request)?;
-    gate::check(&intake.world, &shard, peer, &request)?;
-    intake.replica.serve(reader, conversation, query, as_of).await
+    gate::check(&intake.world, &shard, peer, &request)
 }

@@ -56,7 +56,8 @@ impl Dispatch {
         let last = term.tail.last().and_then(|row| LogFrame::from_row(row).ok());
         let last_ts_ms = last.map_or(0, |frame| frame.ts_ms);
         let projected = log.projected.clone();
-        let reads = Reads::new(log, options.shard_client.clone(), limits.reads_at_once);
+        let (shard_client, heads) = (options.shard_client.clone(), options.heads.clone());
+        let reads = Reads::new(log, shard_client, heads, limits.reads_at_once);
         Self {
             decider: Decider {
                 region,

@@ -33,6 +33,7 @@ use crate::feed::replay;
 use crate::input::{Input, OwnerRequest};
 use crate::limits::Limits;
 use crate::projector::Projector;
+use crate::replication::heads::announcer::TermAnnouncer;
 use crate::replication::watermark::ReplicationWatermark;
 use crate::status::Progress;
 use consumer::log_tail::Publisher;
@@ -50,6 +51,7 @@ pub(crate) struct OwnerTask {
     dispatch: Dispatch,
     replayed: mpsc::Receiver<replay::Done>,
     pipeline: Pipeline,
+    announcer: TermAnnouncer,
     committed: Committed,
     limits: Arc<Limits>,
     progress: Arc<Progress>,
@@ -77,6 +79,8 @@ impl OwnerTask {
             projector.committed(),
             projected,
         );
+        let term_id = (*shard, term.epoch);
+        let announcer = options.heads.announcer.begin_term(term_id, projector.projected().watch());
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);
         let moves =
             Moves::start(tasks, log.clone(), watermark.clone(), options.shard_client.clone());
@@ -98,6 +102,7 @@ impl OwnerTask {
             dispatch,
             replayed,
             pipeline: Pipeline::new(term, store, shard, timed_lease, limits.frames_in_flight),
+            announcer,
             committed: Committed::new(projector, publisher),
             limits,
             progress,
@@ -212,6 +217,7 @@ impl OwnerTask {
             }
             let receipts = |changes: &[Recorded]| receipts.take(&moved_out(changes));
             let Some(frame) = decider.pending.launch(decider.now_ms, receipts) else { break };
+            self.announcer.announce(&frame);
             self.pipeline.append(&frame)?;
             if feeds_too_early() {
                 frame.changes.iter().for_each(|change| feed.publish(change, &None));

@@ -337,8 +337,7 @@ impl Runner {
                 self.on_fenced(epoch.0, stopped, notice).await
             }
             None => {
-                // The task panicked or the drain timed out, which is treated as a crash. The
-                // streams see their queue close.
+                // A panic or a drain timeout counts as a crash. The streams see their queue close.
                 tracing::error!(epoch = epoch.0, "term ended abnormally");
                 self.set_not_owner(None);
                 self.backoff.pause().await;
@@ -361,6 +360,7 @@ impl Runner {
             progress: self.progress.clone(),
             world: self.shared.world.clone(),
             consumers: self.shared.consumers.clone(),
+            heads: self.shared.heads.clone(),
             wall_clock: self.shared.mesh.wall_clock(),
             timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
         }

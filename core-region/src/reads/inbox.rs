@@ -28,19 +28,26 @@ pub(crate) struct Recent {
     pub(crate) now_ms: u64,
 }
 
+/// The lines that have been read for one page.
+#[derive(Default)]
+struct ReadLines {
+    lines: HashMap<ConversationId, InboxLine>,
+    /// Whether this region's rows were not known to be current for one of the lines.
+    needs_quorum: bool,
+}
+
 impl Pages {
     pub(super) async fn recent(&self, recent: Recent) -> Result<Answer, StoreError> {
         let Recent { stream, actor, blocked, mut search, now_ms } = recent;
-        let mut read = HashMap::new();
+        let mut read = ReadLines::default();
         loop {
             let wanted = search.heads_to_read();
             if wanted.is_empty() {
                 break;
             }
-            for line in self.lines(&actor.user, &wanted).await? {
-                let id = line.conversation;
-                let last = line.heads.as_ref().and_then(|heads| heads.last_message);
-                read.insert(id, line);
+            self.read_lines(&actor.user, &wanted, &mut read).await?;
+            for id in wanted {
+                let last = read.lines.get(&id).and_then(|line| line.heads.as_ref()?.last_message);
                 let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
                 let active_ms = match last {
                     Some(last) if last.ts_ms > search.as_of_ms() => {
@@ -58,12 +65,21 @@ impl Pages {
         Ok(Answer::Recent { lines, next })
     }
 
-    async fn lines(
+    async fn read_lines(
         &self,
         user: &UserId,
         ids: &[ConversationId],
-    ) -> Result<Vec<InboxLine>, StoreError> {
-        retry_within(READ_TIMEOUT, || self.store.inbox_lines(user, ids)).await
+        read: &mut ReadLines,
+    ) -> Result<(), StoreError> {
+        let (lines, needs_quorum) = match &self.heads {
+            Some(heads) => retry_within(READ_TIMEOUT, || heads.inbox_lines(user, ids)).await?,
+            None => {
+                (retry_within(READ_TIMEOUT, || self.store.inbox_lines(user, ids)).await?, false)
+            }
+        };
+        read.needs_quorum |= needs_quorum;
+        read.lines.extend(lines.into_iter().map(|line| (line.conversation, line)));
+        Ok(())
     }
 
     /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
@@ -115,8 +131,9 @@ impl Pages {
         mut lines: Vec<InboxItem>,
     ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
-        let read = self.lines(user, &ids).await?;
-        self.fill(user, blocked, &mut lines, ids.into_iter().zip(read).collect()).await?;
+        let mut read = ReadLines::default();
+        self.read_lines(user, &ids, &mut read).await?;
+        self.fill(user, blocked, &mut lines, read).await?;
         Ok(lines)
     }
 
@@ -127,11 +144,11 @@ impl Pages {
         user: &UserId,
         blocked: &[UserId],
         items: &mut [InboxItem],
-        mut read: HashMap<ConversationId, InboxLine>,
+        mut read: ReadLines,
     ) -> Result<(), StoreError> {
         let (mut filled, mut lines) = (Vec::new(), Vec::new());
         for item in items {
-            let Some(mut line) = read.remove(&item.conversation) else { continue };
+            let Some(mut line) = read.lines.remove(&item.conversation) else { continue };
             if let Some(heads) = &line.heads {
                 item.name = heads.new_name.clone().or(item.name.take());
                 if let Some(last) = heads.last_message {
@@ -144,8 +161,9 @@ impl Pages {
             filled.push(item);
             lines.push(line);
         }
+        let store = self.heads.as_ref().map_or(&self.store, |it| it.store(read.needs_quorum));
         let previews =
-            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, blocked, &lines)).await?;
+            retry_within(READ_TIMEOUT, || store.inbox_previews(user, blocked, &lines)).await?;
         for (item, preview) in filled.into_iter().zip(previews) {
             item.preview = preview;
         }

@@ -1,19 +1,22 @@
-//! Serves reads for edges from this region's replica of conversations that are served in another
-//! region. A page of history then needs no cross-region request, and stays readable while the
-//! serving region is down.
+//! Serves reads for edges from this region's rows, so that they need no cross-region request.
 //!
-//! The edge sends the version up to which it knows the conversation. The rows of a change reach the
-//! regions of a zone at different times, and some may be missing here. A page is therefore served
-//! only if [every change that affects it](conversation::completeness) is present. Otherwise it is
-//! rejected, and the edge falls back to the owner. A response never goes past the edge's version,
-//! so a removed member cannot read messages sent after their removal.
+//! A read is served as of one version: either the [`latest`] that the owner has announced, or the
+//! one that the reader's session has received. The latter also works while the owner is down.
+//!
+//! The rows of a change reach the regions of a zone at different times, and some may be missing
+//! here. A page is therefore served only if
+//! [every change that affects it](conversation::completeness) is present. Otherwise it is rejected,
+//! and the edge falls back to the owner. A response never goes past its version, so a removed
+//! member cannot read messages sent after their removal.
+
+mod latest;
+mod streams;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use conversation::completeness::{ChangeRange, Revisions};
 use conversation::inbox::search::Search;
-use conversation::sequencer::Conversation;
 use lru::LruCache;
 use mesh::WallClock;
 use parking_lot::{Mutex, MutexGuard};
@@ -22,9 +25,12 @@ use tokio::sync::Semaphore;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::stream::AsOf;
-use wire::{ConversationId, Durability, Epoch, ErrorCode};
+use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId};
 
+use self::latest::Readers;
+use self::streams::StreamCache;
 use super::follower::Followers;
+use super::heads::Heads;
 use crate::input::{Turns, holder};
 use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
@@ -46,6 +52,9 @@ pub(crate) struct Replica {
     /// Reads only this region's rows.
     pages: Pages,
     followers: Followers,
+    heads: Heads,
+    readers: Readers,
+    streams: Mutex<StreamCache>,
     wall_clock: WallClock,
     /// For each conversation, a range of changes that is known to be complete in this region.
     verified: Mutex<LruCache<ConversationId, ChangeRange>>,
@@ -58,14 +67,32 @@ impl Replica {
         store: &Arc<dyn Store>,
         shard_client: ShardClient,
         followers: Followers,
+        heads: Heads,
         wall_clock: WallClock,
         concurrency: usize,
     ) -> Self {
         let read_permits = Arc::new(Semaphore::new(concurrency));
-        let pages = Pages { store: store.local(), shard_client, read_permits };
+        let pages = Pages { store: store.local(), shard_client, heads: None, read_permits };
         let (verified, permits) =
             (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Turns::new(concurrency));
-        Self { pages, followers, wall_clock, verified, permits }
+        let (readers, streams) = (Readers::new(), Mutex::new(StreamCache::new()));
+        Self { pages, followers, heads, readers, streams, wall_clock, verified, permits }
+    }
+
+    /// Serves a query as of the last announced change. Returns an error if that cannot be done
+    /// here, also if the reader is not a member, so that the owner decides.
+    pub(crate) async fn serve_latest(
+        &self,
+        reader: Actor,
+        (conversation, shard): (ConversationId, ShardId),
+        query: Query,
+        at_least_ver: u64,
+    ) -> Outcome {
+        let Some(as_of) = self.latest(&reader, (conversation, shard), at_least_ver).await else {
+            return finish(None);
+        };
+        let pages = Pages { heads: Some(self.heads.clone()), ..self.pages.clone() };
+        self.serve_from(&pages, reader, conversation, query, as_of).await
     }
 
     /// Serves a query for a member, or returns an error if some of the required data is not in this
@@ -77,11 +104,22 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
+        self.serve_from(&self.pages, reader, conversation, query, as_of).await
+    }
+
+    async fn serve_from(
+        &self,
+        pages: &Pages,
+        reader: Actor,
+        conversation: ConversationId,
+        query: Query,
+        as_of: AsOf,
+    ) -> Outcome {
         let (tenant, user) = holder(Some(&reader));
         let _permit = self.permits.acquire(tenant, user).await;
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, expected))) => {
-                let answer = self.pages.read(read).await?;
+                let answer = pages.read(read).await?;
                 let is_overtaken = self.pages.is_overtaken(conversation, &answer).await;
                 (matches!(is_overtaken, Ok(false)) && expected.accepts(&answer, as_of))
                     .then_some(answer)
@@ -92,11 +130,7 @@ impl Replica {
                 None
             }
         };
-        let outcome = if answer.is_some() { "answered" } else { "behind" };
-        metrics::counter!("hearth_replica_reads_total", "outcome" => outcome).increment(1);
-        answer.ok_or_else(|| {
-            Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")
-        })
+        finish(answer)
     }
 
     /// Returns the read to perform, or `None` if a change that affects it is missing.
@@ -243,27 +277,15 @@ impl Replica {
         Ok(seqs.is_empty()
             || revisions.are_applied_to(&store.messages_at(conversation, &seqs).await?))
     }
+}
 
-    /// Rebuilds a user stream by applying its changes.
-    async fn rebuild_stream(
-        &self,
-        stream: ConversationId,
-        as_of: AsOf,
-    ) -> Result<Option<Conversation>, StoreError> {
-        if !self.has_all(stream, 0, as_of).await? {
-            return Ok(None);
-        }
-        let Some(count) = usize::try_from(as_of.ver).ok().filter(|it| *it <= CHANGES_MAX) else {
-            return Ok(None);
-        };
-        let mut rebuilt = Conversation::empty(stream);
-        for (at, change) in self.pages.store.placed_changes(stream, 0, count).await? {
-            if rebuilt.apply(&change, at).is_err() {
-                return Ok(None);
-            }
-        }
-        Ok((rebuilt.head_ver() == as_of.ver).then_some(rebuilt))
-    }
+/// Counts a read, and turns a missing answer into the error on which the edge falls back.
+fn finish(answer: Option<Answer>) -> Outcome {
+    let outcome = if answer.is_some() { "answered" } else { "behind" };
+    metrics::counter!("hearth_replica_reads_total", "outcome" => outcome).increment(1);
+    answer.ok_or_else(|| {
+        Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")
+    })
 }
 
 /// The expected content of a response. It is verified after the read, because a change row may

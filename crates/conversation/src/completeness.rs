@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use wire::Epoch;
-use wire::change::Recorded;
+use wire::change::{Event, Recorded};
+use wire::command::Actor;
 
 use crate::projection::{ChangeContent, ChangeEntry};
 use crate::shard::Starts;
@@ -41,6 +42,57 @@ impl ChangeRange {
             to_ver: self.to_ver.max(other.to_ver),
         };
         touches.then_some(([before, after], merged))
+    }
+}
+
+/// A position in a conversation, and whether a particular user is a member there. The default is
+/// the position before the first change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reader {
+    pub ver: u64,
+    /// The seq of the last message up to `ver`.
+    pub seq: u64,
+    /// The shard's epoch at the change `ver`.
+    pub epoch: Epoch,
+    pub is_member: bool,
+}
+
+impl Reader {
+    /// Advances over the changes that follow this position. Membership is derived from the changes
+    /// alone, because a region may lack the member row that a removal wrote.
+    ///
+    /// Stops before a change that it cannot interpret or that `starts` does not own.
+    #[must_use]
+    pub fn advance(
+        mut self,
+        actor: &Actor,
+        entries: &[ChangeEntry],
+        starts: Option<&Starts>,
+    ) -> Self {
+        for entry in entries.iter().take_while(|it| starts.is_none_or(|starts| starts.owns(it.at)))
+        {
+            match &entry.content {
+                ChangeContent::Message(seq) => self.seq = *seq,
+                ChangeContent::Revised(..) => {}
+                ChangeContent::Change(change) => {
+                    if let Event::Created(created) = &change.event {
+                        // User ids are unique only within a tenant.
+                        if created.tenant != actor.tenant {
+                            break;
+                        }
+                        self.is_member =
+                            created.members.iter().any(|(user, _)| *user == actor.user);
+                    } else if let Event::MembersChanged(changed) = &change.event {
+                        self.is_member |= changed.added.iter().any(|(user, _)| *user == actor.user);
+                        self.is_member &= !changed.removed.contains(&actor.user);
+                    } else if matches!(change.event, Event::Unknown(_)) {
+                        break;
+                    }
+                }
+            }
+            (self.ver, self.epoch) = (self.ver + 1, entry.at.epoch);
+        }
+        self
     }
 }
 
@@ -103,12 +155,12 @@ impl Revisions {
 
 #[cfg(test)]
 mod tests {
-    use wire::change::{Change, Event, Message, Revised};
+    use wire::change::{Change, Created, MembersChanged, Message, Revised, Role};
     use wire::codec::UnknownFields;
     use wire::message::{Draft, Revision};
     use wire::{
         ClientMsgId, ConversationId, ConversationKind, Durability, Position, RegionId, ShardId,
-        Slot, UserId, ZoneId,
+        Slot, TenantId, UserId, ZoneId,
     };
 
     use super::*;
@@ -177,6 +229,38 @@ mod tests {
         assert_eq!(join(range(20, 21)), Some(([0, 1], range(10, 21))));
         assert_eq!(join(range(0, 10)), Some(([10, 0], range(0, 20))));
         assert_eq!((join(range(21, 22)), join(range(0, 9))), (None, None), "a gap");
+    }
+
+    #[test]
+    fn membership_follows_the_changes_and_the_tenant() {
+        let (tenant, bob) = (TenantId::new("t").unwrap(), UserId::new("bob").unwrap());
+        let actor = Actor { tenant: tenant.clone(), user: bob.clone(), device: None };
+        let entry = |event| ChangeEntry {
+            at: at(1, 0),
+            content: ChangeContent::Change(Box::new(change(1, 1, event))),
+        };
+        let members = |added: bool| {
+            entry(Event::MembersChanged(MembersChanged {
+                by: bob.clone(),
+                added: added.then(|| (bob.clone(), Role::Member)).into_iter().collect(),
+                removed: (!added).then(|| bob.clone()).into_iter().collect(),
+                roles: Vec::new(),
+                head_seq: 1,
+                member_count: 1,
+                invite: None,
+                restated: Vec::new(),
+                recovered_from: None,
+                restriction: None,
+            }))
+        };
+        let created = Created { tenant, name: None, by: bob.clone(), members: Vec::new() };
+        let entries =
+            [entry(Event::Created(created)), sent(at(1, 1), 1), members(true), members(false)];
+        let after = |actor, count| Reader::default().advance(actor, &entries[..count], None);
+        assert_eq!([2, 3, 4].map(|count| after(&actor, count).is_member), [false, true, false]);
+        assert_eq!((after(&actor, 4).ver, after(&actor, 4).seq), (4, 1));
+        let namesake = Actor { tenant: TenantId::new("other").unwrap(), ..actor.clone() };
+        assert_eq!(after(&namesake, 3), Reader::default());
     }
 
     #[test]

@@ -23,6 +23,7 @@
 //! | [`moving`] | Moves of a conversation between shards |
 //! | [`projection`] | The rows derived from a committed frame |
 //! | [`completeness`] | Whether a region has all rows of a page |
+//! | [`known_heads`] | Whether a region's rows are current |
 //! | [`consumer`] | The log rows that a consumer may read |
 //! | [`request_queue`] | The order in which a conversation's requests are served |
 //! | [`trim`] | How far the log may be trimmed |
@@ -41,6 +42,7 @@ pub mod delivery;
 pub mod directory;
 pub mod edge_cursor;
 pub mod inbox;
+pub mod known_heads;
 pub mod log;
 pub mod moving;
 pub mod people;

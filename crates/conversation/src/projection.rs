@@ -119,19 +119,20 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         }
         frame.receipts.iter().for_each(|receipt| rows.receipt(receipt));
     }
-    for (conversation, (at, (message, ts_ms))) in previews {
-        let row = PreviewRow { conversation, message: preview_of(message, ts_ms) };
+    for (conversation, (at, (message, ts_ms, ver))) in previews {
+        let row = PreviewRow { conversation, message: preview_of(message, ts_ms), ver };
         rows.rows.push(StampedRow::new(&row, at));
     }
     rows.rows
 }
 
-/// Returns the message that a change sends or revises, and the time at which it was sent.
-fn previewed(change: &Change) -> Option<(&Message, u64)> {
+/// Returns the message that a change sends or revises, the time at which it was sent, and the
+/// change's `ver`.
+fn previewed(change: &Change) -> Option<(&Message, u64, u64)> {
     if let Event::Revised(revised) = &change.event {
-        return Some((&revised.message, revised.sent_ts_ms));
+        return Some((&revised.message, revised.sent_ts_ms, change.ver));
     }
-    change.event.message().map(|message| (message, change.ts_ms))
+    change.event.message().map(|message| (message, change.ts_ms, change.ver))
 }
 
 /// Accumulates the rows of one or more frames.

@@ -7,7 +7,7 @@
 //! | feed, to or from a relay | [`ToOwner`]: watches | [`FromOwner`]: the feed |
 //! | control | [`NodeRequest`] | [`NodeReply`] |
 //! | presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
-//! | replica | [`ToReplica`]: queries of region-local data | [`FromOwner`]: the reply |
+//! | replica | [`ToReplica`]: queries of region-local data | [`FromOwner`]: the reply, or [`Announcement`]s |
 //! | service | [`CallFrame`]: one call | [`CallFrame`]: its reply |
 //!
 //! Every stream starts with a [`StreamHeader`]. The first stream of a link carries [`Notice`]s.
@@ -32,7 +32,7 @@ pub use opening::{
 pub use presence::{
     FromPresenceHub, PRESENCE_BLOCKS_PER_FRAME, PRESENCE_USERS_PER_FRAME, ToPresenceHub,
 };
-pub use replica::{AsOf, ToReplica};
+pub use replica::{AnnouncedHead, Announcement, AsOf, ToReplica};
 pub use service::CallFrame;
 pub use to_owner::ToOwner;
 

@@ -1,17 +1,22 @@
 //! Serves reads from the nearest replica where possible. Every region of a zone stores the zone's
 //! conversations.
 //!
-//! Only the owner knows the current members, so a replica is used only for users with a live
-//! session in the conversation. It is read as of the last change that those sessions have received,
-//! so a page is neither older nor newer than the live feed. All other reads go to the home.
+//! A read tries three sources in turn:
+//! 1. The replica, as of the last change that the owner has announced to it. The replica checks
+//!    the membership, so this needs no session.
+//! 2. The replica, as of the last change that the user's live sessions at this edge have received.
+//!    This works while the home is unreachable.
+//! 3. The home.
 
 use std::time::Duration;
 
 use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
 use wire::stream::ToReplica;
-use wire::{ConversationId, Durability};
+use wire::version::Feature;
+use wire::{ConversationId, Durability, NodeId};
 
 use super::dispatcher::Dispatcher;
+use crate::route::feed::Watches as _;
 use crate::route::replicas::shown_ver;
 use crate::route::unavailable;
 
@@ -34,7 +39,11 @@ impl Dispatcher {
         query: Query,
         at_least_ver: u64,
     ) -> Result<Answer, Refusal> {
-        if let Some(answer) = self.read_replica(conversation, &actor, &query, at_least_ver).await {
+        let mut local = self.read_latest(conversation, &actor, &query, at_least_ver).await;
+        if local.is_none() {
+            local = self.read_as_seen(conversation, &actor, &query, at_least_ver).await;
+        }
+        if let Some(answer) = local {
             count_read("replica");
             return Ok(answer);
         }
@@ -75,25 +84,57 @@ impl Dispatcher {
         actor: Actor,
         query: Query,
     ) -> Result<Answer, Refusal> {
-        if let Some(Answer::Recent { lines, next }) =
-            self.read_replica(user_stream, &actor, &query, 0).await
-        {
+        let is_current = |answer: &Answer, if_unseen: bool| {
             let is_current = |item: &InboxItem| {
                 let id = &item.conversation;
                 let seen = self.route.interest(id, |interest| interest.seen_by(id, &actor));
-                seen.is_some_and(|seen| item.head_seq >= seen.seq)
+                seen.map_or(if_unseen, |seen| item.head_seq >= seen.seq)
             };
-            if lines.iter().all(is_current) {
-                count_read("replica");
-                return Ok(Answer::Recent { lines, next });
-            }
+            matches!(answer, Answer::Recent { lines, .. } if lines.iter().all(is_current))
+        };
+        let mut local = self.read_latest(user_stream, &actor, &query, 0).await;
+        local = local.filter(|answer| is_current(answer, true));
+        if local.is_none() {
+            // Here the replica does not check the lines, so each must match a live session.
+            local = self.read_as_seen(user_stream, &actor, &query, 0).await;
+            local = local.filter(|answer| is_current(answer, false));
+        }
+        if let Some(answer) = local {
+            count_read("replica");
+            return Ok(answer);
         }
         count_read("home");
         self.route.query(user_stream, Some(actor), query).await
     }
 
-    /// Returns `None` if the home must be queried instead.
-    async fn read_replica(
+    /// Reads the latest state that the replica knows of. Returns `None` if it cannot serve that.
+    async fn read_latest(
+        &self,
+        conversation: ConversationId,
+        reader: &Actor,
+        query: &Query,
+        at_least_ver: u64,
+    ) -> Option<Answer> {
+        let replica = self.route.replica_of(&conversation, Feature::Safety)?;
+        let shown = self.route.interest(&conversation, |it| it.highest_shown_ver(&conversation));
+        let read = ToReplica::ReadLatest {
+            rid: 1,
+            reader: reader.clone(),
+            conversation,
+            shard: self.route.homes.shard_of(&conversation),
+            query: query.clone(),
+            at_least_ver: at_least_ver.max(shown),
+        };
+        let answer = self.query_replica(&replica, read).await?;
+        if let Some(ver) = shown_ver(&answer) {
+            self.route.interest(&conversation, |it| it.note_shown(&conversation, ver));
+        }
+        Some(answer)
+    }
+
+    /// Reads the state that the user's sessions have seen. Returns `None` if there are no live
+    /// sessions, or if the replica cannot serve that.
+    async fn read_as_seen(
         &self,
         conversation: ConversationId,
         reader: &Actor,
@@ -101,10 +142,18 @@ impl Dispatcher {
         at_least_ver: u64,
     ) -> Option<Answer> {
         let as_of = self.route.interest(&conversation, |it| it.seen_by(&conversation, reader))?;
-        let replica = self.route.replica_of(&conversation).filter(|_| at_least_ver <= as_of.ver)?;
+        let replica = self.route.replica_of(&conversation, Feature::Replicas)?;
+        // An owner in the replica's region is reachable, and may have something newer.
+        if at_least_ver > as_of.ver || self.route.is_served_in(&conversation, replica.region) {
+            return None;
+        }
         let (reader, query) = (reader.clone(), query.clone());
-        let read = ToReplica::Read { rid: 1, reader, conversation, query, as_of };
-        tokio::time::timeout(RESPONSE_TIMEOUT, self.route.query_replica(&replica, read))
+        self.query_replica(&replica, ToReplica::Read { rid: 1, reader, conversation, query, as_of })
+            .await
+    }
+
+    async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {
+        tokio::time::timeout(RESPONSE_TIMEOUT, self.route.query_replica(replica, read))
             .await
             .ok()?
     }

@@ -1,6 +1,9 @@
 //! Tracks how far this edge's users have seen a conversation, so that reads are consistent with the
 //! live feed.
 
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
 use conversation::delivery::ChangePosition;
 use wire::ConversationId;
 use wire::command::Actor;
@@ -9,6 +12,37 @@ use wire::stream::AsOf;
 use super::Interest;
 use super::recipient::Recipient;
 use crate::client::Session;
+
+/// How long a shown version is remembered. By then a replica has either received its announcement
+/// or stopped serving.
+const SHOWN_FOR: Duration = Duration::from_secs(3);
+/// Maximum number of conversations per shard in each of the two generations.
+const SHOWN_MAX: usize = 4_096;
+
+/// The versions that recent responses have shown of conversations that are not watched. They give
+/// read-your-writes to clients without a session.
+#[derive(Default)]
+pub(super) struct RecentlyShown {
+    recent: HashMap<ConversationId, (u64, Instant)>,
+    older: HashMap<ConversationId, (u64, Instant)>,
+}
+
+impl RecentlyShown {
+    fn get(&self, conversation: &ConversationId) -> u64 {
+        let shown = self.recent.get(conversation).or_else(|| self.older.get(conversation));
+        shown.filter(|(_, at)| at.elapsed() < SHOWN_FOR).map_or(0, |(ver, _)| *ver)
+    }
+
+    pub(super) fn record(&mut self, conversation: &ConversationId, ver: u64) {
+        if ver <= self.get(conversation) {
+            return;
+        }
+        if self.recent.len() >= SHOWN_MAX {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.insert(*conversation, (ver, Instant::now()));
+    }
+}
 
 impl Interest {
     /// Returns the lowest `ver` at which a cached page has no text that this edge knows to be edited
@@ -28,10 +62,12 @@ impl Interest {
     }
 
     /// Returns the highest version that any client here has received in an event or response, or 0
-    /// if the conversation is not watched.
+    /// if none is remembered.
     pub(crate) fn highest_shown_ver(&self, conversation: &ConversationId) -> u64 {
         let entry = self.conversations.get(conversation);
-        entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.shown_ver))
+        let watched =
+            entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.shown_ver));
+        watched.max(self.recently_shown.get(conversation))
     }
 
     /// Returns the position that a user has seen, if all their sessions here are live. Returns

@@ -148,6 +148,8 @@ impl Watches for Interest {
     fn note_shown(&mut self, conversation: &ConversationId, ver: u64) {
         if let Some(entry) = self.conversations.get_mut(conversation) {
             entry.shown_ver = entry.shown_ver.max(ver);
+        } else {
+            self.recently_shown.record(conversation, ver);
         }
     }
 }

@@ -6,15 +6,20 @@ use topology::placement::{self, LiveNodes};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::version::Feature;
-use wire::{ConversationId, Durability, NodeId};
+use wire::{ConversationId, Durability, NodeId, RegionId};
 
 use super::Route;
 use super::feed::Feed;
 
 impl<F: Feed> Route<F> {
-    /// Returns a core in the nearest region that stores the conversation, unless that region owns
-    /// the shard.
-    pub(crate) fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
+    /// Returns a core in the nearest region that stores the conversation, if it supports `feature`.
+    /// Returns `None` if the owner of a single-region shard is in that region, because the owner
+    /// reads only there anyway.
+    pub(crate) fn replica_of(
+        self: &Arc<Self>,
+        conversation: &ConversationId,
+        feature: Feature,
+    ) -> Option<NodeId> {
         let shard = self.homes.shard_of(conversation);
         // The rows of a moved single-region conversation span shards, and one replica cannot
         // determine which are valid.
@@ -28,7 +33,14 @@ impl<F: Feed> Route<F> {
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =
             nearest.into_iter().find_map(|region| placement::follower(&shard, region, &live))?;
-        (self.link(&shard).acting_region() != Some(replica.region)).then_some(replica)
+        let is_owner_local = shard.durability == Durability::Region
+            && self.is_served_in(conversation, replica.region);
+        (!is_owner_local && !self.env.mesh.lacks_feature(&replica, feature)).then_some(replica)
+    }
+
+    /// Returns whether the conversation's owner is known to be in this region.
+    pub(crate) fn is_served_in(self: &Arc<Self>, id: &ConversationId, region: RegionId) -> bool {
+        self.link(&self.homes.shard_of(id)).acting_region() == Some(region)
     }
 
     pub(crate) async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {

@@ -79,7 +79,11 @@ impl Owner {
 
     /// Serves the channels of one node.
     pub(crate) async fn run(self, mesh: Mesh) {
-        while let Some((_, _, channel)) = mesh.accept().await {
+        while let Some((_, purpose, channel)) = mesh.accept().await {
+            // This owner has no replica, and closing the channel sends the edge to the owner.
+            if purpose == wire::stream::Purpose::Replica {
+                continue;
+            }
             tokio::spawn(self.clone().serve(mesh.node().clone(), channel));
         }
     }

@@ -82,6 +82,7 @@ const METRICS: &[(&str, Kind, &str)] = &[
     ("hearth_hooks_attempts_total", Counter, "Outgoing webhook delivery attempts, by outcome"),
     ("hearth_hooks_overflows_total", Counter, "Webhook deliveries not retried because there was no room for a cursor"),
     ("hearth_hooks_posts_total", Counter, "Accepted incoming webhook posts"),
+    ("hearth_inbox_lines_total", Counter, "Inbox lines read, by source: this region's rows or the quorum of their shard"),
     ("hearth_leases_broken_total", Counter, "Timed leases that this core failed to renew in time"),
     ("hearth_log_frames", Gauge, "Frames in a shard's log"),
     ("hearth_log_pages_read_total", Counter, "Shard log pages read by consumers"),

@@ -36,6 +36,8 @@ impl WholeRow for SummaryRow {
 pub struct PreviewRow {
     pub conversation: ConversationId,
     pub message: LastMessage,
+    /// The change that wrote this row.
+    pub ver: u64,
 }
 
 impl WholeRow for PreviewRow {

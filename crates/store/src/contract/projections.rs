@@ -39,6 +39,8 @@ pub struct InboxLine {
     pub has_left: bool,
     /// The preview of the last message, or `None` if the message itself must be read.
     pub last: Option<LastMessage>,
+    /// The `ver` of the last send, edit or deletion that the line reflects, or 0 if there is none.
+    pub preview_ver: u64,
     /// No message after this seq mentions the user.
     pub last_mention_seq: u64,
     /// No message after this seq is deleted, or is one of the user's own replies in a thread.

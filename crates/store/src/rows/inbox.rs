@@ -66,7 +66,7 @@ pub(super) async fn line(
             Kind::LastDeleted => deleted_seq = decode::<LastDeletedRow>(rows, &value)?.seq,
             Kind::LastReply => reply_seq = decode::<LastReplyRow>(rows, &value)?.seq,
             Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
-            Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?.message),
+            Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?),
             kind => loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?,
         }
     }
@@ -76,7 +76,8 @@ pub(super) async fn line(
         heads: heads_of(id, &loaded),
         read_seq,
         has_left,
-        last: last.filter(|last| last.seq == head_seq),
+        preview_ver: last.as_ref().map_or(0, |row| row.ver),
+        last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
         last_uncounted_seq: deleted_seq.max(reply_seq),
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),

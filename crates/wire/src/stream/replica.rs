@@ -1,12 +1,13 @@
-//! Reads from a core whose region replicates a conversation but does not serve it. The core
-//! responds with [`FromOwner::Reply`](super::FromOwner::Reply).
+//! Reads from the rows of a core's own region, to which the core responds with
+//! [`FromOwner::Reply`](super::FromOwner::Reply), and the [`Announcement`]s that tell a core whether
+//! those rows are current.
 
 use serde::{Deserialize, Serialize};
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
 use crate::command::{Actor, Query};
-use crate::ids::{ConversationId, Epoch};
+use crate::ids::{ConversationId, Epoch, ShardId};
 
 /// A frame to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +26,25 @@ pub enum ToReplica {
         /// The change that the replica must have reached.
         as_of: AsOf,
     },
+    /// Runs a query if the local region has the last announced change of the conversation, and the
+    /// reader is a member as of that change. Requires `Feature::Safety`.
+    ReadLatest {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// The user. The replica checks the membership.
+        reader: Actor,
+        /// The conversation to read.
+        conversation: ConversationId,
+        /// The shard that serves the conversation, as far as the edge knows.
+        shard: ShardId,
+        /// The query.
+        query: Query,
+        /// The response must include this change.
+        at_least_ver: u64,
+    },
+    /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this. Requires
+    /// `Feature::Safety`.
+    Subscribe,
     /// The replica sent a frame of a kind that this node does not recognize.
     Unsupported {
         /// The unrecognized kind.
@@ -46,11 +66,57 @@ pub struct AsOf {
     pub epoch: Epoch,
 }
 
-crate::record!(AsOf);
+/// A frame from a core to a subscribed core.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Announcement {
+    /// The sender is appending a frame to a shard's log. It may never commit.
+    Frame {
+        /// The shard.
+        shard: ShardId,
+        /// The sender's term.
+        term: Epoch,
+        /// The conversations that the frame changes.
+        heads: Vec<AnnouncedHead>,
+    },
+    /// Sent periodically.
+    Terms {
+        /// The terms that the sender serves, and whose changes are all either projected or
+        /// announced on this stream.
+        terms: Vec<(ShardId, Epoch)>,
+    },
+    /// A frame from a newer node.
+    Unknown(Unknown),
+}
+
+/// The head of a conversation after a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct AnnouncedHead {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The `ver` of its last change.
+    pub ver: u64,
+    /// The `ver` of the frame's last send, edit or deletion. If there is none, this is 0 for a new
+    /// conversation and `None` otherwise.
+    pub preview_ver: Option<u64>,
+    /// Whether the last change moves the conversation to another shard.
+    pub has_moved_out: bool,
+}
+
+crate::record!(AsOf, AnnouncedHead);
 frame!(ToReplica);
+frame!(Announcement);
+
+kinds! {
+    Announcement:
+    153 => Frame { shard, term, heads },
+    154 => Terms { terms },
+}
 
 kinds! {
     ToReplica:
     150 => Read { rid, reader, conversation, query, as_of },
+    151 => ReadLatest { rid, reader, conversation, shard, query, at_least_ver },
+    152 => Subscribe,
     UNSUPPORTED => Unsupported { kind },
 }

@@ -3,8 +3,9 @@
 use super::golden::check;
 use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
+use crate::command::Query;
 use crate::ids::Epoch;
-use crate::stream::{AsOf, ToReplica};
+use crate::stream::{AnnouncedHead, Announcement, AsOf, ToReplica};
 
 fn as_of() -> AsOf {
     AsOf { ver: 300, seq: 250, epoch: Epoch(7) }
@@ -34,4 +35,26 @@ fn replica_frame_encoding_is_stable() {
 fn replica_frames_tolerate_fields_from_newer_versions() {
     assert_numbered_compat(requests().into_iter().map(|(_, frame)| frame));
     assert_record_compat(&as_of());
+}
+
+#[test]
+fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
+    let (reader, conversation) = (samples::actor(), samples::conversation());
+    let (shard, term, query) = (conversation.shard, Epoch(7), Query::ConversationCount);
+    let read =
+        ToReplica::ReadLatest { rid: 1, reader, conversation, shard, query, at_least_ver: 9 };
+    let head =
+        AnnouncedHead { conversation, ver: 300, preview_ver: Some(299), has_moved_out: false };
+    let frame = Announcement::Frame { shard, term, heads: vec![head] };
+    let terms = Announcement::Terms { terms: vec![(shard, term)] };
+    let encoded = [
+        ("read-latest", read.to_bytes()),
+        ("subscribe", ToReplica::Subscribe.to_bytes()),
+        ("frame", frame.to_bytes()),
+        ("terms", terms.to_bytes()),
+    ];
+    check("announcement", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
+    assert_numbered_compat([read, ToReplica::Subscribe]);
+    assert_numbered_compat([frame, terms]);
+    assert_record_compat(&head);
 }

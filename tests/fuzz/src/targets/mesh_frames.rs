@@ -1,10 +1,15 @@
 //! Frames between nodes, in both directions: on shard streams, on the control stream and in calls.
 
-use wire::stream::{CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica};
+use wire::stream::{
+    Announcement, CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica,
+};
 
 use crate::golden;
 
 fuzz!(seeds(), |input| {
+    if let Ok(frame) = Announcement::from_bytes(input) {
+        assert_eq!(Announcement::from_bytes(&frame.to_bytes()), Ok(frame));
+    }
     if let Ok(frame) = ToReplica::from_bytes(input) {
         assert_eq!(ToReplica::from_bytes(&frame.to_bytes()), Ok(frame));
     }

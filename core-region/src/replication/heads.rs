@@ -1,0 +1,203 @@
+//! Lets a core determine, without a cross-region request, whether its region's rows are current.
+//!
+//! Every core subscribes to the [`announcer`] of each core that shares a zone with it, itself
+//! included. An announcement is sent when a frame is appended, so with multi-region durability it
+//! normally arrives everywhere before the acknowledgement is even sent. The rules are in
+//! [`conversation::known_heads`].
+
+pub(crate) mod announcer;
+mod lines;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conversation::known_heads::{KnownHead, KnownHeads, Tick};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use mesh::Mesh;
+use parking_lot::Mutex;
+use store::Store;
+use tasks::Tasks;
+use tokio::time::Instant;
+use topology::World;
+use wire::stream::{Announcement, Purpose, ToReplica};
+use wire::version::Feature;
+use wire::{ConversationId, NodeId, NodeRole, ShardId};
+
+use self::announcer::Announcer;
+
+/// A subscription that is silent for this long is considered lost. This bounds how stale a local
+/// read can be at the start of a partition.
+const SILENCE_MAX: Duration = Duration::from_millis(1_500);
+/// Delay before a lost subscription is opened again.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The longest time from the announcement of a change until its rows are expected in this region.
+const ARRIVAL_MAX: Duration = Duration::from_millis(600);
+/// Time between two checks for rows that are expected.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// A core's announcer, and the heads that it knows from all announcers. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Heads {
+    pub(crate) announcer: Announcer,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    world: Arc<World>,
+    mesh: Mesh,
+    store: Arc<dyn Store>,
+    local: Arc<dyn Store>,
+    started: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    known: KnownHeads,
+    /// When the last frame of each open subscription arrived.
+    heard: BTreeMap<NodeId, Instant>,
+}
+
+impl Heads {
+    pub(crate) fn start(
+        world: Arc<World>,
+        mesh: Mesh,
+        store: Arc<dyn Store>,
+        tasks: &Tasks,
+    ) -> Self {
+        let (local, started, state) = (store.local(), Instant::now(), Mutex::default());
+        let shared = Arc::new(Shared { world, mesh, store, local, started, state });
+        tasks.spawn_until_stop("heads", subscribe_to_all(shared.clone()));
+        Self { announcer: Announcer::new(), shared }
+    }
+
+    /// Returns the head of a conversation, if it is known.
+    pub(crate) fn get(&self, id: &ConversationId) -> Option<KnownHead> {
+        let state = self.shared.state.lock();
+        state.known.get(id).filter(|head| self.shared.is_covered(&state, &head.shard))
+    }
+
+    /// Returns whether the announcements of a shard's owner are arriving.
+    pub(crate) fn covers(&self, shard: &ShardId) -> bool {
+        self.shared.is_covered(&self.shared.state.lock(), shard)
+    }
+
+    /// See [`KnownHeads::now`].
+    pub(crate) fn now(&self) -> Tick {
+        self.shared.state.lock().known.now()
+    }
+
+    /// See [`KnownHeads::learn`].
+    pub(crate) fn learn(
+        &self,
+        place: (ConversationId, ShardId),
+        vers: (u64, Option<u64>),
+        started: Tick,
+    ) -> Option<Tick> {
+        self.shared.state.lock().known.learn(place, vers, started)
+    }
+
+    /// Returns whether the rows of this head may still be on their way to this region.
+    pub(crate) fn is_arriving(&self, head: &KnownHead) -> bool {
+        let since = |ms| self.shared.started.elapsed().saturating_sub(Duration::from_millis(ms));
+        head.announced_ms.is_some_and(|ms| since(ms) < ARRIVAL_MAX)
+    }
+
+    /// Returns the round-trip time to the most distant node.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        self.shared.mesh.links().into_iter().filter_map(|link| link.rtt).max().unwrap_or_default()
+    }
+}
+
+impl Shared {
+    /// Requires subscriptions in a majority of the zone's regions. On the smaller side of a
+    /// partition, a replaced owner may still be announcing.
+    fn is_covered(&self, state: &State, shard: &ShardId) -> bool {
+        let Some(zone) = self.world.zone(shard.zone) else { return false };
+        let live = || {
+            state.heard.iter().filter(|(_, at)| at.elapsed() < SILENCE_MAX).map(|(node, _)| node)
+        };
+        let reached = zone.regions.iter().filter(|it| live().any(|node| node.region == **it));
+        state.known.source(shard).is_some_and(|source| live().any(|node| node == source))
+            && reached.count() * 2 > zone.regions.len()
+    }
+
+    /// Returns the live cores that share a zone with this one.
+    fn sources(&self) -> BTreeSet<NodeId> {
+        let me = self.mesh.node();
+        let members = self.mesh.membership().borrow().clone();
+        let is_source = |node: &&NodeId| {
+            node.role == NodeRole::Core
+                && self.world.zones_of(me.region).any(|zone| zone.regions.contains(&node.region))
+        };
+        members.nodes.keys().filter(is_source).chain([me]).cloned().collect()
+    }
+
+    /// Records the announcements of one core until the subscription is lost.
+    async fn receive(&self, source: &NodeId) -> Option<()> {
+        let channel = self.mesh.open(source, Purpose::Replica).await.ok()?;
+        let (mut sender, mut receiver) = channel.split();
+        if sender.missing_feature(Some(Feature::Safety)).is_some() {
+            return None;
+        }
+        sender.send(ToReplica::Subscribe.to_bytes()).await.ok()?;
+        loop {
+            let bytes = tokio::time::timeout(SILENCE_MAX, receiver.recv()).await.ok()?.ok()??;
+            let announcement = Announcement::from_bytes(&bytes).ok()?;
+            let may_serve = |shard: &ShardId| {
+                self.world.has_shard(shard)
+                    && self.world.zones_of(source.region).any(|zone| zone.id == shard.zone)
+            };
+            let mut state = self.state.lock();
+            match announcement {
+                Announcement::Frame { shard, term, heads } if may_serve(&shard) => {
+                    let now_ms = u64::try_from(self.started.elapsed().as_millis()).ok()?;
+                    state.known.on_frame(source, (shard, term), &heads, now_ms);
+                }
+                Announcement::Terms { mut terms } => {
+                    terms.retain(|(shard, _)| may_serve(shard));
+                    state.known.on_terms(source, &terms);
+                }
+                Announcement::Unknown(unknown) if unknown.is_skippable() => {}
+                Announcement::Frame { .. } | Announcement::Unknown(_) => return None,
+            }
+            state.heard.insert(source.clone(), Instant::now());
+        }
+    }
+
+    fn forget(&self, source: &NodeId) {
+        let mut state = self.state.lock();
+        state.heard.remove(source);
+        state.known.on_terms(source, &[]);
+    }
+}
+
+/// Keeps one subscription to each source.
+async fn subscribe_to_all(shared: Arc<Shared>) {
+    let mut membership = shared.mesh.membership();
+    let (mut subscribed, mut subscriptions) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        for source in shared.sources() {
+            if subscribed.insert(source.clone()) {
+                subscriptions.push(subscribe(shared.clone(), source));
+            }
+        }
+        tokio::select! {
+            biased;
+            Some(source) = subscriptions.next() => { subscribed.remove(&source); }
+            changed = membership.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+async fn subscribe(shared: Arc<Shared>, source: NodeId) -> NodeId {
+    shared.receive(&source).await;
+    shared.forget(&source);
+    tokio::time::sleep(RETRY_DELAY).await;
+    source
+}

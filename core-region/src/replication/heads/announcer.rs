@@ -1,0 +1,128 @@
+//! Announces the frames of this core's shards to the subscribed cores.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conversation::known_heads::heads_to_announce;
+use conversation::log::LogFrame;
+use mesh::Sender;
+use parking_lot::Mutex;
+use tokio::sync::{broadcast, watch};
+use tokio::time::MissedTickBehavior;
+use wire::stream::Announcement;
+use wire::{Epoch, ShardId, Slot};
+
+/// Time between two lists of terms, which also serve as heartbeats.
+const TERMS_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of announcements by which a subscriber may lag. Beyond that, its subscription ends.
+const LAG_MAX: usize = 1_024;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Announcer {
+    frames: broadcast::Sender<(ShardId, Bytes)>,
+    terms: Arc<Mutex<Terms>>,
+}
+
+type Terms = BTreeMap<(ShardId, Epoch), TermProgress>;
+
+struct TermProgress {
+    /// The slot before which all frames have been announced.
+    announced: Slot,
+    projected: watch::Receiver<Slot>,
+}
+
+/// Announces the frames of one term. Dropping it announces the end of the term.
+pub(crate) struct TermAnnouncer {
+    announcer: Announcer,
+    term: (ShardId, Epoch),
+}
+
+impl Announcer {
+    pub(super) fn new() -> Self {
+        Self { frames: broadcast::channel(LAG_MAX).0, terms: Arc::default() }
+    }
+
+    /// Registers a term. All frames of earlier terms must be projected.
+    pub(crate) fn begin_term(
+        &self,
+        term: (ShardId, Epoch),
+        projected: watch::Receiver<Slot>,
+    ) -> TermAnnouncer {
+        let announced = *projected.borrow();
+        self.terms.lock().insert(term, TermProgress { announced, projected });
+        TermAnnouncer { announcer: self.clone(), term }
+    }
+
+    /// Sends the announcements of the shards that the subscriber `may_see`, until the subscriber
+    /// disconnects or lags.
+    pub(crate) async fn serve(&self, sender: &mut Sender, may_see: impl Fn(&ShardId) -> bool) {
+        let (mut frames, missed) = self.subscribe();
+        let mut interval = tokio::time::interval(TERMS_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let bytes = tokio::select! {
+                biased;
+                _ = interval.tick() => {
+                    let mut terms = self.settled_terms(&missed);
+                    terms.retain(|(shard, _)| may_see(shard));
+                    Announcement::Terms { terms }.to_bytes()
+                }
+                frame = frames.recv() => match frame {
+                    Ok((shard, bytes)) if may_see(&shard) => bytes,
+                    Ok(_) => continue,
+                    Err(_) => return,
+                },
+            };
+            if sender.send(bytes).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns a receiver of further frames, and for each term the slot before which the receiver
+    /// has missed them.
+    fn subscribe(&self) -> (broadcast::Receiver<(ShardId, Bytes)>, Missed) {
+        let terms = self.terms.lock();
+        let missed = terms.iter().map(|(term, progress)| (*term, progress.announced)).collect();
+        (self.frames.subscribe(), missed)
+    }
+
+    /// Returns the terms whose missed frames are all projected.
+    fn settled_terms(&self, missed: &Missed) -> Vec<(ShardId, Epoch)> {
+        let terms = self.terms.lock();
+        let settled = terms.iter().filter(|(term, progress)| {
+            missed.get(*term).is_none_or(|before| *progress.projected.borrow() >= *before)
+        });
+        settled.map(|(term, _)| *term).collect()
+    }
+}
+
+type Missed = BTreeMap<(ShardId, Epoch), Slot>;
+
+impl TermAnnouncer {
+    /// Announces a frame that is about to be appended. Never waits.
+    pub(crate) fn announce(&self, frame: &LogFrame) {
+        let heads = heads_to_announce(&frame.changes);
+        if heads.is_empty() {
+            return;
+        }
+        let (shard, term) = self.term;
+        let bytes = Announcement::Frame { shard, term, heads }.to_bytes();
+        // The lock is held while sending, so that a new subscriber either receives the frame or
+        // knows that it has missed it.
+        if let Some(progress) = self.announcer.terms.lock().get_mut(&self.term) {
+            progress.announced = frame.slot.next();
+            // An error only means that nobody is subscribed.
+            let _ = self.announcer.frames.send((shard, bytes));
+        }
+    }
+}
+
+impl Drop for TermAnnouncer {
+    fn drop(&mut self) {
+        self.announcer.terms.lock().remove(&self.term);
+    }
+}

@@ -1,0 +1,65 @@
+//! Rebuilds user streams from their changes, and caches the result so that the next inbox page
+//! reads only the changes since.
+
+use conversation::sequencer::Conversation;
+use lru::LruCache;
+use store::StoreError;
+use wire::stream::AsOf;
+use wire::{ConversationId, Durability};
+
+use super::{CHANGES_MAX, Replica};
+
+/// Maximum memory used by the cached streams.
+const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+pub(super) struct StreamCache {
+    streams: LruCache<ConversationId, Conversation>,
+    bytes: usize,
+}
+
+impl StreamCache {
+    pub(super) fn new() -> Self {
+        Self { streams: LruCache::unbounded(), bytes: 0 }
+    }
+
+    fn put(&mut self, stream: Conversation) {
+        self.bytes += stream.estimated_bytes();
+        let replaced = self.streams.put(stream.id(), stream);
+        self.bytes = self.bytes.saturating_sub(replaced.map_or(0, |it| it.estimated_bytes()));
+        while self.bytes > CACHED_BYTES_MAX
+            && let Some((_, evicted)) = self.streams.pop_lru()
+        {
+            self.bytes = self.bytes.saturating_sub(evicted.estimated_bytes());
+        }
+    }
+}
+
+impl Replica {
+    /// Returns a user stream that includes all changes up to `as_of`, or `None` if some are missing.
+    /// A long stream is rebuilt in steps, over several requests.
+    pub(super) async fn rebuild_stream(
+        &self,
+        id: ConversationId,
+        as_of: AsOf,
+    ) -> Result<Option<Conversation>, StoreError> {
+        // Single-region changes can be lost and replaced, so they are validated every time.
+        let is_durable = id.shard.durability == Durability::MultiRegion;
+        if !is_durable && !self.has_all(id, 0, as_of).await? {
+            return Ok(None);
+        }
+        let cached = self.streams.lock().streams.get(&id).cloned();
+        let mut stream = cached.unwrap_or_else(|| Conversation::empty(id));
+        let missing = as_of.ver.saturating_sub(stream.head_ver());
+        let count = usize::try_from(missing).unwrap_or(usize::MAX).min(CHANGES_MAX);
+        if count > 0 {
+            let changes = self.pages.store.placed_changes(id, stream.head_ver(), count).await?;
+            if changes.iter().any(|(at, change)| stream.apply(change, *at).is_err()) {
+                return Ok(None);
+            }
+            if is_durable {
+                self.streams.lock().put(stream.clone());
+            }
+        }
+        Ok((stream.head_ver() >= as_of.ver).then_some(stream))
+    }
+}
