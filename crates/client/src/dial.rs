@@ -104,7 +104,8 @@ fn upgrade_request(url: &str, token: &str) -> Result<Request<()>, DialError> {
     let mut bearer = HeaderValue::try_from(format!("Bearer {token}"))
         .map_err(|_| TokenError("the token contains invalid characters".into()))?;
     bearer.set_sensitive(true);
-    Request::get(format!("ws://{}/v1/stream", edge.text))
+    // The first frame of every session is a `resume` or a `sync`.
+    Request::get(format!("ws://{}/v1/stream?resume=1", edge.text))
         .header(header::HOST, &edge.text)
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")

@@ -68,10 +68,19 @@ pub enum Event {
     },
     /// Too many changes happened while the client was disconnected to deliver them individually.
     /// New messages have been delivered, but the application should reload any older messages that
-    /// it displays.
+    /// it displays. Also sent if the conversation no longer has the last delivered changes, as after
+    /// a restore from backup; delivery then continues from its head.
     Outdated {
         /// The conversation to reload.
         conversation: ConversationId,
+    },
+    /// The user joined a conversation while the client was disconnected. Its latest messages follow,
+    /// at most 100, which may include some from before the user joined.
+    Discovered {
+        /// The new conversation.
+        conversation: ConversationId,
+        /// The `seq` of its latest message, or 0 if there is none.
+        head_seq: u64,
     },
     /// A user started or stopped typing. Delivery is best effort.
     Typing {

@@ -148,6 +148,19 @@ impl<M> MessageOrder<M> {
         self.repair = if has_gap { Repair::Needed } else { Repair::Complete };
     }
 
+    /// Returns whether the delivered messages are being checked against the history.
+    pub(crate) fn is_verifying(&self) -> bool {
+        self.verifying_after.is_some()
+    }
+
+    /// Continues after `head` if later messages were delivered, because they no longer exist.
+    pub(crate) fn rewind_to(&mut self, head: u64) {
+        if self.last.is_some_and(|last| last > head) {
+            (self.last, self.epoch, self.previous_epoch) = (Some(head), None, None);
+            self.buffered.clear();
+        }
+    }
+
     /// Handles a failed sync by marking the repair as needed again.
     pub(crate) fn retry_repair(&mut self) {
         self.repair = Repair::Needed;

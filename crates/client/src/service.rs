@@ -163,6 +163,9 @@ pub(crate) struct Service {
     pending_changes: BTreeMap<ConversationId, u64>,
     /// The ticket with which the next session resumes the previous one.
     ticket: Option<String>,
+    /// The last known `seq` of the user's conversations from which nothing has been delivered.
+    /// `None` until an edge has listed them.
+    quiet: Option<HashMap<ConversationId, u64>>,
 }
 
 impl Service {
@@ -198,6 +201,7 @@ impl Service {
             changes: HashMap::new(),
             pending_changes: BTreeMap::new(),
             ticket: None,
+            quiet: None,
         }
     }
 

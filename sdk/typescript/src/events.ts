@@ -46,7 +46,13 @@ export type ClientEvent =
    */
   | { type: "outdated"; conversation: string }
   /**
-   * Messages were lost with a region. Discard all messages after `seq`; their replacements follow.
+   * The user joined a conversation while the client was disconnected. Its latest messages follow, at
+   * most 100, which may include some from before the user joined.
+   */
+  | { type: "discovered"; conversation: string; headSeq: number }
+  /**
+   * Messages were lost with a region or by a restore from backup. Discard all messages after `seq`;
+   * their replacements follow.
    */
   | { type: "rewound"; conversation: string; seq: number }
   | { type: "typing"; conversation: string; payload: wire.TypingPayload }
@@ -57,10 +63,7 @@ export type ClientEvent =
   /** The profile of a watched user or of a direct conversation partner changed. */
   | { type: "user"; payload: wire.UserPayload }
   | { type: "blocked"; payload: wire.BlockedPayload }
-  /**
-   * A session has started. Read the inbox to find conversations that the user joined while
-   * disconnected.
-   */
+  /** A session has started. */
   | { type: "connected"; payload: Omit<wire.Hello, "resume"> }
   | { type: "state"; state: State }
   /**

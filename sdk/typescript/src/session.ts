@@ -71,7 +71,7 @@ export class Session {
         CLOSE_CODES[code] ?? "unreachable",
         this.#forbiddenReason ?? `connection closed: ${code} ${reason}`.trim(),
       );
-    if (options.ticket) this.#send(parts.syncs.resume(options.ticket));
+    this.#send(options.ticket ? parts.syncs.resume(options.ticket) : parts.syncs.open());
     this.wake();
     void this.#renew(connection);
   }

@@ -3349,6 +3349,9 @@ export interface components {
             heads: {
                 [key: string]: number;
             };
+            unknown: {
+                [key: string]: number;
+            };
             /** @description The latest `ver` of each requested conversation. */
             vers: {
                 [key: string]: number;
@@ -3362,6 +3365,7 @@ export interface components {
          *     }
          */
         SyncResetPayload: {
+            reason?: string | null;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
             /** @description The `ver` of the latest change. */

@@ -77,3 +77,17 @@ test("the client stays behind until the announced message arrives", () => {
   });
   expect(states).toEqual([true, true, false]);
 });
+
+test("after a reconnect, conversations that began or were active meanwhile are followed", () => {
+  const { syncs, delivered } = setUp();
+  syncs.open();
+  syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 7 } }, 0);
+  expect([delivered, [...syncs.due(0)]]).toEqual([[], []]);
+  syncs.onDisconnect();
+  syncs.resume("used");
+  syncs.onRejected("#2", undefined, { code: "resume_invalid", message: "" }, 0);
+  expect([...syncs.due(0)]).toMatchObject([{ id: "#3", type: "sync" }]);
+  syncs.done("#3", { heads: {}, vers: {}, unknown: { [GROUP]: 9, [CHANNEL]: 150 } }, 0);
+  expect(delivered).toEqual([{ type: "discovered", conversation: CHANNEL, headSeq: 150 }]);
+  expect([...syncs.due(0)][0]).toHaveProperty("payload.after", { [GROUP]: 7, [CHANNEL]: 50 });
+});

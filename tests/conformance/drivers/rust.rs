@@ -124,6 +124,9 @@ async fn read_events(mut events: Events) {
                 ("updated", Some(conversation), json!(update))
             }
             Event::Outdated { conversation } => ("outdated", Some(conversation), Value::Null),
+            Event::Discovered { conversation, .. } => {
+                ("discovered", Some(conversation), Value::Null)
+            }
             Event::Joined(joined) => ("joined", Some(joined.conversation_id), json!(joined)),
             Event::Left { conversation, .. } => ("left", Some(conversation), Value::Null),
             Event::Presence(presence) => ("presence", None, json!(presence)),

@@ -28,7 +28,7 @@ pub(crate) struct Lane<'a> {
     user: String,
     token: String,
     peer: Peer,
-    groups: BTreeMap<&'a str, ConversationId>,
+    groups: BTreeMap<String, ConversationId>,
     ledger: Ledger,
 }
 
@@ -55,11 +55,7 @@ impl<'a> Lane<'a> {
         };
         let mut groups = BTreeMap::new();
         for (name, fields) in &scenario.groups {
-            let mut group = fields.clone();
-            (group["name"], group["members"]) = (json!(name), json!([user]));
-            let group = peer.request("POST", "/v1/groups", &group.to_string()).await;
-            groups
-                .insert(name.as_str(), group["conversation_id"].as_str().unwrap().parse().unwrap());
+            groups.insert(name.clone(), peer.create_group(name, &user, fields.clone()).await);
         }
         driver.trace.clear();
         let proxy = Proxy::start(mesh, driver.trace.clone()).await;
@@ -69,7 +65,14 @@ impl<'a> Lane<'a> {
 
     pub(crate) async fn run(&mut self, step: &LaneStep) -> Verdict {
         match step {
-            LaneStep::Connect { edges, silence_ms } => self.connect(edges, *silence_ms).await,
+            LaneStep::Connect { edges, silence_ms, after } => {
+                self.connect(edges, *silence_ms, *after).await;
+            }
+            LaneStep::Create(name) => {
+                let group = self.peer.create_group(name, &self.user, json!({})).await;
+                self.groups.insert(name.clone(), group);
+                self.wait_until_in_inbox(group).await;
+            }
             LaneStep::Token { ttl_s } => {
                 self.token = token(self.mesh, self.tenant, &self.user, *ttl_s).await;
                 self.call(json!({"do": "token", "token": self.token})).await;
@@ -95,16 +98,25 @@ impl<'a> Lane<'a> {
         Ok(())
     }
 
-    async fn connect(&mut self, regions: &[String], silence_ms: Option<u64>) {
+    async fn connect(&mut self, regions: &[String], silence_ms: Option<u64>, after: u64) {
         let edges: Vec<_> = regions.iter().map(|region| self.proxy.url(region)).collect();
         let cursors: Value =
-            self.groups.values().map(|id| (id.to_string(), json!({"seq": 0}))).collect();
+            self.groups.values().map(|id| (id.to_string(), json!({"seq": after}))).collect();
         let connect = json!({
             "do": "connect", "user": self.user, "edges": edges, "cursors": cursors,
             "silence_ms": silence_ms,
         });
         self.call(json!({"do": "token", "token": self.token})).await;
         self.call(connect).await;
+    }
+
+    async fn wait_until_in_inbox(&self, group: ConversationId) {
+        let (edge, token) = (&self.peer.edge, self.token.as_str());
+        eventually("the group is in the inbox", || async {
+            let inbox = http::request("GET", edge, "/v1/inbox", Some(token), String::new()).await;
+            inbox.ok().filter(|inbox| inbox.body.to_string().contains(&group.to_string()))
+        })
+        .await;
     }
 
     async fn call(&mut self, mut command: Value) {
@@ -189,6 +201,12 @@ impl<'a> Lane<'a> {
 }
 
 impl Peer {
+    async fn create_group(&self, name: &str, member: &str, mut fields: Value) -> ConversationId {
+        (fields["name"], fields["members"]) = (json!(name), json!([member]));
+        let group = self.request("POST", "/v1/groups", &fields.to_string()).await;
+        group["conversation_id"].as_str().unwrap().parse().unwrap()
+    }
+
     /// Sends a request, and retries while the response is 429 or 503.
     async fn request(&self, method: &str, path: &str, body: &str) -> Value {
         let response = eventually(path, || async {

@@ -140,7 +140,9 @@ impl Shared {
         (head, body): (String, String),
         edge: &str,
     ) -> Option<()> {
-        if self.record(json!({"request": head.split(' ').next()})) == Some(Action::Refuse) {
+        let mut line = head.split(' ');
+        if self.record(json!({"request": line.next(), "path": line.next()})) == Some(Action::Refuse)
+        {
             let head = "HTTP/1.1 429 Too Many Requests\r\naccess-control-allow-origin: *\r\n";
             let problem = json!({
                 "type": "about:blank", "title": "Rate limited", "status": 429,

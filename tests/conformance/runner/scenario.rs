@@ -54,7 +54,12 @@ pub(crate) enum LaneStep {
     Connect {
         edges: Vec<String>,
         silence_ms: Option<u64>,
+        /// Follows every group after this `seq` instead.
+        #[serde(default)]
+        after: u64,
     },
+    /// The peer creates another group with this name, which the client does not follow.
+    Create(String),
     /// Makes the client's token source return a new token with this lifetime.
     Token {
         ttl_s: u64,

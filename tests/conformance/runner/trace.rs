@@ -1,7 +1,7 @@
 //! A log of JSON records for one scenario in one lane.
 //!
 //! The driver writes `{"event": …}`. The proxy writes `{"up": frame}`, `{"down": frame}`,
-//! `{"request": "POST"}` and `{"status": 421}`, and adds `"fault": true` where it injected a fault.
+//! `{"request": "POST", "path": …}` and `{"status": 421}`, and adds `"fault": true` where it injected a fault.
 
 use hearth_stories::HANG_TIMEOUT;
 use serde_json::Value;

@@ -116,9 +116,9 @@ impl Service {
         let now = Instant::now();
         let mut sent_any = false;
         let sending = async {
-            // `resume` is only valid as the first frame.
-            if let Some(resume) = self.next_resume(state) {
-                sink.feed(Message::text(resume.to_json())).await?;
+            // The edge sends no events until it has responded to this frame.
+            if let Some(opening) = self.next_opening(state, now) {
+                sink.feed(Message::text(opening.to_json())).await?;
                 sent_any = true;
             }
             if let Some(token) = state.fresh_token.take() {
@@ -218,7 +218,7 @@ impl Service {
     }
 
     fn wakes_at(&self, state: &SessionState) -> Instant {
-        let sync = self.may_sync().then_some(state.syncs.not_before);
+        let sync = (self.may_sync() || state.syncs.needs_opening).then_some(state.syncs.not_before);
         let goaway_at = state.goaway.as_ref().map(|(at, _)| *at);
         let receipts = self.inputs.receipts.wakes_at(Instant::now());
         let wakes = [sync, goaway_at, self.outbox.wakes_at(), receipts].into_iter().flatten();

@@ -49,7 +49,7 @@ impl Edge {
         let stream = self.stream().await;
         #[allow(clippy::result_large_err, reason = "the library's own signature")]
         let select = |request: &Request, mut response: Response| {
-            assert_eq!(request.uri().path(), "/v1/stream");
+            assert_eq!(request.uri(), "/v1/stream?resume=1");
             assert_eq!(request.headers()["authorization"], format!("Bearer {}", self.token));
             response.headers_mut().insert("sec-websocket-protocol", "hearth.v1".parse().unwrap());
             Ok::<_, ErrorResponse>(response)
@@ -139,7 +139,7 @@ impl Conn {
         .await;
     }
 
-    /// Returns the client's next frame, skipping pings.
+    /// Returns the client's next frame. Skips pings, and responds to the empty `sync` that opens a session.
     pub async fn recv_frame(&mut self) -> Value {
         loop {
             let frame = tokio::time::timeout(TIMEOUT, self.0.next())
@@ -149,7 +149,11 @@ impl Conn {
                 continue;
             };
             let frame: Value = serde_json::from_str(&text).unwrap();
-            if frame["type"] != "ping" {
+            if frame["type"] == "sync" && frame["payload"] == json!({"after": {}}) {
+                let done =
+                    json!({"type": "sync.done", "re": frame["id"], "payload": {"heads": {}}});
+                self.send_frame(done).await;
+            } else if frame["type"] != "ping" {
                 return frame;
             }
         }

@@ -143,6 +143,13 @@ export class ChangeOrder {
     yield { type: "outdated", conversation: this.#conversation };
   }
 
+  /** Handles `sync.reset` for a position beyond the head: the changes after `head` no longer exist. */
+  *ahead(head: Head): Generator<ClientEvent> {
+    // A probe also finds replaced messages before the head.
+    if (this.#probe) return;
+    yield* this.#rewind({ seq: Math.min(this.#position.seq ?? head.seq, head.seq), ver: head.ver });
+  }
+
   /** Handles `sync.done`: the edge has sent the requested changes up to `head`. */
   *onSyncDone(head: Head): Generator<ClientEvent> {
     const isCurrent = this.#repair === "requested";

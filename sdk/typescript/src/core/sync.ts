@@ -5,9 +5,14 @@
 
 import { type Failure, isRetryable, mayBeTransient } from "../error.ts";
 import type { Change, ClientEvent } from "../events.ts";
-import type { JoinedPayload, LeftPayload, SyncDonePayload } from "../types.gen.ts";
+import type {
+  JoinedPayload,
+  LeftPayload,
+  SyncDonePayload,
+  SyncResetPayload,
+} from "../types.gen.ts";
 import type { ClientFrame } from "./frames.ts";
-import { ChangeOrder, type Cursor, type Head } from "./order.ts";
+import { ChangeOrder, type Cursor } from "./order.ts";
 
 /**
  * Maximum number of conversations per frame. Kept small, so that a rejected frame is cheap to
@@ -19,6 +24,11 @@ const IN_FLIGHT_MAX = 16;
 const RETRY_MS = 200;
 /** Prefix of `sync` frame ids. No `client_msg_id` can start with it. */
 const ID_PREFIX = "#";
+
+/** Maximum number of messages delivered from a conversation that the client was not following. */
+const DISCOVERED_MESSAGES_MAX = 100;
+
+type Done = Pick<SyncDonePayload, "heads" | "vers"> & Partial<Pick<SyncDonePayload, "unknown">>;
 
 /** The destination of events. */
 export interface Sink {
@@ -37,6 +47,15 @@ export class Syncs {
   readonly #memberships = new Map<string, number>();
   /** The last `seq` that a `behind` frame has announced. */
   readonly #announced = new Map<string, number>();
+  /**
+   * The last known `seq` of the user's conversations that are not followed. It is infinite after
+   * `unfollow`, so that a reconnect does not follow the conversation again.
+   */
+  readonly #quiet = new Map<string, number>();
+  /** Whether an edge has ever listed the user's conversations. */
+  #isListed = false;
+  /** The session's first request. Its response lists the conversations that it did not name. */
+  #opening: "rejected" | "sent" | "answered" = "answered";
   #frames = 0;
   #resumeId: string | undefined;
   #batch = BATCH_MAX;
@@ -69,6 +88,7 @@ export class Syncs {
 
   unfollow(conversation: string): void {
     for (const map of [this.#orders, this.#repairing, this.#announced]) map.delete(conversation);
+    this.#quiet.set(conversation, Infinity);
   }
 
   accept(change: Change): void {
@@ -97,6 +117,7 @@ export class Syncs {
   left(conversation: string, payload: LeftPayload): void {
     if (!this.#recordMembership(conversation, payload.ver)) return;
     this.unfollow(conversation);
+    this.#quiet.delete(conversation);
     this.#sink.emit({ type: "left", conversation, payload });
   }
 
@@ -105,22 +126,32 @@ export class Syncs {
     if (seq < toSeq) this.#announced.set(conversation, toSeq);
   }
 
-  reset(conversation: string, head: Head): void {
-    this.#deliver(conversation, this.#orders.get(conversation)?.reset(head));
+  reset(conversation: string, { head_seq: seq, ver, reason }: SyncResetPayload): void {
+    const [order, head] = [this.#orders.get(conversation), { seq, ver }];
+    this.#deliver(conversation, reason === "ahead" ? order?.ahead(head) : order?.reset(head));
+  }
+
+  /** Returns the first frame of a session that replaces no other. */
+  open(): ClientFrame {
+    this.#opening = "sent";
+    return { type: "sync", ...this.#buildRequest() };
   }
 
   /** Returns the first frame of a session that replaces another. */
   resume(ticket: string): ClientFrame {
     const { id, payload } = this.#buildRequest();
     this.#resumeId = id;
+    this.#opening = "sent";
     return { id, type: "resume", payload: { ticket, ...payload } };
   }
 
   *due(now: number): Generator<ClientFrame> {
+    if (this.#opening === "rejected" && this.#notBefore <= now) yield this.open();
     while (this.nextDeadline() <= now) yield { type: "sync", ...this.#buildRequest() };
   }
 
   nextDeadline(): number {
+    if (this.#opening === "rejected") return this.#notBefore;
     return this.#inFlight.size < IN_FLIGHT_MAX && this.#needingSync().length > 0
       ? this.#notBefore
       : Infinity;
@@ -131,13 +162,16 @@ export class Syncs {
     return re.startsWith(ID_PREFIX);
   }
 
-  done(re: string, { heads, vers }: SyncDonePayload, now: number): void {
+  done(re: string, { heads, vers, unknown = {} }: Done, now: number): void {
     for (const [conversation, order] of this.#close(re)) {
       const [seq, ver] = [heads[conversation], vers[conversation]];
       if (seq === undefined || ver === undefined) order.onSyncFailed();
       else this.#deliver(conversation, order.onSyncDone({ seq, ver }));
       if (order.wantsSync) this.#notBefore = Math.max(this.#notBefore, now + RETRY_MS);
     }
+    this.#opening = "answered";
+    for (const [conversation, seq] of Object.entries(unknown)) this.#onUnknown(conversation, seq);
+    this.#isListed = true;
   }
 
   /**
@@ -148,6 +182,7 @@ export class Syncs {
     const isTicketError = re === this.#resumeId && subject === undefined;
     const canRetry = isRetryable(error) || mayBeTransient(error);
     const isFinal = !canRetry && !isTicketError;
+    if (!isFinal && subject === undefined && this.#opening === "sent") this.#opening = "rejected";
     if (canRetry) this.#notBefore = now + (error.retryAfterMs ?? RETRY_MS);
     // Request conversations one at a time, to find the one that caused the frame to be rejected.
     if (isFinal && requested.length > 1) this.#batch = 1;
@@ -164,6 +199,17 @@ export class Syncs {
     this.#batch = BATCH_MAX;
     this.#notBefore = 0;
     for (const conversation of this.#orders.keys()) this.#resync(conversation);
+  }
+
+  /** Follows a conversation that began or received messages since the previous session. */
+  #onUnknown(conversation: string, headSeq: number): void {
+    if (this.#orders.has(conversation)) return;
+    const known = this.#quiet.get(conversation);
+    this.#quiet.set(conversation, Math.max(known ?? 0, headSeq));
+    if (!this.#isListed) return;
+    const seq = Math.max(known ?? 0, headSeq - DISCOVERED_MESSAGES_MAX);
+    if (seq < headSeq) this.follow(conversation, { seq });
+    if (known === undefined) this.#sink.emit({ type: "discovered", conversation, headSeq });
   }
 
   #needingSync(): [string, ChangeOrder][] {
@@ -202,8 +248,10 @@ export class Syncs {
 
   #giveUp(conversation: string, error: Failure): void {
     this.unfollow(conversation);
-    if (error.code === "not_a_member") this.#sink.emit({ type: "left", conversation });
-    else this.#sink.emit({ type: "error", conversation, error });
+    if (error.code === "not_a_member") {
+      this.#quiet.delete(conversation);
+      this.#sink.emit({ type: "left", conversation });
+    } else this.#sink.emit({ type: "error", conversation, error });
   }
 
   /** Emits a conversation's events and updates its repair status. */

@@ -32,7 +32,8 @@ export async function dial<Session>(
   const stream = await request<StreamTokenResponse>(settings.fetch, attempt);
   if (signal.aborted) throw signal.reason;
   const Socket = settings.WebSocket ?? WebSocket;
-  const url = `${edge.replace(/^http/, "ws")}/v1/stream`;
+  // The first frame of every session is a `resume` or a `sync`.
+  const url = `${edge.replace(/^http/, "ws")}/v1/stream?resume=1`;
   const socket = new Socket(url, ["hearth.v1", `hearth.token.${stream.token}`]) as WebSocket;
   return new Promise((resolve, reject) => {
     signal.addEventListener("abort", () => closeSocket(socket));

@@ -42,7 +42,7 @@ export function receive(parts: ClientParts, frame: ServerFrame, now: number): un
     case "behind":
       return syncs.behind(conversation, payload.to_seq);
     case "sync.reset":
-      return syncs.reset(conversation, { seq: payload.head_seq, ver: payload.ver });
+      return syncs.reset(conversation, payload);
     case "sync.done":
       return syncs.done(re, payload, now);
     case "typing":

@@ -107,10 +107,10 @@ impl Service {
                 });
             }
             Frame::Left(left) => self.receive_left(&envelope, &left),
-            Frame::SyncReset(_) => {
-                let conversation = conversation_of(&envelope);
-                let changes = conversation.and_then(|id| self.changes.get_mut(&id));
-                changes.into_iter().for_each(|changes| changes.mark_truncated());
+            Frame::SyncReset(reset) => {
+                conversation_of(&envelope)
+                    .into_iter()
+                    .for_each(|id| self.on_sync_reset(id, &reset));
             }
             Frame::SyncDone(done) => {
                 self.on_sync_done(request_number(&envelope, 's'), &done, state)
@@ -199,6 +199,9 @@ impl Service {
         let Some(conversation) = conversation_of(envelope) else { return };
         if self.is_new_membership_change(conversation, left.ver) {
             self.orders.remove(&conversation);
+            if let Some(quiet) = &mut self.quiet {
+                quiet.remove(&conversation);
+            }
             self.pending_syncs.remove(&conversation);
             self.pending_changes.remove(&conversation);
             self.changes.remove(&conversation);

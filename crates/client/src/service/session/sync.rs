@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use wire::client::event::{Envelope, ErrorPayload, MessagePayload, SyncDonePayload};
+use wire::client::event::{
+    Envelope, ErrorPayload, MessagePayload, SyncDonePayload, SyncResetPayload,
+};
 use wire::client::request::{Request, RequestBody, SyncAfter};
 use wire::{ConversationId, ErrorCode};
 
 use super::SessionState;
 use crate::changes::SyncOutcome;
 use crate::events::Event;
+use crate::options::Read;
 use crate::order::MessageOrder;
 use crate::service::Service;
 
@@ -18,6 +21,9 @@ use crate::service::Service;
 const BATCH_MAX: usize = 64;
 /// Delay before a gap is requested again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// Maximum number of messages delivered from a conversation that the client was not following.
+const DISCOVERED_MESSAGES_MAX: u64 = 100;
 
 /// The `sync` requests of one session.
 pub(super) struct Syncs {
@@ -27,11 +33,22 @@ pub(super) struct Syncs {
     batch: usize,
     /// The number of the request that is a `resume`, if any.
     resume: Option<u64>,
+    /// Whether the session must still send a request that the edge accepts, even an empty one. The
+    /// first response lists the user's other conversations.
+    pub(super) needs_opening: bool,
+    has_response: bool,
 }
 
 impl Syncs {
     pub(super) fn new(now: Instant) -> Self {
-        Self { outstanding: HashMap::new(), not_before: now, batch: BATCH_MAX, resume: None }
+        Self {
+            outstanding: HashMap::new(),
+            not_before: now,
+            batch: BATCH_MAX,
+            resume: None,
+            needs_opening: true,
+            has_response: false,
+        }
     }
 
     pub(super) fn has_outstanding(&self) -> bool {
@@ -46,16 +63,28 @@ impl Service {
         !is_caught_up && !self.events_full
     }
 
-    /// Builds the `resume` frame that opens a follow-up session. It ends the previous session, on
-    /// any edge, and requests the missed messages.
-    pub(super) fn next_resume(&mut self, state: &mut SessionState) -> Option<Request> {
-        let ticket = state.ticket.take()?;
+    /// Builds the frame that opens a session and requests the missed messages. In a follow-up
+    /// session it is a `resume`, which also ends the previous session, on any edge.
+    pub(super) fn next_opening(
+        &mut self,
+        state: &mut SessionState,
+        now: Instant,
+    ) -> Option<Request> {
+        if now < state.syncs.not_before || !std::mem::take(&mut state.syncs.needs_opening) {
+            return None;
+        }
         let after =
             if self.events_full { BTreeMap::new() } else { self.take_cursors(state.syncs.batch) };
         let id = self.allocate_id();
-        state.syncs.resume = Some(id);
         state.syncs.outstanding.insert(id, after.clone());
-        Some(Request { id: Some(format!("s{id}")), body: RequestBody::Resume { ticket, after } })
+        let body = match state.ticket.take() {
+            Some(ticket) => {
+                state.syncs.resume = Some(id);
+                RequestBody::Resume { ticket, after }
+            }
+            None => RequestBody::Sync { after },
+        };
+        Some(Request { id: Some(format!("s{id}")), body })
     }
 
     /// Returns the sync cursors of at most `limit` conversations, and marks them as requested.
@@ -113,6 +142,55 @@ impl Service {
         if !self.pending_syncs.is_empty() {
             state.syncs.not_before = Instant::now() + RETRY_BACKOFF;
         }
+        state.syncs.has_response = true;
+        self.on_unknown(&done.unknown);
+    }
+
+    /// Handles the heads of the conversations that the session's first request did not name. Those
+    /// that began or received messages since the previous session are followed.
+    fn on_unknown(&mut self, unknown: &BTreeMap<ConversationId, u64>) {
+        let is_first = self.quiet.is_none();
+        let mut quiet = self.quiet.take().unwrap_or_default();
+        for (&conversation, &head_seq) in unknown {
+            if self.orders.contains_key(&conversation) || self.options.read == Read::Acks {
+                continue;
+            }
+            let known = quiet.get(&conversation).copied();
+            quiet.insert(conversation, head_seq.max(known.unwrap_or(0)));
+            if is_first {
+                continue;
+            }
+            if known.is_none() {
+                self.emit(Event::Discovered { conversation, head_seq });
+            }
+            let after = known.unwrap_or(0).max(head_seq.saturating_sub(DISCOVERED_MESSAGES_MAX));
+            if after < head_seq {
+                self.inputs.follows.add(conversation, after);
+            }
+        }
+        self.quiet = Some(quiet);
+        if !is_first && !unknown.is_empty() {
+            self.follow();
+        }
+    }
+
+    /// Handles `sync.reset`: the edge cannot continue from the requested position.
+    pub(super) fn on_sync_reset(&mut self, conversation: ConversationId, reset: &SyncResetPayload) {
+        if reset.reason.as_deref() != Some(SyncResetPayload::AHEAD) {
+            if let Some(changes) = self.changes.get_mut(&conversation) {
+                changes.mark_truncated();
+            }
+            return;
+        }
+        if let Some(order) = self.orders.get_mut(&conversation) {
+            // The search for a fork also finds replaced messages before the head.
+            if order.is_verifying() {
+                return;
+            }
+            order.rewind_to(reset.head_seq);
+        }
+        self.changes.remove(&conversation);
+        self.emit(Event::Outdated { conversation });
     }
 
     /// Requests or delivers a conversation's missed non-message changes. Does nothing while
@@ -153,6 +231,7 @@ impl Service {
         // A rejected `resume` immediately falls back to a `sync`.
         let is_resume = state.syncs.resume == Some(id) && failed_id.is_none();
         let retry = is_resume || error.code.is_retryable() || error.code == ErrorCode::Internal;
+        state.syncs.needs_opening |= retry && failed_id.is_none() && !state.syncs.has_response;
         let requested = match failed_id {
             // The other conversations in this `sync` are unaffected.
             Some(conversation) => {
