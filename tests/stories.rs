@@ -29,6 +29,8 @@ mod direct_privacy;
 mod disk;
 #[path = "stories/drills.rs"]
 mod drills;
+#[path = "stories/fair_shares.rs"]
+mod fair_shares;
 #[path = "stories/faults.rs"]
 mod faults;
 #[path = "stories/garbage.rs"]
@@ -53,6 +55,8 @@ mod presence_privacy;
 mod proxy;
 #[path = "stories/read_state.rs"]
 mod read_state;
+#[path = "stories/raw.rs"]
+mod raw;
 #[path = "stories/receipts.rs"]
 mod receipts;
 #[path = "stories/redis.rs"]

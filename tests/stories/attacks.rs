@@ -1,13 +1,16 @@
 //! Runs attacks against the production configuration while legitimate users send messages. No
 //! legitimate request may be rejected, no message may be lost, and memory use must drop again
-//! afterwards. Each attack prints the slowdown that it causes; see `docs/benchmarks.md`.
+//! afterwards. Their p99 latency must stay within three times that just before the attack.
 //!
-//! The attacks are rate-limited, so that they do not simply saturate the two cores that run both
-//! the attackers and the mesh. Each attack documents its rate. All traffic uses loopback, where
-//! every address in 127.0.0.0/8 can serve as a separate source address.
+//! The attackers run at full speed on one thread, and reopen whatever the edge closes. All traffic
+//! uses loopback, where every address in 127.0.0.0/8 can serve as a separate source address.
 
 #[path = "attacks/crowd.rs"]
 mod crowd;
+#[path = "attacks/floods.rs"]
+mod floods;
+#[path = "attacks/hoarding.rs"]
+mod hoarding;
 #[path = "attacks/nodes.rs"]
 mod nodes;
 #[path = "attacks/services.rs"]
@@ -18,12 +21,10 @@ mod unauthenticated;
 mod users;
 
 use std::io::Write as _;
-use std::time::Duration;
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use tokio::task::JoinSet;
-use tokio::time::{Interval, MissedTickBehavior};
 
 use crowd::LegitimateUsers;
 
@@ -74,6 +75,7 @@ async fn measure_attack(
     let during = users.send_messages().await;
     let cost = mesh.memory_bytes().saturating_sub(memory);
     attackers.shutdown().await;
+    users.record_slowdown(label, during.p99.as_secs_f64() / before.p99.as_secs_f64());
     println!(
         "{label}: {:.1} times slower: p99 {:.1?} before, {:.1?} during; p50 {:.1?}, {:.1?}; \
          max {:.1?}, {:.1?}; memory {} MB more",
@@ -90,9 +92,16 @@ async fn measure_attack(
     memory
 }
 
-/// Returns an interval that paces an attacker.
-fn ticker_every(pause: Duration) -> Interval {
-    let mut ticker = tokio::time::interval(pause);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticker
+/// Returns the source address of attacker `n` in the test's own `subnet`. The attackers use several,
+/// so that the limits per user are reached before those per address.
+fn source(subnet: u8, n: usize) -> [u8; 4] {
+    [127, 0, subnet, u8::try_from(n % 250).unwrap() + 1]
+}
+
+/// Repeats an attack until it is cancelled.
+async fn repeat<F: Future<Output = Option<()>>>(mut attempt: impl FnMut() -> F) {
+    loop {
+        attempt().await;
+        tokio::task::yield_now().await;
+    }
 }

@@ -1,4 +1,5 @@
-//! Legitimate users, each of whom sends messages in a separate conversation.
+//! Legitimate users, each of whom sends messages in a separate conversation. One of them opens a
+//! new HTTP connection for each message, and the others use a WebSocket.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -7,6 +8,7 @@ use futures_util::future::try_join_all;
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::{Received, Socket};
+use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::group;
@@ -14,6 +16,9 @@ use crate::group;
 const USERS: usize = 5;
 /// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it.
 const MESSAGES: usize = 80;
+/// The tolerated ratio of p99 during an attack to p99 before it. `HEARTH_ATTACK_SLOWDOWN` overrides
+/// it, for machines that are too busy to measure.
+const SLOWDOWN_MAX: f64 = 3.0;
 /// Pause between two messages, to stay below the limit of twenty per second.
 const PAUSE: Duration = Duration::from_millis(55);
 
@@ -25,11 +30,14 @@ static RUNTIME: LazyLock<Runtime> =
 pub(super) struct LegitimateUsers {
     edge: String,
     users: Vec<LegitimateUser>,
+    slowdowns: Vec<(String, f64)>,
 }
 
 struct LegitimateUser {
     token: String,
-    socket: Socket,
+    edge: String,
+    /// `None` if the user sends over HTTP.
+    socket: Option<Socket>,
     conversation: String,
     sent: usize,
 }
@@ -54,10 +62,16 @@ impl LegitimateUsers {
             let (edge_url, user_token) = (edge.to_owned(), token.clone());
             let socket =
                 RUNTIME.spawn(async move { Socket::session(&edge_url, &user_token).await });
-            let socket = socket.await.unwrap();
-            users.push(LegitimateUser { token, socket, conversation, sent: 0 });
+            let socket = Some(socket.await.unwrap()).filter(|_| n > 0);
+            users.push(LegitimateUser {
+                token,
+                edge: edge.to_owned(),
+                socket,
+                conversation,
+                sent: 0,
+            });
         }
-        Self { edge: edge.to_owned(), users }
+        Self { edge: edge.to_owned(), users, slowdowns: Vec::new() }
     }
 
     /// Returns the user ids.
@@ -85,15 +99,23 @@ impl LegitimateUsers {
         Latencies { p50: percentile(50), p99: percentile(99), max: percentile(100) }
     }
 
+    pub(super) fn record_slowdown(&mut self, label: &str, ratio: f64) {
+        self.slowdowns.push((label.to_owned(), ratio));
+    }
+
     /// Asserts, over new connections, that the history contains every message exactly once and in
-    /// order.
-    pub(super) async fn assert_no_loss(&self) {
+    /// order, and that no attack slowed the users too much.
+    pub(super) async fn assert_unharmed(&self) {
         for user in &self.users {
             let messages = http::history(&self.edge, &user.conversation, &user.token).await;
             let stored: Vec<_> = messages.iter().map(|message| message["body"].clone()).collect();
             let sent: Vec<_> = (1..=user.sent).map(|n| format!("honest {n}")).collect();
             assert_eq!(stored, sent);
         }
+        let max = std::env::var("HEARTH_ATTACK_SLOWDOWN")
+            .map_or(SLOWDOWN_MAX, |max| max.parse().unwrap());
+        let harmful: Vec<_> = self.slowdowns.iter().filter(|(_, ratio)| *ratio > max).collect();
+        assert!(harmful.is_empty(), "p99 grew more than {max} times: {harmful:?}");
     }
 }
 
@@ -102,26 +124,37 @@ impl LegitimateUser {
         let configured =
             std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());
         let mut times = Vec::new();
-        for _ in 0..configured.unwrap_or(MESSAGES) {
+        // HTTP has a limit of ten requests per second, so that user sends half as often.
+        let stride = if self.socket.is_none() { 2 } else { 1 };
+        for _ in (0..configured.unwrap_or(MESSAGES)).step_by(stride) {
             self.sent += 1;
             let (id, body) = (format!("h-{}", self.sent), format!("honest {}", self.sent));
             let started = Instant::now();
-            self.socket.send_message(&self.conversation, &id, &body).await.unwrap();
-            loop {
-                match self.socket.next().await {
-                    Received::Frame(frame) if frame["re"] == id => {
-                        assert_eq!(frame["type"], "message.ack", "{frame}");
-                        break;
-                    }
-                    Received::Frame(_) => {}
-                    Received::Closed(code) => {
-                        panic!("a legitimate user was disconnected: {code:?}")
-                    }
-                }
-            }
+            self.send(&id, &body).await;
             times.push(started.elapsed());
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(PAUSE * stride as u32).await;
         }
         times
+    }
+
+    async fn send(&mut self, id: &str, body: &str) {
+        let Some(socket) = &mut self.socket else {
+            let message =
+                json!({"conversation_id": self.conversation, "client_msg_id": id, "body": body});
+            let response = http::post(&self.edge, "/v1/messages", &self.token, message).await;
+            assert_eq!(response.status, 201, "{}", response.body);
+            return;
+        };
+        socket.send_message(&self.conversation, id, body).await.unwrap();
+        loop {
+            match socket.next().await {
+                Received::Frame(frame) if frame["re"] == id => {
+                    assert_eq!(frame["type"], "message.ack", "{frame}");
+                    return;
+                }
+                Received::Frame(_) => {}
+                Received::Closed(code) => panic!("a legitimate user was disconnected: {code:?}"),
+            }
+        }
     }
 }

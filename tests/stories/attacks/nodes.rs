@@ -6,7 +6,6 @@
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
 
 use hearth_stories::HANG_TIMEOUT;
 use hearth_stories::mesh::Mesh;
@@ -16,11 +15,9 @@ use tokio::task::JoinSet;
 use wire::NodeId;
 
 use super::crowd::LegitimateUsers;
-use super::{SERIAL, run_attack, start_target, ticker_every};
+use super::{SERIAL, run_attack, start_target};
 
-/// Number of QUIC Initial packets sent to each node per second, spread over `ADDRESSES` source
-/// addresses.
-const INITIAL_PACKETS: u32 = 400;
+/// Number of source addresses of the QUIC Initial packets.
 const ADDRESSES: u8 = 50;
 /// Number of rogue nodes that continuously dial all real nodes.
 const ROGUES: u32 = 8;
@@ -72,9 +69,8 @@ async fn flood(packet: Vec<u8>, nodes: Vec<(NodeId, SocketAddr)>) {
     let bind = |n| UdpSocket::bind(SocketAddr::from(([127, 0, 4, n], 0))).unwrap();
     let sockets: Vec<_> = (0..ADDRESSES).map(bind).collect();
     let mut next = sockets.iter().cycle();
-    let mut ticker = ticker_every(Duration::from_secs(10) / INITIAL_PACKETS);
     loop {
-        ticker.tick().await;
+        tokio::task::yield_now().await;
         for (_, node) in nodes.iter().cycle().take(10 * nodes.len()) {
             let _ = next.next().unwrap().send_to(&packet, node);
         }
@@ -89,7 +85,7 @@ async fn legitimate_users_are_served_during_attacks_by_unauthorized_nodes() {
     let mut users = LegitimateUsers::connect(&mesh, &edge).await;
     let nodes = nodes(&mesh);
     let packet = initial_packet(&nodes[0].0).await;
-    run_attack(&mesh, &mut users, "400 QUIC Initial packets per second to each node", async || {
+    run_attack(&mesh, &mut users, "QUIC Initial packets to each node", async || {
         let mut attackers = JoinSet::new();
         attackers.spawn(flood(packet, nodes.clone()));
         attackers.spawn(dial(rogues(&MeshCa::create().unwrap(), &nodes)));
@@ -105,5 +101,5 @@ async fn legitimate_users_are_served_during_attacks_by_unauthorized_nodes() {
         attackers
     })
     .await;
-    users.assert_no_loss().await;
+    users.assert_unharmed().await;
 }

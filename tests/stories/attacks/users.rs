@@ -1,20 +1,17 @@
-//! Attacks by an authenticated user who tries to exhaust the server's resources.
-
-use std::time::Duration;
+//! Attacks by an authenticated user who tries to exhaust the server's resources with expensive
+//! requests.
 
 use hearth_stories::http;
 use hearth_stories::socket::Socket;
 use serde_json::json;
-use tokio::io::AsyncWriteExt as _;
-use tokio::task::JoinSet;
 
 use super::crowd::LegitimateUsers;
-use super::{MEMORY_MAX, SERIAL, measure_attack, run_attack, start_target, ticker_every};
-use crate::{group, make_group, text};
+use super::{MEMORY_MAX, SERIAL, measure_attack, repeat, run_attack, source, start_target};
+use crate::raw::{self, Raw};
+use crate::{group, make_group};
 
 const BODY_BYTES: usize = 15_000;
-/// Number of sessions of one user, spread over as many device types as necessary.
-const SESSIONS: usize = 200;
+/// The default limit of sessions per device type.
 const SESSIONS_PER_TYPE: usize = 10;
 
 /// The attacker, who has a conversation with 750 KB of history.
@@ -37,73 +34,46 @@ impl Attacker {
         Self { edge: edge.to_owned(), token, conversation }
     }
 
-    /// Once per second, connects and requests the whole history 32 times without reading the
-    /// responses.
-    async fn request_unread_pages(self) {
-        let request = format!(
-            "GET /v1/conversations/{}/messages?limit=200 HTTP/1.1\r\nhost: edge\r\n\
-             authorization: Bearer {}\r\n\r\n",
-            self.conversation, self.token
-        );
-        let edge = self.edge.trim_start_matches("http://").parse().unwrap();
-        let mut ticker = ticker_every(Duration::from_secs(1));
-        loop {
-            ticker.tick().await;
-            if let Ok(mut stream) = net::Net::connect(&net::OsNet, edge).await {
-                let _ = stream.write_all(request.repeat(32).as_bytes()).await;
-                tokio::time::sleep(Duration::from_millis(900)).await;
+    /// Requests the whole history 32 times on each connection. It reads the first response head,
+    /// and then nothing more unless the request was rejected.
+    async fn request_unread_pages(self, from: [u8; 4]) {
+        let path = format!("/v1/conversations/{}/messages?limit=200", self.conversation);
+        let requests = raw::head("GET", &path, &self.token, "").repeat(32);
+        repeat(|| async {
+            let (_raw, status, _) = Raw::request(from, &self.edge, &requests).await?;
+            if status == 200 {
+                std::future::pending::<()>().await;
             }
-        }
+            Some(())
+        })
+        .await;
     }
 
-    /// Requests a full sync ten times per second without reading the responses.
-    async fn request_unread_syncs(self) {
-        let sync = json!({"type": "sync", "payload": {"after": {self.conversation: 0}}});
-        let mut ticker = ticker_every(Duration::from_millis(100));
-        loop {
-            ticker.tick().await;
-            let Ok(mut socket) = Socket::open(&self.edge, &self.token).await else { continue };
-            while socket.send(sync.clone()).await.is_ok() {
-                ticker.tick().await;
-            }
-        }
+    /// Requests full syncs without reading the responses.
+    async fn request_unread_syncs(self, from: [u8; 4]) {
+        let sync = json!({"type": "sync", "payload": {"after": {self.conversation.clone(): 0}}});
+        let syncs = raw::frame(raw::TEXT, sync.to_string().as_bytes()).repeat(100);
+        repeat(|| async {
+            let mut socket = Raw::websocket(from, &self.edge, &self.token).await?;
+            while socket.write(&syncs).await.is_some() {}
+            Some(())
+        })
+        .await;
     }
 
-    /// Opens a session for the device `device`.
-    async fn session(&self, device: &str) -> Socket {
-        let device = json!({"device_id": device});
-        let response = http::post(&self.edge, "/v1/ws/token", &self.token, device).await;
-        assert_eq!(response.status, 200, "{}", response.body);
-        Socket::session(&self.edge, &text(&response.body["token"])).await
-    }
-
-    /// Sends a 15 KB message twice per second, ignoring the responses.
-    async fn flood_messages(self, mut socket: Socket, name: String) {
-        let body = "x".repeat(BODY_BYTES);
-        let mut ticker = ticker_every(Duration::from_millis(500));
-        for n in 0.. {
-            ticker.tick().await;
-            let _ = socket.send_message(&self.conversation, &format!("{name}-{n}"), &body).await;
-        }
-    }
-
-    /// Creates ten groups per second, each with a thousand nonexistent members.
+    /// Creates groups, each with a thousand nonexistent members.
     async fn flood_fake_members(self) {
-        let mut ticker = ticker_every(Duration::from_millis(100));
         for group in 0.. {
-            ticker.tick().await;
             let members: Vec<_> = (0..1_000).map(|n| format!("u-{group}-{n}")).collect();
             let group = json!({"name": "crowd", "members": members}).to_string();
             let _ = http::request("POST", &self.edge, "/v1/groups", Some(&self.token), group).await;
         }
     }
 
-    /// Changes a member's role twenty times per second.
+    /// Changes a member's role back and forth.
     async fn toggle_roles(self, group: String) {
         let path = format!("/v1/groups/{group}/members");
-        let mut ticker = ticker_every(Duration::from_millis(50));
         for role in ["admin", "member"].into_iter().cycle() {
-            ticker.tick().await;
             let change = json!({"roles": {"r-1": role}}).to_string();
             let _ = http::request("POST", &self.edge, &path, Some(&self.token), change).await;
         }
@@ -120,27 +90,17 @@ async fn legitimate_users_are_served_during_attacks_by_an_authenticated_user() {
     // Each attack uses a different user, because it exhausts that user's limits for a while.
     let attacker = new_attacker("mallory-1").await;
     run_attack(&mesh, &mut users, "history pages that are never read", async || {
-        (0..60).map(|_| attacker.clone().request_unread_pages()).collect()
+        (0..60).map(|n| attacker.clone().request_unread_pages(source(5, n))).collect()
     })
     .await;
     let attacker = new_attacker("mallory-2").await;
     run_attack(&mesh, &mut users, "syncs that are never read", async || {
-        (0..SESSIONS_PER_TYPE).map(|_| attacker.clone().request_unread_syncs()).collect()
+        (0..SESSIONS_PER_TYPE)
+            .map(|n| attacker.clone().request_unread_syncs(source(5, n)))
+            .collect()
     })
     .await;
     let attacker = new_attacker("mallory-3").await;
-    run_attack(&mesh, &mut users, "200 sessions of one user that only send", async || {
-        let mut sessions = JoinSet::new();
-        for n in 0..SESSIONS {
-            let kind = char::from(b'a' + u8::try_from(n / SESSIONS_PER_TYPE).unwrap());
-            let name = format!("{kind}-{n}");
-            let socket = attacker.session(&name).await;
-            sessions.spawn(attacker.clone().flood_messages(socket, name));
-        }
-        sessions
-    })
-    .await;
-    let attacker = new_attacker("mallory-4").await;
     let label = "thousands of nonexistent members";
     let before = measure_attack(&mesh, &mut users, label, async || {
         [attacker.flood_fake_members()].into_iter().collect()
@@ -148,7 +108,7 @@ async fn legitimate_users_are_served_during_attacks_by_an_authenticated_user() {
     .await;
     // Cores cache recently used conversations, up to their own limit.
     assert!(mesh.memory_bytes() < before + MEMORY_MAX, "{label} leave too much in memory");
-    let attacker = new_attacker("mallory-5").await;
+    let attacker = new_attacker("mallory-4").await;
     let members: Vec<_> = (0..900).map(|n| format!("r-{n}")).chain(users.names()).collect();
     let roles = json!({"name": "roles", "members": members});
     let roles = make_group(&edge, &attacker.token, roles).await;
@@ -156,5 +116,5 @@ async fn legitimate_users_are_served_during_attacks_by_an_authenticated_user() {
         [attacker.toggle_roles(roles)].into_iter().collect()
     })
     .await;
-    users.assert_no_loss().await;
+    users.assert_unharmed().await;
 }
