@@ -3,33 +3,39 @@
 
 mod receipts;
 
-use std::collections::VecDeque;
 use std::time::Instant;
 
-use wire::ConversationId;
+use limits::fair_queue::FairQueue;
 use wire::command::Actor;
 use wire::signal::Signal;
 use wire::stream::ToOwner;
+use wire::{ConversationId, TenantId, UserId};
 
 use receipts::Receipts;
 
-/// Maximum number of queued transient signals per link. The oldest is dropped on overflow.
+/// Maximum number of queued transient signals per link. On overflow, the newest signal of the
+/// heaviest user in the heaviest tenant is dropped.
 const WAITING_MAX: usize = 256;
 
 /// The signals queued for the owner of one shard.
-#[derive(Default)]
 pub(crate) struct Outgoing {
-    transient: VecDeque<ToOwner>,
+    transient: FairQueue<TenantId, UserId, ToOwner>,
     receipts: Receipts,
+}
+
+impl Default for Outgoing {
+    fn default() -> Self {
+        Self { transient: FairQueue::new(WAITING_MAX, usize::MAX), receipts: Receipts::default() }
+    }
 }
 
 impl Outgoing {
     pub(crate) fn push(&mut self, actor: Actor, conversation: ConversationId, signal: Signal) {
-        if self.transient.len() == WAITING_MAX {
-            self.transient.pop_front();
+        let sender = (actor.tenant.clone(), actor.user.clone());
+        self.transient.push(sender, ToOwner::Signal { actor, conversation, signal }, 1);
+        if self.transient.shed(|_| true).is_some() {
             metrics::counter!("hearth_signals_shed_total").increment(1);
         }
-        self.transient.push_back(ToOwner::Signal { actor, conversation, signal });
     }
 
     /// Queues a receipt of the session with the given number, or of an HTTP request.
@@ -52,7 +58,8 @@ impl Outgoing {
         with_receipts: bool,
     ) -> impl Iterator<Item = ToOwner> + use<> {
         let receipts = if with_receipts { self.receipts.take(now) } else { Vec::new() };
-        std::mem::take(&mut self.transient).into_iter().chain(receipts)
+        let transient: Vec<_> = std::iter::from_fn(|| self.transient.pop()).collect();
+        transient.into_iter().chain(receipts)
     }
 
     /// Returns whether receipts may become due without another push.

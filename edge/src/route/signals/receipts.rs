@@ -5,29 +5,39 @@
 //! case the previous one failed before that.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::time::{Duration, Instant};
 
-use wire::ConversationId;
+use limits::{Capacity, Pool, PoolPermit};
 use wire::command::Actor;
 use wire::signal::Signal;
 use wire::stream::ToOwner;
+use wire::{ConversationId, TenantId, UserId};
 
 /// Minimum interval between the receipts of one session in one conversation.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a sent receipt is kept for resending. This exceeds the owner's commit delay.
 const RETENTION: Duration = Duration::from_secs(10);
 /// Maximum number of session and conversation pairs. Receipts for further pairs are dropped.
-const ENTRIES_MAX: usize = 16_384;
+const ENTRIES: Capacity = Capacity::new(20_480).per_user(2_048);
 
-#[derive(Default)]
-pub(crate) struct Receipts(HashMap<(ConversationId, Option<u64>, Actor), Cursors>);
+pub(crate) struct Receipts {
+    cursors: HashMap<(ConversationId, Option<u64>, Actor), Cursors>,
+    entries: Pool<TenantId, UserId>,
+}
+
+impl Default for Receipts {
+    fn default() -> Self {
+        Self { cursors: HashMap::new(), entries: Pool::reserving(ENTRIES) }
+    }
+}
 
 /// The receipts of one session, or of one device's HTTP requests, in one conversation.
-#[derive(Default)]
 struct Cursors {
     read: Cursor,
     delivered: Cursor,
     sent_at: Option<Instant>,
+    _permit: PoolPermit<TenantId, UserId>,
 }
 
 /// A reported `seq`, and whether it is hidden from other members.
@@ -54,7 +64,7 @@ impl Cursor {
 }
 
 impl Receipts {
-    /// Records a receipt. Returns false if the table is full.
+    /// Records a receipt. Returns false if the user, the tenant or the table has no room.
     pub(super) fn push(
         &mut self,
         session: Option<u64>,
@@ -63,11 +73,15 @@ impl Receipts {
         signal: Signal,
     ) -> bool {
         let Signal::Receipt { read, seq, private } = signal else { return false };
-        let key = (conversation, session, actor.clone());
-        if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(&key) {
-            return false;
-        }
-        let cursors = self.0.entry(key).or_default();
+        let cursors = match self.cursors.entry((conversation, session, actor.clone())) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let permit = self.entries.try_acquire(actor.tenant.clone(), actor.user.clone(), 1);
+                let Ok(permit) = permit else { return false };
+                let (read, delivered) = Default::default();
+                entry.insert(Cursors { read, delivered, sent_at: None, _permit: permit })
+            }
+        };
         let cursor = if read { &mut cursors.read } else { &mut cursors.delivered };
         cursor.unsent = cursor.unsent.max(Some((seq, private)));
         true
@@ -76,7 +90,7 @@ impl Receipts {
     /// Takes the receipts that are due, and evicts those past their retention.
     pub(super) fn take(&mut self, now: Instant) -> Vec<ToOwner> {
         let mut frames = Vec::new();
-        self.0.retain(|(conversation, _, actor), cursors| {
+        self.cursors.retain(|(conversation, _, actor), cursors| {
             let elapsed = cursors.sent_at.map(|at| now.saturating_duration_since(at));
             if elapsed.is_some_and(|elapsed| elapsed < SEND_INTERVAL) {
                 return true;
@@ -104,7 +118,7 @@ impl Receipts {
 
     /// Marks all receipts for resending, because a new owner may not have them.
     pub(super) fn begin_stream(&mut self) {
-        for cursors in self.0.values_mut() {
+        for cursors in self.cursors.values_mut() {
             cursors.read.resend();
             cursors.delivered.resend();
             cursors.sent_at = None;
@@ -113,17 +127,18 @@ impl Receipts {
 
     /// Removes the receipts of a conversation that has moved to another shard.
     pub(super) fn take_conversation(&mut self, conversation: &ConversationId) -> Self {
-        let mut taken = Self(self.0.extract_if(|(id, ..), _| id == conversation).collect());
+        let cursors = self.cursors.extract_if(|(id, ..), _| id == conversation).collect();
+        let mut taken = Self { cursors, entries: self.entries.clone() };
         taken.begin_stream();
         taken
     }
 
     pub(super) fn put(&mut self, taken: Self) {
-        self.0.extend(taken.0);
+        self.cursors.extend(taken.cursors);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.cursors.is_empty()
     }
 }
 
@@ -159,6 +174,26 @@ mod tests {
             .collect();
         taken.sort_unstable();
         taken
+    }
+
+    #[test]
+    fn one_user_cannot_fill_the_table() {
+        let mut receipts = Receipts::default();
+        let mut push = |user: &str, session| {
+            let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new(user).unwrap());
+            let signal = Signal::Receipt { read: true, seq: 1, private: false };
+            receipts.push(
+                Some(session),
+                &Actor { tenant, user, device: None },
+                conversation(1),
+                signal,
+            )
+        };
+        assert_eq!(
+            (0..30_000).filter(|session| push("mallory", *session)).count(),
+            ENTRIES.per_user
+        );
+        assert!(push("ann", 30_000));
     }
 
     #[test]
