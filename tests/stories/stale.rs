@@ -145,7 +145,6 @@ async fn strand_changes() -> Option<(Mesh, String)> {
 async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     let (mesh, group) = eventually("stranded changes", strand_changes).await;
     mesh.run_ok(&["region", "kill", "ap-south"]);
-    isolate_ap_south(&mesh, "heal");
     mesh.run_ok(&["region", "failover", "ap-south", "--accept-loss"]);
     let ann = Caller::new(&mesh, "eu-west", "ann", &group);
     assert_eq!(ann.ok(ann.send("meanwhile", None)).await["seq"], 2, "the root is stranded");
@@ -156,6 +155,7 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     ann.ok(ann.members(json!({"remove": ["eve"], "roles": {"bob": "member"}}))).await;
     ann.ok(ann.group("PATCH", json!({"name": "g"}))).await;
 
+    isolate_ap_south(&mesh, "heal");
     mesh.run_ok(&["region", "restore", "ap-south"]);
     let messages = eventually("the salvage", || async {
         let page = ann.ok(ann.at("GET", "messages")).await;

@@ -185,7 +185,8 @@ fn reading_the_epoch_starts_before_the_claim_misses_a_concurrent_seal() {
 fn answers_without_a_commit_are_never_stale() {
     assert_safe(Bounds { answers: 2, ..bounds(1, 2, 2) });
     if is_full_run() {
-        assert_safe(Bounds { answers: 2, reduced: false, ..bounds(1, 2, 2) });
+        assert_safe(Bounds { answers: 2, ..bounds(2, 2, 2) });
+        assert_safe(Bounds { answers: 1, reduced: false, ..bounds(1, 2, 2) });
     }
 }
 
@@ -204,5 +205,5 @@ fn without_a_check_a_zombie_answers_from_stale_state() {
 
 #[test]
 fn a_fence_read_that_started_before_the_decision_confirms_a_stale_answer() {
-    assert_caught(Mutant::AnswerJoinsEarlierRead, Bounds { answers: 1, ..bounds(1, 2, 2) });
+    assert_caught(Mutant::AnswerJoinsEarlierRead, Bounds { answers: 2, ..bounds(1, 2, 2) });
 }

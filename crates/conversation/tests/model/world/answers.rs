@@ -26,6 +26,10 @@ impl World {
         }
         let mut to = state.clone();
         let Actor::Owner { owner, .. } = &mut to.actors[actor] else { return };
+        // The owner of the last epoch has no successor, so its answers cannot be stale.
+        if self.bounds.reduced && owner.epoch().0 == self.bounds.epochs {
+            return;
+        }
         let is_stale = state.committed.iter().flatten().any(|epoch| *epoch > owner.epoch());
         let answers = &mut to.answers[actor];
         answers.decided += 1;
