@@ -14,6 +14,7 @@ mod core {
     pub(crate) mod harness;
     mod inbox;
     mod life;
+    mod local_reads;
     mod moves;
     mod newer;
     mod notes;

@@ -1,5 +1,8 @@
 //! Tests of the CQL store on a real cluster of three single-server datacenters.
 
+#[path = "cql/requests.rs"]
+mod requests;
+
 use std::future::Future;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Tests that users read from their own region's replica when another region serves the
-//! conversation.
+//! Tests that users read from their own region's replica, with or without a session.
 
 use std::time::Duration;
 
@@ -90,15 +89,15 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
             [local + pages, remote],
             "no page may be read from another region"
         );
-        // Without a live subscription at this edge, the read goes to the home region, because only
-        // the home knows the current members.
+        until_local_read(&mesh, &[&far], &newest, &cid).await;
+        let [local, remote] = reads(&mesh).await;
         scroll(&far, &cid, id, MESSAGES).await;
-        assert_eq!(reads(&mesh).await, [local + pages, remote + pages]);
+        assert_eq!(reads(&mesh).await, [local + pages, remote], "no session is needed");
         // Bob requests a newer version than this session has seen. Only the home region can confirm
         // that it does not exist.
         let newer = http::get(&far, &format!("{newest}?at_least_ver=99"), &bob).await;
         assert_eq!(newer.code(), "conflict", "{newer:?}");
-        assert_eq!(reads(&mesh).await, [local + pages, remote + pages + 1]);
+        assert_eq!(reads(&mesh).await, [local + pages, remote + 1]);
     }
     // At least one of these two regions is not the home of Bob's user stream.
     let farther = mesh.edge(&regions[2]);
@@ -121,4 +120,83 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
     let [local, remote] = reads(&mesh).await;
     let pages = scroll(&far, &bob, &groups[1], MESSAGES).await;
     assert_eq!(reads(&mesh).await, [local + pages, remote]);
+}
+
+/// Reads a path until neither the page nor an inbox line needs another region. An overloaded machine
+/// can delay announcements, after which a core first has to learn the heads again.
+async fn until_entirely_local(mesh: &Mesh, edge: &str, path: &str, token: &str) -> Value {
+    let admin = mesh.admin(&mesh.regions()[0]);
+    let quorum_lines = || http::counter(&admin, "hearth_inbox_lines_total{from=\"quorum\"}");
+    for _ in 0..20 {
+        let before = (reads(mesh).await[1], quorum_lines().await);
+        let response = http::get(edge, path, token).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        if (reads(mesh).await[1], quorum_lines().await) == before {
+            return response.body;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("{edge} never served {path} from its own region");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_are_local_and_current_in_every_region_for_a_user_who_connects_late_or_never() {
+    let mesh = Mesh::up_with(&["--wan"]);
+    let regions = mesh.regions();
+    let edges: Vec<String> = regions.iter().map(|region| mesh.edge(region)).collect();
+    let [ann, bob, cid] = ["ann", "bob", "cid"].map(|user| mesh.token(user));
+    let send = async |edge: &str, id: &str, n: usize| {
+        let message = json!({"conversation_id": id, "client_msg_id": format!("m-{n}"), "body": format!("line {n}")});
+        let sent = http::post(edge, "/v1/messages", &ann, message).await;
+        assert_eq!(sent.status, 201, "{sent:?}");
+    };
+    let mut groups = Vec::new();
+    for (region, edge) in regions.iter().zip(&edges) {
+        let group = json!({"name": region, "members": ["bob", "cid"], "home_region": region});
+        let created = http::post(edge, "/v1/groups", &ann, group).await;
+        let id = created.body["conversation_id"].as_str().unwrap().to_owned();
+        send(edge, &id, 1).await;
+        groups.push(id);
+    }
+
+    // Bob connects after his groups were created, and Cid never connects.
+    for edge in &edges {
+        let _session = Socket::session(edge, &bob).await;
+        for token in [&bob, &cid] {
+            for id in &groups {
+                let path = format!("/v1/conversations/{id}/messages");
+                let page = until_entirely_local(&mesh, edge, &path, token).await;
+                assert_eq!(page["messages"][0]["body"], "line 1");
+            }
+            let mut lines = 0;
+            for _ in 0..100 {
+                let inbox = until_entirely_local(&mesh, edge, "/v1/inbox", token).await;
+                lines = inbox["conversations"].as_array().unwrap().len();
+                if lines == groups.len() {
+                    break;
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            assert_eq!(lines, groups.len());
+        }
+    }
+
+    // An acknowledged message is visible at once at every edge, although its rows are still on the way.
+    let (id, path) = (&groups[0], format!("/v1/conversations/{}/messages", groups[0]));
+    for (n, edge) in (2..).zip(&edges) {
+        send(&edges[0], id, n).await;
+        let (page, inbox) =
+            tokio::join!(http::get(edge, &path, &cid), http::get(edge, "/v1/inbox", &cid));
+        assert_eq!(page.body["head_seq"], n, "{page:?}");
+        let lines = inbox.body["conversations"].as_array().unwrap();
+        let line = lines.iter().find(|line| line["conversation_id"] == **id).unwrap();
+        assert_eq!(line["last"]["preview"], format!("line {n}"), "{inbox:?}");
+    }
+
+    // So is a removal.
+    let members = format!("/v1/groups/{id}/members");
+    assert_eq!(http::post(&edges[0], &members, &ann, json!({"remove": ["cid"]})).await.status, 200);
+    for edge in edges.iter().rev() {
+        assert_eq!(http::get(edge, &path, &cid).await.code(), "not_a_member");
+    }
 }

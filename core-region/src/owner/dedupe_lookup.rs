@@ -1,6 +1,11 @@
 //! Looks up a `client_msg_id` in the store when the conversation's in-memory deduplication window
 //! cannot determine whether a send is a retry. The request waits in its queue until there is a
 //! result that is still valid.
+//!
+//! A request for a conversation that is being loaded starts its lookup immediately, so that both
+//! reads take one round trip together. Such a conversation has no unprojected changes in this shard.
+//! If it arrives from another shard meanwhile, the result is
+//! [discarded](super::cache::ConversationCache::reset).
 
 use std::sync::Arc;
 
@@ -24,7 +29,7 @@ const LOOKUPS_MAX: usize = 1_024;
 pub(super) enum Lookup {
     NotStarted,
     InProgress,
-    /// The valid entry, if any, and the number of the conversation's changes that were projected
+    /// The stored entry, if any, and the number of the conversation's changes that were projected
     /// when the lookup started.
     Done {
         seen: Option<DedupeEntry>,
@@ -78,19 +83,26 @@ impl DedupeLookups {
         slot: &mut CacheSlot,
         ticket: u64,
     ) -> Option<Fetch> {
-        let entry = slot.entry.as_ref()?;
-        let projected_at_start = entry.projected();
+        let entry = slot.entry.as_ref();
+        let projected_at_start = entry.map_or(0, Entry::projected);
         // The head of a queue is exempt from the limit, because nothing else would start its
         // lookup.
         let is_due = ticket == slot.queue.head_ticket() || self.in_flight < LOOKUPS_MAX;
         let queued = slot.queue.get_mut(ticket)?;
-        if !entry.covers_since(projected_at_start)
+        if entry.is_some_and(|entry| !entry.covers_since(projected_at_start))
             || !is_due
             || !matches!(queued.lookup, Lookup::NotStarted)
         {
             return None;
         }
-        let (sender, client_msg_id) = lookup_key(entry, &queued.input.request)?;
+        let request = &queued.input.request;
+        let (sender, client_msg_id) = if let Some(entry) = entry {
+            lookup_key(entry, request)?
+        } else if let OwnerRequest::Command { actor, command, .. } = request {
+            (&actor.user, command.client_msg_id()?)
+        } else {
+            return None;
+        };
         let (sender, client_msg_id) = (sender.clone(), client_msg_id.clone());
         queued.lookup = Lookup::InProgress;
         self.in_flight += 1;
@@ -102,24 +114,12 @@ impl DedupeLookups {
         }))
     }
 
-    /// Handles the result of a lookup. A row from a frame that a later term invalidated is ignored
-    /// (R4).
-    pub(super) fn on_result(
-        &mut self,
-        slot: Option<&mut CacheSlot>,
-        found: LookupResult,
-        starts: &Starts,
-    ) {
+    /// Handles the result of a lookup.
+    pub(super) fn on_result(&mut self, slot: Option<&mut CacheSlot>, found: LookupResult) {
         self.in_flight -= 1;
         let Some(slot) = slot else { return };
-        let conversation = slot.entry.as_ref().map(|entry| &entry.conversation);
-        let is_valid =
-            |seen: &DedupeEntry| conversation.is_some_and(|it| it.is_entry_valid(seen, starts));
         let lookup = match found.seen {
-            Ok(seen) => {
-                let seen = seen.filter(is_valid);
-                Lookup::Done { seen, projected_at_start: found.projected_at_start }
-            }
+            Ok(seen) => Lookup::Done { seen, projected_at_start: found.projected_at_start },
             Err(error) => {
                 tracing::error!(%error, conversation = %found.id, "failed to read a deduplication row");
                 Lookup::Failed
@@ -132,7 +132,7 @@ impl DedupeLookups {
 }
 
 /// Returns the stored deduplication entry for a request, or `None` if there is none or no lookup is
-/// needed.
+/// needed. A row from a frame that a later term invalidated is ignored (R4).
 ///
 /// # Errors
 /// Returns the lookup state if the request must wait, because its result is missing or stale.
@@ -140,13 +140,14 @@ pub(super) fn resolve(
     entry: &Entry,
     request: &OwnerRequest,
     lookup: Lookup,
+    starts: &Starts,
 ) -> Result<Option<DedupeEntry>, Lookup> {
     if lookup_key(entry, request).is_none() {
         return Ok(None);
     }
     match lookup {
         Lookup::Done { seen, projected_at_start } if entry.covers_since(projected_at_start) => {
-            Ok(seen)
+            Ok(seen.filter(|seen| entry.conversation.is_entry_valid(seen, starts)))
         }
         Lookup::Done { .. } | Lookup::NotStarted => Err(Lookup::NotStarted),
         pending @ (Lookup::InProgress | Lookup::Failed) => Err(pending),

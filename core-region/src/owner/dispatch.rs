@@ -243,7 +243,7 @@ impl Dispatch {
         {
             return Err(QueuedRequest { input, lookup });
         }
-        let seen = match resolve(entry, &input.request, lookup) {
+        let seen = match resolve(entry, &input.request, lookup, &self.decider.starts) {
             Ok(seen) => seen,
             Err(lookup) => return Err(QueuedRequest { input, lookup }),
         };

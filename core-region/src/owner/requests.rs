@@ -144,7 +144,7 @@ impl Requests {
             Fetched::LookupResult(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id);
-                dispatch.lookups.on_result(slot, found, &dispatch.decider.starts);
+                dispatch.lookups.on_result(slot, found);
                 id
             }
             Fetched::Preloaded(found) => {

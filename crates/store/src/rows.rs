@@ -97,12 +97,13 @@ pub(crate) trait Rows: Send + Sync + 'static {
     ) -> Result<Vec<Bytes>, StoreError>;
 
     /// Returns at most `limit` clustering keys of a kind in a [`Partition::Sender`], in any order.
+    /// Returns `None` if the store cannot list them.
     async fn keys(
         &self,
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Vec<Vec<u8>>, StoreError>;
+    ) -> Result<Option<Vec<Vec<u8>>>, StoreError>;
 
     /// Returns at most `limit` conversations of the shard's zone, in a store-specific order.
     async fn scan(
@@ -372,6 +373,7 @@ impl<S: Rows> Projections for S {
     ) -> Result<Option<Vec<ClientMsgId>>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
         let keys = self.keys(Kind::Dedupe, &partition, limit.saturating_add(1)).await?;
+        let Some(keys) = keys else { return Ok(None) };
         let read = |key: &Vec<u8>| {
             let id = std::str::from_utf8(key).ok().and_then(|text| ClientMsgId::new(text).ok());
             id.ok_or_else(|| decode_error(self, Kind::Dedupe))

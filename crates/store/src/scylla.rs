@@ -15,6 +15,7 @@
 //! | `stamp` | encodes a [`Position`](wire::Position) as the write timestamp of a cell |
 //! | `lease` | the conditional writes |
 //! | `rows` | statements for projection rows |
+//! | `senders` | bounds the size of the partitions that hold deduplication rows |
 //! | `handle` | the implementation of the contract |
 //!
 //! ## Consistency
@@ -46,6 +47,7 @@ mod outages;
 mod refused;
 mod routing;
 mod rows;
+mod senders;
 mod stamp;
 mod statements;
 
@@ -225,6 +227,7 @@ pub struct Scylla {
     profiles: Arc<Profiles>,
     admission: Arc<Admission>,
     outages: Arc<Outages>,
+    sender_budgets: Arc<senders::Budgets>,
 }
 
 impl Scylla {
@@ -250,6 +253,7 @@ impl Scylla {
             profiles: Arc::new(profiles),
             admission: Arc::new(admission),
             outages: Arc::default(),
+            sender_budgets: Arc::default(),
         })
     }
 

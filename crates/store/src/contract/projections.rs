@@ -194,7 +194,8 @@ pub trait Projections: Send + Sync {
     ) -> Result<Option<DedupeEntry>, StoreError>;
 
     /// Returns every `client_msg_id` of this sender for which [`Projections::dedupe`] has a row, in
-    /// any order. Returns `None` if there are more than `limit`.
+    /// any order. Returns `None` if there are more than `limit`. A store may also do so for a sender
+    /// who has sent hundreds of messages within an hour.
     async fn client_msg_ids(
         &self,
         id: ConversationId,

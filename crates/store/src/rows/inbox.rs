@@ -135,3 +135,6 @@ async fn other(
     let members = load(rows, id, &[Kind::Member]).await?.members;
     Ok(members.into_iter().map(|row| row.user).find(|member| member != user))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
 //! Executes one request: admission, retries and classification of the driver's errors.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -26,13 +27,19 @@ pub(super) struct Admission {
     running: Semaphore,
     /// One permit per request that is in flight or waiting.
     admitted: Semaphore,
+    /// See [`Scylla::requests`].
+    requests: AtomicU64,
 }
 
 impl Admission {
     pub(super) fn new(in_flight_max: usize, waiting_max: usize) -> Self {
         let running = in_flight_max.clamp(1, Semaphore::MAX_PERMITS / 2);
         let waiting = waiting_max.min(Semaphore::MAX_PERMITS / 2);
-        Self { running: Semaphore::new(running), admitted: Semaphore::new(running + waiting) }
+        Self {
+            running: Semaphore::new(running),
+            admitted: Semaphore::new(running + waiting),
+            requests: AtomicU64::new(0),
+        }
     }
 
     pub(super) fn close(&self) {
@@ -51,6 +58,7 @@ impl Admission {
             Err(TryAcquireError::NoPermits) => return Err(unavailable(routing, 0)),
         };
         let running = self.running.acquire().await.map_err(|_| StoreError::Closed)?;
+        self.requests.fetch_add(1, Ordering::Relaxed);
         Ok(AdmissionPermit { _admitted: admitted, _running: running })
     }
 }
@@ -134,6 +142,13 @@ fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
 }
 
 impl Scylla {
+    /// Returns the number of requests that this connection's store handles have made. A batch counts
+    /// as one. Retries and further pages of a result do not count.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.admission.requests.load(Ordering::Relaxed)
+    }
+
     /// Executes an unconditional write, retrying it unchanged until it is confirmed or
     /// [`RETRY_TIMEOUT`] has passed.
     ///

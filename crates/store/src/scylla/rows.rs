@@ -2,12 +2,13 @@
 //!
 //! There is one table per partition layout, not per row type. Each row is one cell, whose write
 //! timestamp is the row's stamp. A frame's rows with the same partition key are sent as one
-//! unlogged batch, which is a single request and, in Cassandra, a single mutation. A message
-//! therefore costs three requests: one for the message and its change; one for the head, last
-//! message and read cursor; and one for its `client_msg_id`. Writes are not atomic across partition
-//! keys and need not be, because a frame is projected again until all of its rows are stored.
+//! unlogged batch, which is a single request and, in Cassandra, a single mutation. A message writes
+//! to three partitions: one for the message and its change; one for the head, last message and read
+//! cursor; and one for its `client_msg_id`. A few small partitions share a batch, so a short message
+//! costs one request. Writes are not atomic across partition keys and need not be, because a frame
+//! is projected again until all of its rows are stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
@@ -18,11 +19,12 @@ use scylla::statement::batch::{Batch, BatchStatement, BatchType};
 use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
-use wire::{ConversationId, RegionId, ShardId};
-use xxhash_rust::xxh3::xxh3_64;
+use tokio::time::Instant;
+use wire::{ConversationId, RegionId, ShardId, UserId};
 
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
+use super::senders::{OVERFLOW_MARKER, OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::statements::{RowStatements, Statements};
 use crate::contract::StoreError;
 use crate::rows::Rows;
@@ -32,21 +34,12 @@ const CONCURRENT_WRITES_MAX: usize = 16;
 /// Limits of a batch, far below the servers' warning thresholds.
 const BATCH_ROWS_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 32 * 1024;
-/// Number of partitions over which one user's sends to one conversation are spread, since a bot may
-/// send for years.
-const SENDER_PARTS: u64 = 16;
-/// Number of those partitions that are read concurrently.
-const CONCURRENT_PARTS_MAX: usize = 4;
-
-/// Returns the sub-partition of a [`Partition::Sender`] row, or 0 for other partitions.
-fn sub_partition(partition: &Partition, key: &[u8]) -> i8 {
-    match partition {
-        Partition::Conversation(_) | Partition::Bucket(..) => 0,
-        Partition::Sender(..) => {
-            i8::try_from(xxh3_64(key) % SENDER_PARTS).expect("the remainder fits in an i8")
-        }
-    }
-}
+/// Estimated size of a row's key and timestamp.
+const ROW_OVERHEAD_BYTES: usize = 64;
+/// Limits of a batch that spans partitions. Its coordinator must forward each partition, and
+/// Cassandra logs a warning above 10 partitions or 5 KiB.
+const MIXED_PARTITIONS_MAX: usize = 4;
+const MIXED_BYTES_MAX: usize = 4 * 1024;
 
 fn blob(id: ConversationId) -> CqlValue {
     CqlValue::Blob(id.to_bytes().to_vec())
@@ -57,13 +50,35 @@ fn kind_value(kind: Kind) -> CqlValue {
     CqlValue::TinyInt(i8::from_be_bytes([kind.code()]))
 }
 
-/// Rows with the same partition key.
+/// The rows of one request.
 #[derive(Default)]
 struct Group<'a> {
     /// One statement per row.
     statements: Vec<&'a PreparedStatement>,
     rows: Vec<Vec<CqlValue>>,
     bytes: usize,
+}
+
+/// Merges small groups, each of which has one partition.
+fn merge_small(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
+    let mut merged = Vec::new();
+    let (mut mixed, mut partitions) = (Group::default(), 0);
+    for group in groups {
+        if group.bytes > MIXED_BYTES_MAX {
+            merged.push(group);
+            continue;
+        }
+        if partitions == MIXED_PARTITIONS_MAX || mixed.bytes + group.bytes > MIXED_BYTES_MAX {
+            merged.push(std::mem::take(&mut mixed));
+            partitions = 0;
+        }
+        mixed.statements.extend(group.statements);
+        mixed.rows.extend(group.rows);
+        mixed.bytes += group.bytes;
+        partitions += 1;
+    }
+    merged.extend((partitions > 0).then_some(mixed));
+    merged
 }
 
 impl Statements {
@@ -101,16 +116,34 @@ impl Handle {
         rows: Vec<StampedRow>,
     ) -> Result<Vec<Group<'a>>, StoreError> {
         let mut open: BTreeMap<(Partition, i8), Group<'a>> = BTreeMap::new();
-        let mut full = Vec::new();
-        for StampedRow { id: RowId { partition, kind, key }, stamp, value } in rows {
-            let key = key.to_bytes();
-            let part = sub_partition(&partition, &key);
-            let bytes = value.len() + 64;
+        let (mut full, mut marked, now) = (Vec::new(), BTreeSet::new(), Instant::now());
+        for StampedRow { id: RowId { partition, kind, key }, stamp, mut value } in rows {
+            let (mut key, mut part) = (key.to_bytes(), 0);
             let time = self.write_time(stamp)?;
-            let mut values = vec![CqlValue::BigInt(time), CqlValue::Blob(value.into())];
-            values.extend(self.partition_values(&partition, part)?);
-            values.extend([kind_value(kind), CqlValue::Blob(key)]);
             let statement = &statements.for_layout(&partition).write;
+            let row = |value: Bytes, place: Vec<CqlValue>, key: Vec<u8>| {
+                let mut values = vec![CqlValue::BigInt(time), CqlValue::Blob(value.into())];
+                values.extend(place);
+                values.extend([kind_value(kind), CqlValue::Blob(key)]);
+                values
+            };
+            if let Partition::Sender(id, sender) = &partition {
+                part = part_of(&key);
+                if !self.scylla.sender_budgets.take((*id, sender, part), now) {
+                    let name = CqlValue::Text(overflow_name(sender, &key));
+                    let place = vec![blob(*id), name, CqlValue::TinyInt(OVERFLOW_PART)];
+                    let bytes = value.len() + ROW_OVERHEAD_BYTES;
+                    let rows = vec![row(value, place, key)];
+                    full.push(Group { statements: vec![statement], rows, bytes });
+                    if !marked.insert((*id, sender.clone())) {
+                        continue;
+                    }
+                    // The marker is rewritten with each batch, so it expires after the rows.
+                    (key, part, value) = (OVERFLOW_MARKER.to_vec(), 0, Bytes::from_static(&[1]));
+                }
+            }
+            let bytes = value.len() + ROW_OVERHEAD_BYTES;
+            let values = row(value, self.partition_values(&partition, part)?, key);
             let group = open.entry((partition, part)).or_default();
             if group.rows.len() == BATCH_ROWS_MAX
                 || (group.bytes + bytes > BATCH_BYTES_MAX && !group.rows.is_empty())
@@ -122,7 +155,7 @@ impl Handle {
             group.bytes += bytes;
         }
         full.extend(open.into_values());
-        Ok(full)
+        Ok(merge_small(full))
     }
 
     async fn write_group(&self, routing: &Routing, group: Group<'_>) -> Result<(), StoreError> {
@@ -153,18 +186,32 @@ impl Handle {
         found.into_iter().map(|(code, value)| Ok((kind(code)?, value.into()))).collect()
     }
 
-    /// Reads the keys in one sub-partition of a [`Partition::Sender`].
-    async fn sub_partition_keys(
+    /// Reads a row of a [`Partition::Sender`] from both of its possible places.
+    async fn row_of_sender(
         &self,
+        (id, sender): (ConversationId, &UserId),
         kind: Kind,
-        sender: &Partition,
-        part: i8,
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>,)>, StoreError> {
-        let (routing, statements) = self.routing(sender.conversation().shard)?;
-        let mut values = self.partition_values(sender, part)?;
-        values.extend([kind_value(kind), CqlValue::Int(limit_value(limit))]);
-        self.scylla.rows(&routing, self.bind(&statements.keys_of_sender, &values)?, limit).await
+        key: Vec<u8>,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let (routing, statements) = self.routing(id.shard)?;
+        let places =
+            [(sender.to_string(), part_of(&key)), (overflow_name(sender, &key), OVERFLOW_PART)];
+        let names = places.iter().map(|(name, _)| CqlValue::Text(name.clone())).collect();
+        let parts = places.iter().map(|(_, part)| CqlValue::TinyInt(*part)).collect();
+        let values = vec![
+            blob(id),
+            CqlValue::List(names),
+            CqlValue::List(parts),
+            kind_value(kind),
+            CqlValue::Blob(key),
+        ];
+        let statement = self.bind(&statements.row_of_sender, &values)?;
+        let mut found: Vec<(String, i8, i64, Vec<u8>)> =
+            self.scylla.rows(&routing, statement, usize::MAX).await?;
+        // The statement selects every combination of name and part, and one may be another user's.
+        found.retain(|(name, part, ..)| places.iter().any(|it| (&it.0, &it.1) == (name, part)));
+        let newest = found.into_iter().map(|(_, _, time, value)| (time, value)).max();
+        Ok(newest.map(|(_, value)| value.into()))
     }
 
     /// Reads the keys and values of a bucket's rows between two inclusive keys.
@@ -194,7 +241,7 @@ impl Rows for Handle {
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let groups = self.group(statements, rows)?;
-        let several = groups.len() > 1;
+        let several = groups.len() > 1 || groups.iter().any(|group| group.rows.len() > 1);
         // Collect the futures first: a closure over borrowed groups is not general enough for a
         // `Send` future.
         let writes: Vec<_> =
@@ -204,17 +251,19 @@ impl Rows for Handle {
             .try_collect::<()>()
             .await;
         written.map_err(|error| match error {
-            // Other groups may have been written.
+            // Other partitions may have been written.
             StoreError::Unavailable { .. } if several => StoreError::Unknown,
             error => error,
         })
     }
 
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
-        let (routing, statements) = self.routing(id.partition.conversation().shard)?;
         let key = id.key.to_bytes();
-        let mut values =
-            self.partition_values(&id.partition, sub_partition(&id.partition, &key))?;
+        if let Partition::Sender(conversation, sender) = &id.partition {
+            return self.row_of_sender((*conversation, sender), id.kind, key).await;
+        }
+        let (routing, statements) = self.routing(id.partition.conversation().shard)?;
+        let mut values = self.partition_values(&id.partition, 0)?;
         values.extend([kind_value(id.kind), CqlValue::Blob(key)]);
         let statement = self.bind(&statements.for_layout(&id.partition).row, &values)?;
         let found: Option<(Vec<u8>,)> = self.scylla.row(&routing, statement).await?;
@@ -281,19 +330,20 @@ impl Rows for Handle {
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Vec<Vec<u8>>, StoreError> {
-        let parts = (0..).take(SENDER_PARTS as usize);
-        let reads: Vec<_> =
-            parts.map(|part| self.sub_partition_keys(kind, sender, part, limit)).collect();
-        let mut reads = futures_util::stream::iter(reads).buffer_unordered(CONCURRENT_PARTS_MAX);
-        let mut keys = Vec::new();
-        while keys.len() < limit
-            && let Some(found) = reads.try_next().await?
-        {
-            keys.extend(found.into_iter().map(|(key,)| key));
-        }
-        keys.truncate(limit);
-        Ok(keys)
+    ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
+        let Partition::Sender(id, sender) = sender else { return Ok(None) };
+        let (routing, statements) = self.routing(id.shard)?;
+        let values = vec![
+            blob(*id),
+            CqlValue::Text(sender.to_string()),
+            CqlValue::List((0..PARTS).map(CqlValue::TinyInt).collect()),
+            kind_value(kind),
+            CqlValue::Int(limit_value(limit)),
+        ];
+        let statement = self.bind(&statements.keys_of_sender, &values)?;
+        let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
+        let keys: Vec<Vec<u8>> = found.into_iter().map(|(key,)| key).collect();
+        Ok((!keys.iter().any(|key| *key == OVERFLOW_MARKER)).then_some(keys))
     }
 
     /// Scans in token order, which is unrelated to key order. If two conversations share a token

@@ -15,7 +15,8 @@ const SMALL_ROWS: i32 = 1_000;
 
 /// The `WHERE` clause that selects a shard.
 const SHARD: &str = "home = ? AND class = ? AND n = ?";
-const PART_OF_SENDER: &str = "conv = ? AND sender = ? AND part = ? AND kind = ? LIMIT ?";
+const PARTS_OF_SENDER: &str = "conv = ? AND sender = ? AND part IN ? AND kind = ? LIMIT ?";
+const PLACES_OF_SEND: &str = "conv = ? AND sender IN ? AND part IN ? AND kind = ? AND key = ?";
 
 /// The prepared statements of one zone. Writes bind the timestamp first, then the value, then the
 /// key.
@@ -36,8 +37,10 @@ pub(super) struct Statements {
     pub(super) rows_by_kind: PreparedStatement,
     /// Selects a key range from [`Statements::by_bucket`].
     pub(super) key_range: PreparedStatement,
-    /// Selects the keys of one sub-partition from [`Statements::by_sender`].
+    /// Selects the keys of a sender's shared partitions from [`Statements::by_sender`].
     pub(super) keys_of_sender: PreparedStatement,
+    /// Selects a row of [`Statements::by_sender`] from its shared and its own partition.
+    pub(super) row_of_sender: PreparedStatement,
     /// Selects all conversations.
     pub(super) scan: PreparedStatement,
     pub(super) scan_after: PreparedStatement,
@@ -113,7 +116,9 @@ impl Statements {
                 MEDIUM_ROWS,
             )
             .await?,
-            keys_of_sender: get("row_by_sender", "key", PART_OF_SENDER).await?,
+            keys_of_sender: get("row_by_sender", "key", PARTS_OF_SENDER).await?,
+            row_of_sender: get("row_by_sender", "sender, part, writetime(value), value", PLACES_OF_SEND)
+                .await?,
             scan: prepare(format!("SELECT DISTINCT conv FROM {z}.row_by_conversation LIMIT ?")).await?,
             scan_after: prepare(format!(
                 "SELECT DISTINCT conv FROM {z}.row_by_conversation \

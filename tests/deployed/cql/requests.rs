@@ -1,0 +1,115 @@
+//! Counts the CQL requests of an inbox page and of a sender's first message, and checks that
+//! deduplication survives the overflow of a sender's partitions.
+
+use conversation::log::LogFrame;
+use conversation::projection::project;
+use store::Store;
+use wire::change::{Change, Created, Event, Message, Role};
+use wire::command::Draft;
+use wire::{
+    ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Slot, TenantId, UserId,
+};
+
+use super::{World, on_cluster, shard};
+
+fn user(name: &str) -> UserId {
+    UserId::new(name).unwrap()
+}
+
+fn client_msg_id(seq: u64) -> ClientMsgId {
+    ClientMsgId::new(format!("m-{seq}")).unwrap()
+}
+
+fn group(n: u8) -> ConversationId {
+    let shard = shard(Durability::MultiRegion, 1, 31);
+    ConversationId { kind: ConversationKind::Group, shard, unique: [n; 16] }
+}
+
+/// Returns a frame with the given changes of a group. Change 1 creates it, and Ann sends the rest.
+fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive<u64>) -> LogFrame {
+    let (epoch, slot) = (Epoch(1), Slot(*vers.start()));
+    let event = |ver: u64| match ver - 1 {
+        0 => Event::Created(Created {
+            tenant: TenantId::new("demo").unwrap(),
+            name: Some("tea".into()),
+            by: user("ann"),
+            members: vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)],
+        }),
+        seq => Event::Message(Message {
+            seq,
+            sender: user("ann"),
+            device: None,
+            draft: Draft::text(client_msg_id(seq), "x".repeat(256).as_str()),
+            recovered: false,
+            reply_no: None,
+            revision: None,
+            unknown: Default::default(),
+        }),
+    };
+    let change = |ver| Change { conversation, ver, epoch, ts_ms: ver, event: event(ver) }.into();
+    LogFrame { epoch, slot, ts_ms: 1, changes: vers.map(change).collect(), receipts: Vec::new() }
+}
+
+async fn put(store: &dyn Store, id: ConversationId, vers: std::ops::RangeInclusive<u64>) {
+    store.project(id.shard, project(&frame(id, vers))).await.unwrap();
+}
+
+#[test]
+#[ignore = "ci: cassandra"]
+fn an_inbox_page_and_a_first_message_take_few_requests() {
+    on_cluster(|cluster| async {
+        let world = World::new(cluster).await;
+        let (store, ann, bob) = (&**world.handle(1), user("ann"), user("bob"));
+        let requests = || world.connections[0].requests();
+        let ids: Vec<_> = (0..51).map(group).collect();
+        for &id in &ids {
+            put(store, id, 1..=6).await;
+        }
+
+        // A page of 50 reads one more line, to see whether another page follows.
+        let before = requests();
+        let lines = store.inbox_lines(&bob, &ids).await.unwrap();
+        let previews = store.inbox_previews(&bob, &[], &lines[..50]).await.unwrap();
+        assert_eq!(requests() - before, 51);
+        assert!(previews.iter().all(|it| it.last.as_ref().is_some_and(|last| last.seq == 5)));
+
+        // The store calls of an owner for a first message, including the load. The core's own tests
+        // check that it makes no others.
+        let (id, before) = (ids[0], requests());
+        store.conversation(id).await.unwrap().unwrap();
+        assert_eq!(store.dedupe(id, &ann, &client_msg_id(6)).await, Ok(None));
+        assert_eq!(store.client_msg_ids(id, &ann, 4_096).await.unwrap().unwrap().len(), 5);
+        let sent = frame(id, 7..=7);
+        store.append(id.shard, sent.at(), sent.to_bytes()).await.unwrap();
+        store.fence(id.shard).await.unwrap();
+        store.project(id.shard, project(&sent)).await.unwrap();
+        assert_eq!(requests() - before, 6);
+
+        every_send_is_found_after_an_overflow(&world).await;
+        // Channels keep the rows of their members in another table.
+        let channel = ConversationId { kind: ConversationKind::Channel, ..group(61) };
+        put(store, channel, 1..=3).await;
+        assert_eq!(store.inbox_lines(&ann, &[channel]).await.unwrap()[0].read_seq, 2);
+        world.cleanup().await;
+    });
+}
+
+async fn every_send_is_found_after_an_overflow(world: &World) {
+    let (store, id, ann) = (&**world.handle(1), group(60), user("ann"));
+    for first in (1..1_200).step_by(100) {
+        put(store, id, first..=first + 99).await;
+    }
+    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await, Ok(None), "some rows are not listed");
+    for seq in (1..1_200).step_by(97).chain(1_180..1_200) {
+        let found = world.handle(2).dedupe(id, &ann, &client_msg_id(seq)).await.unwrap();
+        assert_eq!(found.map(|entry| entry.seq), Some(seq));
+    }
+    assert_eq!(store.dedupe(id, &ann, &client_msg_id(1_200)).await, Ok(None));
+    let query = format!(
+        "SELECT count(*) FROM {}z_1.row_by_sender WHERE conv = ? AND sender = 'ann' AND part = 1",
+        world.prefix
+    );
+    let counted = world.session.query_unpaged(query, (id.to_bytes().to_vec(),)).await.unwrap();
+    let (rows,): (i64,) = counted.into_rows_result().unwrap().first_row().unwrap();
+    assert!((1..=64).contains(&rows), "{rows} rows in one partition");
+}
