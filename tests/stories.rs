@@ -11,6 +11,8 @@ mod amendments;
 mod attacks;
 #[path = "stories/bench.rs"]
 mod bench;
+#[path = "stories/catch_up.rs"]
+mod catch_up;
 #[path = "stories/channels.rs"]
 mod channels;
 #[path = "stories/chat.rs"]
@@ -45,6 +47,8 @@ mod life;
 mod moves;
 #[path = "stories/near.rs"]
 mod near;
+#[path = "stories/pages.rs"]
+mod pages;
 #[path = "stories/people.rs"]
 mod people;
 #[path = "stories/presence.rs"]
@@ -53,10 +57,10 @@ mod presence;
 mod presence_privacy;
 #[path = "stories/proxy.rs"]
 mod proxy;
-#[path = "stories/read_state.rs"]
-mod read_state;
 #[path = "stories/raw.rs"]
 mod raw;
+#[path = "stories/read_state.rs"]
+mod read_state;
 #[path = "stories/receipts.rs"]
 mod receipts;
 #[path = "stories/redis.rs"]

@@ -74,6 +74,8 @@ pub(crate) struct Entry {
     /// No delivered change after this version has replaced any text. `None` until the owner has
     /// responded.
     revised_ver: Option<u64>,
+    /// The version of the last edit or deletion that was delivered, or 0.
+    last_revision_ver: u64,
     /// The seq of the last message, as last reported by the owner.
     head_seq: u64,
 }
@@ -227,9 +229,13 @@ impl Interest {
         if matches!(delivery.change.event, Event::Revised(_) | Event::SettingsChanged(_)) {
             entry.revised_ver = entry.revised_ver.max(Some(ver));
         }
+        if matches!(delivery.change.event, Event::Revised(_)) {
+            entry.last_revision_ver = entry.last_revision_ver.max(ver);
+        }
         let decisions = entry.watched.offer(encoder.encode(delivery), effects);
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
             (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
+            entry.last_revision_ver = 0;
         }
         if !decisions.is_empty() {
             apply_decisions(conversation, self.streams, decisions, effects);

@@ -52,13 +52,25 @@ impl Socket {
     /// # Errors
     /// Returns an error if the server rejects the upgrade.
     pub async fn open_with(base: &str, headers: &[(&'static str, &str)]) -> Result<Self, Refused> {
+        Self::open_with_query(base, "", headers).await
+    }
+
+    /// Like [`Socket::open_with`], with a query string that starts with `?`.
+    ///
+    /// # Errors
+    /// Returns an error if the server rejects the upgrade.
+    pub async fn open_with_query(
+        base: &str,
+        query: &str,
+        headers: &[(&'static str, &str)],
+    ) -> Result<Self, Refused> {
         let host = base.trim_start_matches("http://");
         let no_response =
             |error: String| Refused { status: 0, body: Value::String(error), retry_after: None };
         let tcp = net::Net::connect(&net::OsNet, host.parse().unwrap())
             .await
             .map_err(|e| no_response(e.to_string()))?;
-        let mut request = format!("ws://{host}/v1/stream").into_client_request().unwrap();
+        let mut request = format!("ws://{host}/v1/stream{query}").into_client_request().unwrap();
         for (name, value) in headers {
             request.headers_mut().append(*name, value.parse().unwrap());
         }

@@ -157,7 +157,7 @@ impl Pages {
             }
             // Messages from before the user joined count as read.
             line.read_seq = line.read_seq.max(item.read_seq);
-            item.read_seq = line.read_seq;
+            (item.read_seq, item.preview_ver) = (line.read_seq, line.preview_ver);
             filled.push(item);
             lines.push(line);
         }

@@ -89,6 +89,7 @@ impl Dispatcher {
                 let id = &item.conversation;
                 let seen = self.route.interest(id, |interest| interest.seen_by(id, &actor));
                 seen.map_or(if_unseen, |seen| item.head_seq >= seen.seq)
+                    && !self.route.interest(id, |interest| interest.is_preview_outdated(item))
             };
             matches!(answer, Answer::Recent { lines, .. } if lines.iter().all(is_current))
         };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use conversation::delivery::ChangePosition;
 use wire::ConversationId;
-use wire::command::Actor;
+use wire::command::{Actor, InboxItem};
 use wire::stream::AsOf;
 
 use super::Interest;
@@ -52,6 +52,13 @@ impl Interest {
         let known = entry.watched.head_ver().max(entry.shown_ver);
         let undelivered = if known > entry.watched.last()? { known } else { 0 };
         Some(entry.revised_ver?.max(undelivered))
+    }
+
+    /// Returns whether the preview of an inbox line predates an edit or deletion that this edge has
+    /// delivered.
+    pub(crate) fn is_preview_outdated(&self, item: &InboxItem) -> bool {
+        let entry = self.conversations.get(&item.conversation);
+        entry.is_some_and(|entry| item.preview_ver < entry.last_revision_ver)
     }
 
     /// Returns the seq of a conversation's last message, or 0 until the owner has confirmed that the

@@ -183,6 +183,7 @@ impl Search {
                 last_ts_ms: last.ts_ms.max(join.joined_ms),
                 preview: InboxPreview::default(),
                 settings: self.inbox.settings(&id),
+                preview_ver: 0,
             }
         };
         let to_cursor = |(&SortKey { is_pinned, active_ms, conversation }, _)| {

@@ -111,6 +111,7 @@ impl Conversation {
                 last_ts_ms: join.joined_ms,
                 preview: InboxPreview::default(),
                 settings: self.inbox.settings(&conversation),
+                preview_ver: 0,
             })
             .collect();
         (items, rest.next().is_some())

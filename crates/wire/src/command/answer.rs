@@ -106,6 +106,10 @@ pub struct InboxItem {
     /// The user's settings for the conversation.
     #[serde(default)]
     pub settings: ConversationSettings,
+    /// The `ver` of the last message, edit or deletion that the preview reflects, or 0 if unknown.
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub preview_ver: u64,
 }
 
 impl InboxItem {
@@ -134,8 +138,8 @@ pub struct InboxPreview {
     pub uncounted: u32,
 }
 
-fn is_zero(count: &u32) -> bool {
-    *count == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// A preview of a conversation's latest message.

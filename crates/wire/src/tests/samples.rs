@@ -431,6 +431,7 @@ pub(super) fn inbox_item() -> InboxItem {
         last_ts_ms: 300,
         preview: inbox_preview(),
         settings: conversation_settings(),
+        preview_ver: 0,
     }
 }
 

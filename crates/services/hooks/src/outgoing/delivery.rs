@@ -27,6 +27,9 @@ use crate::accounts::{self, Account};
 use crate::unexpected_answer;
 
 const PAGE_CHANGES: u16 = 50;
+/// If a slow receiver keeps a page waiting for this long, the rest is read again, because its text
+/// may have been edited or deleted, or the subscriber removed.
+const PAGE_AGE_MAX: Duration = Duration::from_secs(2);
 /// A delivery ends after this long without an event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a busy delivery stores its cursor. After a crash, the events since the last
@@ -257,7 +260,12 @@ impl Delivery {
         if changes.is_empty() && self.cursor.ver < head_ver {
             return Err(Refusal::new(ErrorCode::HomeUnavailable, "a change is not projected yet"));
         }
+        let read_at = Instant::now();
         for recorded in &changes {
+            if read_at.elapsed() > PAGE_AGE_MAX {
+                self.mailbox.state.lock().originals.clear();
+                return Ok(Next::Read);
+            }
             let original = self.mailbox.original(&recorded.change);
             let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) {
