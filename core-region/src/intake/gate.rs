@@ -269,14 +269,15 @@ fn check_user_command(
     command: &UserCommand,
 ) -> Result<(), Refusal> {
     require_supported(match command {
-        UserCommand::CreateGroup { .. }
-        | UserCommand::ChangeMembers { .. }
+        UserCommand::CreateGroup { .. } => id.kind.has_roles(),
+        // In a direct conversation the sequencer rejects these, with `not_found` for third parties.
+        UserCommand::ChangeMembers { .. }
         | UserCommand::ChangeSettings(_)
         | UserCommand::Leave
         | UserCommand::Invite { .. }
         | UserCommand::Join { .. }
         | UserCommand::Restrict { .. }
-        | UserCommand::RevokeInvites { .. } => id.kind.has_roles(),
+        | UserCommand::RevokeInvites { .. } => id.kind.is_chat(),
         UserCommand::OpenDirect { with } => {
             world.direct_id(&actor.tenant, &actor.user, with) == Some(*id)
         }

@@ -77,8 +77,13 @@ impl Conversation {
         command: UserCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
-        // These two apply before the conversation exists, and check its id against the actor.
-        if !matches!(command, UserCommand::OpenDirect { .. } | UserCommand::Block { .. }) {
+        // These apply before the conversation exists, and check its id themselves.
+        if !matches!(
+            command,
+            UserCommand::CreateGroup { .. }
+                | UserCommand::OpenDirect { .. }
+                | UserCommand::Block { .. }
+        ) {
             self.check_not_third_party(&actor.user)?;
         }
         match command {

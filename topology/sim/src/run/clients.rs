@@ -129,13 +129,6 @@ impl Run<'_> {
             let watcher = if is_guest {
                 Watcher::guest(workload, sim_user.clone(), seed)
             } else {
-                let shares_a_group = conversations.iter().any(|conversation| {
-                    conversation.id.kind == wire::ConversationKind::Group
-                        && conversation.members.contains(&sim_user.user)
-                });
-                if !shares_a_group {
-                    self.ledger.hide_presence_from(sim_user.user.as_str());
-                }
                 let writers = population.writers.iter();
                 let users = writers.filter(|writer| writer.tenant == sim_user.tenant);
                 let users = users.map(|writer| writer.user.to_string()).collect();

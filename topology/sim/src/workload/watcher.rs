@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::http::header::AUTHORIZATION;
 use tokio_tungstenite::{WebSocketStream, client_async};
 use wire::client::event::{Envelope, Hello, MessagePayload, PresencePayload, SyncDonePayload};
-use wire::{ConversationId, Durability};
+use wire::{ConversationId, ConversationKind, Durability};
 
 use super::population::SimUser;
 use super::{SimConversation, Workload, device};
@@ -69,6 +69,9 @@ impl Watcher {
         let name = sim_user.user.to_string();
         for conversation in seen.keys() {
             workload.ledger.require_all_messages(&name, *conversation);
+        }
+        if !seen.keys().any(|conversation| conversation.kind == ConversationKind::Group) {
+            workload.ledger.hide_presence_from(&name);
         }
         let rng = SmallRng::seed_from_u64(seed);
         Self { workload, sim_user, name, is_guest: false, rng, seen, users, ticket: None }
