@@ -221,11 +221,12 @@ Suspension:
 SuspensionList:
   - {suspensions: []}
 SyncDonePayload:
-  - {heads: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 42}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 47}}
+  - {heads: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 42}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 47}, unknown: {}}
 SyncPayload:
   - {after: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40}}
 SyncResetPayload:
   - {head_seq: 9042, ver: 9977}
+  - {head_seq: 40, ver: 44, reason: ahead}
 TokenRenewedPayload:
   - {expires_at_ms: 1767229200000}
 TypingPayload:

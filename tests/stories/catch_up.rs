@@ -131,6 +131,7 @@ async fn a_client_that_catches_up_gets_each_current_change_once() {
         a_new_member_gets_no_replaced_text,
         a_cursor_gets_no_replaced_text,
         an_announced_resume_precedes_all_live_events,
+        held_events_that_overflow_do_not_block_the_response,
         a_late_resume_repeats_nothing,
         a_position_beyond_the_head_is_reset,
     );
@@ -208,6 +209,27 @@ async fn an_announced_resume_precedes_all_live_events(mesh: &Mesh) {
     room.say("live").await;
     socket.send(json!({"type": "ping"})).await.unwrap();
     assert_eq!(seqs(&[socket.next_of("message.new").await]), [3]);
+}
+
+async fn held_events_that_overflow_do_not_block_the_response(mesh: &Mesh) {
+    const MESSAGES: u64 = 20;
+    let (named, other) =
+        (Room::new(mesh, "ann6", &["bob6"]).await, Room::new(mesh, "ann6", &["bob6"]).await);
+    let (bob, body) = (mesh.token("bob6"), "x".repeat(16_000));
+    for _ in 0..MESSAGES {
+        named.say(&body).await;
+    }
+    other.wait_until_in_inbox(&bob).await;
+    let (mut socket, _) = named.connect(&bob, "?resume=1").await;
+    for _ in 0..MESSAGES {
+        other.say(&body).await;
+    }
+    socket.send(json!({"type": "sync", "payload": {"after": {&named.id: 0}}})).await.unwrap();
+    let all: Vec<_> = (1..=MESSAGES).collect();
+    assert_eq!(seqs(&until_done(&mut socket).await), all);
+    for seq in all {
+        assert_eq!(seqs(&[socket.next_of("message.new").await]), [seq]);
+    }
 }
 
 async fn a_late_resume_repeats_nothing(mesh: &Mesh) {

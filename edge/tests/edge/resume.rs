@@ -187,3 +187,35 @@ async fn a_resume_delivers_a_removal_and_readd_that_happened_while_offline() {
     harness.send_message("ann", conversation, "m2", "live");
     assert_eq!(resumed.next_of("message.new").await["payload"]["seq"], 2);
 }
+
+#[tokio::test]
+async fn a_client_that_is_ahead_of_only_the_edge_gets_no_reset_and_no_duplicate() {
+    let harness = Harness::start().await;
+    let conversation = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
+    harness.owner.homes().drop_feed = true;
+    for n in 1..=3 {
+        harness.send_message("ann", conversation, &format!("m{n}"), "hi");
+    }
+    let after_ver = json!({conversation.to_string(): 3});
+    bob.send(json!({"type": "sync", "payload": {"after_ver": after_ver}})).await;
+    let first = bob.next().await.unwrap();
+    assert_eq!((&first["type"], &first["payload"]["seq"]), (&json!("message.new"), &json!(3)));
+    assert_eq!(bob.next().await.unwrap()["type"], "sync.done");
+}
+
+#[tokio::test]
+async fn hello_precedes_the_goaway_of_an_edge_that_drains_while_a_session_starts() {
+    let harness = Harness::start().await;
+    // A new user's `hello` waits for their registration, until it times out.
+    harness.owner.homes().ignore_commands = true;
+    let mut ann = Client::open(harness.edge.local_addr(), &harness.token("ann")).await.unwrap();
+    crate::harness::wait_until("the session starts", || harness.edge.status().sessions == 1).await;
+    let edge = harness.edge.clone();
+    let drain = tokio::spawn(async move { edge.drain(Duration::from_secs(1)).await });
+    for kind in ["hello", "goaway"] {
+        assert_eq!(ann.next().await.unwrap()["type"], kind);
+    }
+    assert_eq!(ann.closed().await, Some(1001));
+    drain.await.unwrap();
+}

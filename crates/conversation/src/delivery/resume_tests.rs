@@ -248,3 +248,52 @@ fn each_step_of_a_resume_is_needed() {
         assert!(!property_holds(Some(mutant)), "{mutant:?} was not detected");
     }
 }
+
+/// A change that carries a text, or replaces the text of the change with the given `ver`.
+struct TextChange(u64, Option<u64>);
+
+impl Deliverable for TextChange {
+    fn ver(&self) -> u64 {
+        self.0
+    }
+
+    fn epoch(&self) -> Epoch {
+        Epoch(1)
+    }
+
+    fn seqs(&self) -> Option<Seqs> {
+        TestChange(self.0).seqs()
+    }
+
+    fn removes(&self, _: &UserId) -> bool {
+        false
+    }
+
+    fn replaces_text_of(&self, earlier: &Self) -> bool {
+        self.1 == Some(earlier.0)
+    }
+}
+
+impl Outboxes<Phone, TextChange> for Vec<u64> {
+    fn push(&mut self, _: &Phone, event: &TextChange) -> Pushed {
+        self.extend([event.0]);
+        Pushed::Queued
+    }
+}
+
+#[test]
+fn replaced_text_is_not_served_from_the_buffer_of_recent_changes() {
+    let (mut watched, mut sent) = (Watched::default(), Vec::<u64>::new());
+    let at = |ver| ChangePosition { ver, seq: ver };
+    watched.add_pending(Phone(UserId::new("bob").unwrap()), 0);
+    watched.build_request(1, 1);
+    watched.on_response(1, at(1), Some(Epoch(1)), |_| true);
+    assert_eq!(watched.pause(SubscriberId(1)), Some(Pause::At(at(1))));
+    for change in [TextChange(2, None), TextChange(3, None), TextChange(4, Some(2))] {
+        watched.offer(change, &mut sent);
+    }
+    let mut rejoin = |ver| watched.rejoin(SubscriberId(1), &mut Progress::from(at(ver)), &mut sent);
+    assert_eq!(rejoin(1), RejoinOutcome::Missing, "change 2 must be read from history");
+    assert_eq!(rejoin(2), RejoinOutcome::Live { head: at(4) });
+    assert_eq!(sent, [3, 4]);
+}
