@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::crowd::LegitimateUsers;
-use super::{SERIAL, run_attack, start_target};
+use super::{SERIAL, repeat, run_attack, start_target};
 use crate::{group, text};
 
 const UPLOAD_BYTES: usize = 4 << 20;
@@ -21,9 +21,10 @@ fn attacker(mesh: &Mesh, name: &str) -> User {
 fn flood(user: &User, method: &'static str, path: &str) -> impl Future<Output = ()> + use<> {
     let (edge, token, path) = (user.edge.clone(), user.token.clone(), path.to_owned());
     async move {
-        loop {
-            let _ = http::request(method, &edge, &path, Some(&token), "").await;
-        }
+        repeat(|| async {
+            http::request(method, &edge, &path, Some(&token), "").await.ok().map(drop)
+        })
+        .await;
     }
 }
 
@@ -92,5 +93,5 @@ async fn legitimate_users_are_served_during_attacks_on_the_services() {
         uploaders.into_iter().map(flood_uploads).collect()
     })
     .await;
-    users.assert_no_loss().await;
+    users.assert_unharmed().await;
 }
