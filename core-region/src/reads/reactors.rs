@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conversation::sequencer::{Conversation, RequiredMessage, stored_reaction};
 use smol_str::SmolStr;
-use store::StoreError;
+use store::{ReactionKey, ReactorPage, StoreError};
 use topology::World;
 use wire::change::Role;
 use wire::command::{Actor, Answer, Refusal};
@@ -71,10 +71,11 @@ impl Pages {
             return Ok(Ok(Answer::Reactors { users, next: None }));
         }
         let generation = loaded.generations.iter().find(|(known, _)| *known == emoji);
-        let reaction = (seq, emoji.as_str(), generation.map_or(0, |(_, generation)| *generation));
+        let generation = generation.map_or(0, |(_, generation)| *generation);
+        let reaction = ReactionKey { seq, emoji, generation };
         let limit = usize::from(limit.clamp(1, USERS_PAGE_MAX));
-        let (users, next) =
-            retry_within(READ_TIMEOUT, || self.store.reactors(id, reaction, after, limit)).await?;
+        let page = || self.store.reactors(id, &reaction, after.cloned(), limit);
+        let ReactorPage { users, next } = retry_within(READ_TIMEOUT, page).await?;
         Ok(Ok(Answer::Reactors { users, next }))
     }
 }

@@ -31,7 +31,9 @@ use wire::{RegionId, ShardId, ZoneId};
 pub use self::leases::{CoreKey, Leases};
 pub use self::log::Log;
 pub use self::marks::{Mark, Marks};
-pub use self::projections::{ConversationRef, Heads, InboxLine, Projections, ScanPage};
+pub use self::projections::{
+    ConversationRef, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
+};
 
 /// One region's view of a store.
 ///

@@ -24,7 +24,8 @@ use wire::{
 };
 
 use crate::contract::{
-    CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ScanPage, Store, StoreError,
+    CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey, ReactorPage,
+    ScanPage, Store, StoreError,
 };
 
 /// Adapts a [`Layer`] to the [`Store`] trait.
@@ -145,6 +146,12 @@ layer! {
             limit: usize
         ) -> Vec<u64>;
         fn message(id: ConversationId, needed: ref & RequiredMessage) -> LoadedMessage;
+        fn reactors(
+            id: ConversationId,
+            reaction: ref & ReactionKey,
+            after: Option<UserId>,
+            limit: usize
+        ) -> ReactorPage;
         fn notes(
             id: ConversationId,
             from_seq: u64,

@@ -29,7 +29,7 @@ mod rows;
 mod trimmed;
 
 pub use contract::{
-    ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ScanPage,
-    Store, StoreError,
+    ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey,
+    ReactorPage, ScanPage, Store, StoreError,
 };
 pub use layer::{Layer, Layered, Operation};

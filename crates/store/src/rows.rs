@@ -28,7 +28,9 @@ use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, ShardId, UserId};
 
-use crate::contract::{ConversationRef, Heads, InboxLine, Projections, ScanPage, StoreError};
+use crate::contract::{
+    ConversationRef, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage, StoreError,
+};
 
 /// Number of message bytes to decode before yielding to other tasks.
 const SLICE_BYTES: usize = 64 * 1024;
@@ -338,10 +340,10 @@ impl<S: Rows> Projections for S {
     async fn reactors(
         &self,
         id: ConversationId,
-        reaction: (u64, &str, u32),
-        after: Option<&UserId>,
+        reaction: &ReactionKey,
+        after: Option<UserId>,
         limit: usize,
-    ) -> Result<(Vec<UserId>, Option<UserId>), StoreError> {
+    ) -> Result<ReactorPage, StoreError> {
         reactors::page(self, id, reaction, after, limit).await
     }
 

@@ -57,6 +57,26 @@ impl InboxLine {
     }
 }
 
+/// One kind of reaction to a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReactionKey {
+    /// Seq of the message.
+    pub seq: u64,
+    /// The reaction in its stored form.
+    pub emoji: SmolStr,
+    /// Its current [generation](wire::change::Reacted::generation).
+    pub generation: u32,
+}
+
+/// One page of the users who reacted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReactorPage {
+    /// The users, ordered by id. There may be fewer than requested even if more follow.
+    pub users: Vec<UserId>,
+    /// The list continues after this user. `None` on the last page.
+    pub next: Option<UserId>,
+}
+
 /// One entry of a full scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConversationRef {
@@ -133,16 +153,14 @@ pub trait Projections: Send + Sync {
         needed: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError>;
 
-    /// Returns at most `limit` users after `after` who have a reaction, ordered by id, and the cursor
-    /// for the next page. `reaction` is the message's seq, the emoji and its current
-    /// [generation](wire::change::Reacted::generation). A page may be short and still have a cursor.
+    /// Returns at most `limit` users after `after` who have this reaction.
     async fn reactors(
         &self,
         id: ConversationId,
-        reaction: (u64, &str, u32),
-        after: Option<&UserId>,
+        reaction: &ReactionKey,
+        after: Option<UserId>,
         limit: usize,
-    ) -> Result<(Vec<UserId>, Option<UserId>), StoreError>;
+    ) -> Result<ReactorPage, StoreError>;
 
     /// Returns the reactions and thread replies of the messages from `from_seq` to `to_seq`
     /// inclusive, at most 200, as seen by `reader`. Messages with neither are omitted.

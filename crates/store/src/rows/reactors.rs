@@ -4,7 +4,7 @@ use conversation::projection::{Partition, ReactorIndexRow};
 use wire::{ConversationId, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, decode};
-use crate::contract::StoreError;
+use crate::contract::{ReactionKey, ReactorPage, StoreError};
 
 /// Minimum number of rows per read, because rows of withdrawn reactions are skipped.
 const BATCH_MIN: usize = 256;
@@ -12,14 +12,14 @@ const BATCH_MIN: usize = 256;
 pub(super) async fn page(
     rows: &impl Rows,
     id: ConversationId,
-    (seq, emoji, generation): (u64, &str, u32),
-    after: Option<&UserId>,
+    ReactionKey { seq, emoji, generation }: &ReactionKey,
+    after: Option<UserId>,
     limit: usize,
-) -> Result<(Vec<UserId>, Option<UserId>), StoreError> {
+) -> Result<ReactorPage, StoreError> {
     let (bucket, prefix) =
-        (Partition::bucket(id, seq), ReactorIndexRow::prefix(seq, emoji, generation));
+        (Partition::bucket(id, *seq), ReactorIndexRow::prefix(*seq, emoji, *generation));
     let batch = (limit + 1).max(BATCH_MIN);
-    let (mut users, mut cursor) = (Vec::new(), after.cloned());
+    let (mut users, mut cursor) = (Vec::new(), after);
     for _ in 0..ROWS_MAX.div_ceil(batch) {
         // A zero byte gives the smallest key after the cursor, and UTF-8 never contains 0xff.
         let last = cursor.as_ref().map_or("", UserId::as_str).as_bytes();
@@ -30,15 +30,15 @@ pub(super) async fn page(
             if row.active {
                 if users.len() == limit {
                     let next = users.last().cloned();
-                    return Ok((users, next));
+                    return Ok(ReactorPage { users, next });
                 }
                 users.push(row.user.clone());
             }
             cursor = Some(row.user);
         }
         if found.len() < batch {
-            return Ok((users, None));
+            return Ok(ReactorPage { users, next: None });
         }
     }
-    Ok((users, cursor))
+    Ok(ReactorPage { users, next: cursor })
 }

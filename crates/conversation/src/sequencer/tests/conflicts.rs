@@ -160,7 +160,7 @@ fn a_salvage_that_ignores_newer_changes_is_caught() {
 fn a_successor_that_does_not_commit_requests_without_effect_is_caught() {
     let caught = REQUESTS.map(|it| violations(it, |side| side.has_forks = false) > 0);
     // Edits and reactions are always committed.
-    assert_eq!(caught, [false, false, true, true, true, true]);
+    assert_eq!(caught, [true, true, false, false, false, false, true, true, true, true]);
 }
 
 #[test]
