@@ -271,7 +271,11 @@ mod tests {
     }
 
     pub(super) fn change(ver: u64) -> Recorded {
-        let event = Event::Left(Left { conversation: conversation(), at_ver: ver });
+        let event = Event::Left(Left {
+            conversation: conversation(),
+            at_ver: ver,
+            since: Default::default(),
+        });
         Change { conversation: conversation(), ver, epoch: Epoch(1), ts_ms: 1, event }.into()
     }
 

@@ -7,7 +7,7 @@
 //! recorded in a user stream are forwarded to the user's direct conversations, and display names to
 //! the tenant's directories.
 //!
-//! After a failure some notes are sent twice. `at_ver` makes the duplicate a no-op.
+//! After a failure some notes are sent twice. `since` makes the duplicate a no-op.
 
 mod activity;
 mod pace;
@@ -23,7 +23,7 @@ use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
 use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
-use wire::change::{Blocked, Change, Event, ProfileChanged, Setting};
+use wire::change::{Blocked, Change, Event, ProfileChanged, Setting, StreamPosition};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
@@ -330,10 +330,19 @@ fn user_stream_notes(
 /// Returns the commands that a membership change causes, each with the affected user.
 fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand)> {
     let (conversation, at_ver) = (change.conversation, change.ver);
+    let since = StreamPosition { epoch: change.epoch, ver: change.ver };
+    let left =
+        |user: &UserId| (user.clone(), MeshCommand::NoteLeft { conversation, at_ver, since });
     let joined = |user: &UserId, joined_seq| {
         (
             user.clone(),
-            MeshCommand::NoteJoined { conversation, name: name.cloned(), joined_seq, at_ver },
+            MeshCommand::NoteJoined {
+                conversation,
+                name: name.cloned(),
+                joined_seq,
+                at_ver,
+                since,
+            },
         )
     };
     match &change.event {
@@ -342,11 +351,11 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
         }
         Event::MembersChanged(changed) => {
             let added = changed.added.iter().map(|(user, _)| joined(user, changed.head_seq + 1));
-            let removed = changed
-                .removed
-                .iter()
-                .map(|user| (user.clone(), MeshCommand::NoteLeft { conversation, at_ver }));
-            added.chain(removed).collect()
+            // These supersede the notes of stranded changes, which the user's stream may receive.
+            let restated = changed.restated.iter().map(|(user, joined_seq)| {
+                joined_seq.map_or_else(|| left(user), |joined_seq| joined(user, joined_seq))
+            });
+            added.chain(changed.removed.iter().map(left)).chain(restated).collect()
         }
         Event::Message(_)
         | Event::Joined(_)

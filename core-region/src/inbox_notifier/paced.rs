@@ -78,7 +78,7 @@ impl PacedFrames {
         let (pace, context) = (self.pace.clone(), context.clone());
         async move {
             let mut responses = FuturesUnordered::new();
-            // Later membership notes may overtake these. The recipient orders them by `at_ver`.
+            // Later membership notes may overtake these. The recipient orders them by `since`.
             for note in notes {
                 let mut acquire = pin!(pace.acquire(uses_higher_rate.load(Ordering::Relaxed)));
                 loop {

@@ -563,7 +563,11 @@ mod tests {
         let in_own_shard = |peer: &str, frame: &ToOwner| {
             check(&world, &user_stream.shard, &node(peer), frame).err().map(|refusal| refusal.code)
         };
-        let note = || MeshCommand::NoteLeft { conversation: group(shard(1)), at_ver: 1 };
+        let note = || MeshCommand::NoteLeft {
+            conversation: group(shard(1)),
+            at_ver: 1,
+            since: Default::default(),
+        };
         assert_eq!(in_own_shard("r1/core/1", &command("closed", user_stream, note())), None);
         assert_eq!(
             in_own_shard("r1/edge/1", &command("closed", user_stream, note())),

@@ -63,7 +63,7 @@ mod tests {
         let shard =
             ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
         let conversation = ConversationId { kind: ConversationKind::User, shard, unique: [1; 16] };
-        let event = Event::Left(Left { conversation, at_ver: slot });
+        let event = Event::Left(Left { conversation, at_ver: slot, since: Default::default() });
         let change = Change { conversation, ver: slot, epoch: Epoch(1), ts_ms: slot, event };
         Arc::new(LogFrame {
             epoch: Epoch(1),

@@ -164,7 +164,13 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
         };
         let change = |ver, event| Change { conversation, ver, epoch: Epoch(0), ts_ms, event };
         changes.extend([change(1, created(Some("g"))), change(2, Event::Message(message))]);
-        let joined = Joined { conversation, name: None, joined_seq: 1, at_ver: 1 };
+        let joined = Joined {
+            conversation,
+            name: None,
+            joined_seq: 1,
+            at_ver: 1,
+            since: Default::default(),
+        };
         changes.push(stream_change(ts_ms, Event::Joined(joined)));
         let active = Active { conversations: vec![activity::note_for(conversation, 1, ts_ms)] };
         changes.push(stream_change(ts_ms, Event::Active(active)));

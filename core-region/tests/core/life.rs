@@ -160,7 +160,7 @@ async fn unauthorized_requests_are_rejected_and_garbage_closes_the_stream() {
 
     // An edge may not send membership notes.
     let ann_stream_id = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
-    let note = MeshCommand::NoteLeft { conversation: id, at_ver: 9 };
+    let note = MeshCommand::NoteLeft { conversation: id, at_ver: 9, since: Default::default() };
     let mut user_link = edge.open(ann_stream_id.shard).await;
     assert_eq!(
         user_link.command(&ann, ann_stream_id, note).await.unwrap().unwrap_err().code,

@@ -21,8 +21,10 @@ use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
 /// The state of one conversation in a user stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// The conversation's `ver` in the last membership note that was applied.
+    /// The conversation's `ver` at which the user joined or left.
     pub at_ver: u64,
+    /// The position of the last membership note that was applied. See [`Joined::since`].
+    pub since: StreamPosition,
     /// Whether the user is a member.
     pub joined: bool,
     pub name: Option<SmolStr>,
@@ -57,6 +59,7 @@ impl Join {
         let reported = activity::note_on_joining(joined, joined_ms);
         Self {
             at_ver: joined.at_ver,
+            since: joined.since,
             joined: true,
             name: joined.name.clone(),
             joined_seq: joined.joined_seq,
@@ -70,11 +73,23 @@ impl Join {
     pub fn left(left: &Left) -> Self {
         Self {
             at_ver: left.at_ver,
+            since: left.since,
             joined: false,
             name: None,
             joined_seq: 0,
             joined_ms: 0,
             last: None,
+        }
+    }
+
+    /// Returns whether a membership note is no newer than this state. If either comes from an older
+    /// node, which sends no position, they are compared by `at_ver`.
+    #[must_use]
+    pub fn covers(&self, at_ver: u64, since: StreamPosition) -> bool {
+        if [self.since, since].contains(&StreamPosition::default()) {
+            self.at_ver >= at_ver
+        } else {
+            self.since >= since
         }
     }
 
@@ -133,6 +148,7 @@ impl Inbox {
             let last = reported.get(&row.conversation).filter(|_| !row.left);
             let join = Join {
                 at_ver: row.at_ver,
+                since: row.since,
                 joined: !row.left,
                 name: row.name,
                 joined_seq: row.joined_seq,

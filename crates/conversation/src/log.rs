@@ -175,7 +175,7 @@ mod tests {
             ver,
             epoch: Epoch(4),
             ts_ms: 1_000 + ver,
-            event: Event::Left(Left { conversation, at_ver: ver }),
+            event: Event::Left(Left { conversation, at_ver: ver, since: Default::default() }),
         };
         LogFrame {
             epoch: Epoch(4),

@@ -194,6 +194,7 @@ impl RowBuilder {
                     left: false,
                     at,
                     joined_ms: change.ts_ms,
+                    since: joined.since,
                 };
                 self.put(&row, at);
                 self.activity(conversation, note_on_joining(joined, change.ts_ms), at);

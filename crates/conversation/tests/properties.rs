@@ -115,8 +115,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
         3 => settings_or_invite().prop_map(Command::from),
         1 => users().prop_map(|members| UserCommand::CreateGroup { name: "tea".into(), members }.into()),
         1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteJoined {
-            conversation: group_id(n), name: None, joined_seq: at_ver, at_ver,
-        }.into()),
+            conversation: group_id(n), name: None, joined_seq: at_ver, at_ver, since: Default::default() }.into()),
         1 => (0..3u8, 0..9u64, 0..3u64).prop_map(move |(n, seq, more)| MeshCommand::NoteActive {
             conversations: vec![Activity {
                 conversation: group_id(n), seq, ts_ms: 900 + seq, until_ms: 900 + seq + more,
@@ -134,7 +133,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
             let display_name = Some(format!("{n}").into());
             UserCommand::ChangeProfile(ProfileChange { display_name, ..Default::default() }).into()
         }),
-        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: group_id(n), at_ver }.into()),
+        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: group_id(n), at_ver, since: Default::default() }.into()),
     ];
     (0..4u8, command)
 }

@@ -264,8 +264,10 @@ impl Homes {
             name: None,
             joined_seq: 1,
             at_ver,
+            since: Default::default(),
         };
-        let left = |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver };
+        let left =
+            |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver, since: Default::default() };
         let notes: Vec<(UserId, MeshCommand)> = match change.event {
             Event::Created(created) => {
                 created.members.into_iter().map(|(user, _)| (user, joined(1))).collect()

@@ -253,6 +253,7 @@ impl<'a> ScenarioRng<'a> {
             edits_per_s: self.tenths(0..=15),
             channel_share: 0.0,
             amendments_per_s: 0.0,
+            probes_per_s: 9.0,
             reads_per_s: self.tenths(0..=10),
             moves_per_s: 0.0,
             region_moves_per_s: 0.0,

@@ -83,6 +83,8 @@ config::section! {
         channel_share: f64 = default("0.0") in 0..=1,
         /// Message edits, deletions and reactions per second.
         amendments_per_s: f64 = default("0.5") in 0..=100,
+        /// Requests per second that are likely to be rejected or to have no effect.
+        probes_per_s: f64 = default("3.0") in 0..=100,
         /// History pages read per second.
         reads_per_s: f64 = default("0.5") in 0..=100,
         /// Moves of multi-region conversations per second.

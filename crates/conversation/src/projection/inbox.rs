@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use wire::change::Left;
+use wire::change::{Left, StreamPosition};
 use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
@@ -26,13 +26,16 @@ pub struct InboxRow {
     /// rows written by older versions.
     #[serde(default)]
     pub joined_ms: u64,
+    /// See [`Joined::since`](wire::change::Joined::since).
+    #[serde(default)]
+    pub since: StreamPosition,
 }
 
 impl InboxRow {
     pub(super) fn left(stream: ConversationId, left: &Left, at: Position) -> Self {
-        let Left { conversation, at_ver } = *left;
+        let Left { conversation, at_ver, since } = *left;
         let (name, joined_seq, joined_ms) = (None, 0, 0);
-        Self { stream, conversation, name, joined_seq, at_ver, left: true, at, joined_ms }
+        Self { stream, conversation, name, joined_seq, at_ver, left: true, at, joined_ms, since }
     }
 }
 

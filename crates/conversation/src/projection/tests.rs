@@ -87,8 +87,14 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     }));
     let banned = MembersChanged { added: vec![], roles: vec![], restriction, ..changed.clone() };
     let conversation = id(ConversationKind::Group);
-    let joined = Joined { conversation, name: Some("tea".into()), joined_seq: 9, at_ver: 3 };
-    let left = Left { conversation, at_ver: 4 };
+    let joined = Joined {
+        conversation,
+        name: Some("tea".into()),
+        joined_seq: 9,
+        at_ver: 3,
+        since: Default::default(),
+    };
+    let left = Left { conversation, at_ver: 4, since: Default::default() };
     let (after, until, ended_ts_ms) = (Epoch(1), Epoch(5), 1_000);
     let starts = vec![(Epoch(2), Slot(40))];
     let tenures = vec![Tenure { shard: shard(3), after, until, ended_ts_ms, starts }];
@@ -284,8 +290,8 @@ fn an_inbox_row_without_joined_ms_can_be_decoded() {
         .find_map(|row| row.read::<InboxRow>())
         .unwrap();
     let older = Projection::value(&InboxRow { joined_ms: 0, ..row.clone() });
-    // `joined_ms` is the last field, and the only one that older versions did not write.
-    let older = &older[..older.len() - 1];
+    // `joined_ms` and `since` are the last fields, which older versions did not write.
+    let older = &older[..older.len() - 3];
     let read = <InboxRow as Projection>::read(older);
     assert_eq!(read, Some(InboxRow { joined_ms: 0, ..row }));
 }

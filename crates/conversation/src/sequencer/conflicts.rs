@@ -218,7 +218,8 @@ fn subjects(event: &Event) -> Vec<Subject> {
         }
         Event::MembersChanged(changed) => {
             let assigned = changed.added.iter().chain(&changed.roles).map(|(user, _)| user);
-            let users = assigned.chain(&changed.removed).chain(&changed.restated);
+            let restated = changed.restated.iter().map(|(user, _)| user);
+            let users = assigned.chain(&changed.removed).chain(restated);
             users.cloned().map(Subject::Member).collect()
         }
         Event::InvitesChanged(changed) => {

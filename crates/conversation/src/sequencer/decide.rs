@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use smol_str::SmolStr;
-use wire::change::{Active, Activity, Change, Created, Event, Joined, Left, Message, Role};
+use wire::change::{
+    Active, Activity, Change, Created, Event, Joined, Left, Message, Role, StreamPosition,
+};
 use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
 use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
@@ -140,13 +142,20 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         match command {
-            MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver } => {
-                let joined = Event::Joined(Joined { conversation, name, joined_seq, at_ver });
-                self.decide_note(context, actor, &conversation, at_ver, joined)
+            MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver, since } => {
+                let joined = Joined { conversation, name, joined_seq, at_ver, since };
+                let joined = Joined { at_ver: self.member_since_ver(&joined), ..joined };
+                self.decide_note(
+                    context,
+                    actor,
+                    &conversation,
+                    (at_ver, since),
+                    Event::Joined(joined),
+                )
             }
-            MeshCommand::NoteLeft { conversation, at_ver } => {
-                let left = Event::Left(Left { conversation, at_ver });
-                self.decide_note(context, actor, &conversation, at_ver, left)
+            MeshCommand::NoteLeft { conversation, at_ver, since } => {
+                let left = Event::Left(Left { conversation, at_ver, since });
+                self.decide_note(context, actor, &conversation, (at_ver, since), left)
             }
             MeshCommand::NoteActive { conversations } => {
                 self.decide_activity(context, actor, &conversations)
@@ -413,11 +422,11 @@ impl Conversation {
         context: DecisionContext<'_>,
         actor: &Actor,
         conversation: &ConversationId,
-        at_ver: u64,
+        (at_ver, since): (u64, StreamPosition),
         event: Event,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
-        if self.inbox.get(conversation).is_some_and(|join| join.at_ver >= at_ver) {
+        if self.inbox.get(conversation).is_some_and(|join| join.covers(at_ver, since)) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         Ok(self.commit_own(context, actor, |_| event))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wire::UserId;
 use wire::change::{
-    Change, Event, MembersChanged, Message, Pinned, Reacted, Revised, Role, StreamPosition,
+    Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role, StreamPosition,
 };
 
 use wire::command::Draft;
@@ -98,12 +98,12 @@ impl Conversation {
             }
             Event::Joined(joined) => {
                 let known = self.inbox.get(&joined.conversation);
-                let is_known = known.is_some_and(|join| join.at_ver >= joined.at_ver);
+                let is_known = known.is_some_and(|join| join.covers(joined.at_ver, joined.since));
                 (!is_known).then(|| stranded.event.clone())?
             }
             Event::Left(left) => {
                 let known = self.inbox.get(&left.conversation);
-                let is_known = known.is_some_and(|join| join.at_ver >= left.at_ver);
+                let is_known = known.is_some_and(|join| join.covers(left.at_ver, left.since));
                 (!is_known).then(|| stranded.event.clone())?
             }
             // An author's edit does not undo a deletion by a moderator.
@@ -183,6 +183,17 @@ impl Conversation {
         })
     }
 
+    /// Returns the `ver` from which the user of this stream has been a member. That is earlier than
+    /// the note's if the note only restates a membership after a fork.
+    pub(super) fn member_since_ver(&self, note: &Joined) -> u64 {
+        let known = self.inbox.get(&note.conversation).filter(|known| {
+            known.joined
+                && known.joined_seq == note.joined_seq
+                && known.since.epoch < note.since.epoch
+        });
+        known.map_or(note.at_ver, |known| known.at_ver.min(note.at_ver))
+    }
+
     /// Extends the effect of a membership request with the users that it named but did not change,
     /// so that it supersedes stranded changes to all of them.
     pub(super) fn with_restated(
@@ -210,7 +221,8 @@ impl Conversation {
         for user in assigned.chain(&effect.removed) {
             named.remove(user);
         }
-        let restated = named.into_iter().cloned().collect();
+        let joined_seq = |user: &UserId| self.members.get(user).map(|member| member.joined_seq);
+        let restated = named.into_iter().map(|user| (user.clone(), joined_seq(user))).collect();
         MembersChanged { restated, ..effect }
     }
 

@@ -277,7 +277,13 @@ async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>
         let stream = conversation(shard, 9, ConversationKind::User);
         let [a, b] = [1, 2].map(|n| conversation(shard, n, ConversationKind::Group));
         let joined = |id, ver| {
-            Event::Joined(Joined { conversation: id, name: None, joined_seq: 1, at_ver: ver })
+            Event::Joined(Joined {
+                conversation: id,
+                name: None,
+                joined_seq: 1,
+                at_ver: ver,
+                since: Default::default(),
+            })
         };
         let store = fixture.store(1);
         put(
@@ -289,7 +295,7 @@ async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>
         )
         .await;
         put(&*store, shard, 1, 1, vec![change(stream, 3, joined(b, 1))]).await;
-        let left = Event::Left(Left { conversation: a, at_ver: 4 });
+        let left = Event::Left(Left { conversation: a, at_ver: 4, since: Default::default() });
         put(&*store, shard, 1, 2, vec![change(stream, 4, left)]).await;
         let inbox = fixture.store(2).inbox(stream).await.expect("readable");
         let items: Vec<_> =

@@ -38,10 +38,11 @@ pub struct MembersChanged {
     /// The invite with which a user joined, including this use.
     #[serde(default)]
     pub invite: Option<Invite>,
-    /// Users named by the request whose membership and role were already as requested. They are
-    /// recorded only while a salvage is pending, so that it does not override the request.
+    /// Users named by the request whose membership and role were already as requested, each with
+    /// their `joined_seq` if they are a member. They are recorded only while a salvage is pending,
+    /// so that it does not override the request.
     #[serde(default)]
-    pub restated: Vec<UserId>,
+    pub restated: Vec<(UserId, Option<u64>)>,
     /// If this change was salvaged from a lost region, the position at which it was first
     /// committed.
     #[serde(default)]

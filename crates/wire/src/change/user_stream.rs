@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::StreamPosition;
 use crate::ids::ConversationId;
 
 /// See [`Event::Joined`].
@@ -17,6 +18,10 @@ pub struct Joined {
     pub joined_seq: u64,
     /// The `ver` at which the user was added to that conversation.
     pub at_ver: u64,
+    /// The position in that conversation of the change that caused the note. Notes are ordered by
+    /// it, because a `ver` is reused after the loss of a region. Older nodes leave it at zero.
+    #[serde(default)]
+    pub since: StreamPosition,
 }
 
 /// See [`Event::Left`].
@@ -27,6 +32,9 @@ pub struct Left {
     pub conversation: ConversationId,
     /// The `ver` at which the user was removed from that conversation.
     pub at_ver: u64,
+    /// See [`Joined::since`].
+    #[serde(default)]
+    pub since: StreamPosition,
 }
 
 /// See [`Event::Active`].

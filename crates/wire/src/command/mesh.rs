@@ -20,17 +20,19 @@ pub enum MeshCommand {
         name: Option<SmolStr>,
         /// The first `seq` that can count as unread for the member.
         joined_seq: u64,
-        /// A note is ignored if its `at_ver` is lower than that of the last note for this
-        /// conversation.
+        /// The `ver` of the membership change.
         at_ver: u64,
+        /// A note is ignored unless this is later than in the last note for this conversation.
+        since: StreamPosition,
     },
     /// From a conversation's home to a former member's user stream: the user left.
     NoteLeft {
         /// The conversation.
         conversation: ConversationId,
-        /// A note is ignored if its `at_ver` is lower than that of the last note for this
-        /// conversation.
+        /// The `ver` of the membership change.
         at_ver: u64,
+        /// A note is ignored unless this is later than in the last note for this conversation.
+        since: StreamPosition,
     },
     /// To a user stream: the latest messages of some conversations. Known messages, and
     /// conversations that the user is not in, are ignored.
@@ -110,10 +112,12 @@ crate::record!(TableWrite);
 impl MeshCommand {
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
-            Self::NoteJoined { conversation, name, joined_seq, at_ver } => {
-                pack(64, &(conversation, name, joined_seq, at_ver), out)
+            Self::NoteJoined { conversation, name, joined_seq, at_ver, since } => {
+                pack(64, &(conversation, name, joined_seq, at_ver, since), out)
             }
-            Self::NoteLeft { conversation, at_ver } => pack(65, &(conversation, at_ver), out),
+            Self::NoteLeft { conversation, at_ver, since } => {
+                pack(65, &(conversation, at_ver, since), out)
+            }
             Self::NoteActive { conversations } => pack(80, conversations, out),
             Self::NoteBlocked { user, active, since } => pack(125, &(user, active, since), out),
             Self::NoteListed { letter, display_name, since } => {
@@ -133,11 +137,13 @@ impl MeshCommand {
         Ok(Some(match kind {
             64 => {
                 let (conversation, name, joined_seq, at_ver) = fields.fields()?;
-                Self::NoteJoined { conversation, name, joined_seq, at_ver }
+                let since = fields.optional()?;
+                Self::NoteJoined { conversation, name, joined_seq, at_ver, since }
             }
             65 => {
                 let (conversation, at_ver) = fields.fields()?;
-                Self::NoteLeft { conversation, at_ver }
+                let since = fields.optional()?;
+                Self::NoteLeft { conversation, at_ver, since }
             }
             66 => Self::Move { to: fields.fields()? },
             67 => {

@@ -201,11 +201,17 @@ pub(super) fn settings_changed() -> SettingsChanged {
 }
 
 pub(super) fn joined() -> Joined {
-    Joined { conversation: conversation(), name: Some("tea".into()), joined_seq: 9, at_ver: 3 }
+    Joined {
+        conversation: conversation(),
+        name: Some("tea".into()),
+        joined_seq: 9,
+        at_ver: 3,
+        since: Default::default(),
+    }
 }
 
 pub(super) fn left() -> Left {
-    Left { conversation: conversation(), at_ver: 4 }
+    Left { conversation: conversation(), at_ver: 4, since: Default::default() }
 }
 
 pub(super) fn activity() -> Activity {
@@ -332,7 +338,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
     let (add, remove) = (vec![user("cem")], vec![user("bob")]);
     let roles = vec![(user("dan"), Role::Admin)];
     let group = UserCommand::CreateGroup { name: "tea".into(), members: vec![user("bob")] };
-    let Joined { conversation, name, joined_seq, at_ver } = joined();
+    let Joined { conversation, name, joined_seq, at_ver, .. } = joined();
     let amend = |amendment| {
         let client_msg_id = ClientMsgId::new("e-1").unwrap();
         UserCommand::Amend { client_msg_id, seq: 8, amendment }.into()
@@ -349,8 +355,21 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("react", amend(react)),
         ("post", MeshCommand::Post(draft()).into()),
         ("remove", MeshCommand::Remove { client_msg_id: "e-1".parse().unwrap(), seq: 8 }.into()),
-        ("note-joined", MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver }.into()),
-        ("note-left", MeshCommand::NoteLeft { conversation, at_ver }.into()),
+        (
+            "note-joined",
+            MeshCommand::NoteJoined {
+                conversation,
+                name,
+                joined_seq,
+                at_ver,
+                since: Default::default(),
+            }
+            .into(),
+        ),
+        (
+            "note-left",
+            MeshCommand::NoteLeft { conversation, at_ver, since: Default::default() }.into(),
+        ),
         ("move", MeshCommand::Move { to: shard() }.into()),
         (
             "accept-transfer",

@@ -19,9 +19,6 @@ use crate::workload::watcher::Watcher;
 use crate::workload::writer::{SendRate, Writer};
 use crate::workload::{SimConversation, operations, probes, setup};
 
-/// The rate of probes in each region, as a multiple of the rate of membership changes.
-const PROBES_PER_EDIT: f64 = 3.0;
-
 impl Run<'_> {
     pub(super) fn create_conversations(
         &mut self,
@@ -140,7 +137,7 @@ impl Run<'_> {
 
     /// Starts one prober in each region, for the groups that its edges may serve.
     pub(super) fn start_probes(&mut self, conversations: &[SimConversation]) {
-        let per_s = self.scenario.load.edits_per_s * PROBES_PER_EDIT;
+        let per_s = self.scenario.load.probes_per_s / self.workloads.len() as f64;
         if per_s <= 0.0 {
             return;
         }

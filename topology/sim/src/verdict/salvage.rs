@@ -18,7 +18,8 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
             Event::Pinned(it) => (vec![format!("the pin of seq {}", it.seq)], it.recovered_from),
             Event::MembersChanged(it) => {
                 let added = it.added.iter().map(|(user, _)| user);
-                let users = added.chain(&it.removed).chain(&it.restated);
+                let users =
+                    added.chain(&it.removed).chain(it.restated.iter().map(|(user, _)| user));
                 (users.map(|user| format!("the membership of {user}")).collect(), it.recovered_from)
             }
             _ => continue,

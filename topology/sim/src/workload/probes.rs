@@ -54,7 +54,10 @@ pub async fn probe(workload: Workload, groups: Vec<SimConversation>, per_s: f64,
         let (http, probe) = match rng.random_range(0..6) {
             0 | 1 => (owner, Probe::Unpin { seq }),
             2 => (owner, Probe::Unpin { seq: seq + 1 }),
-            3 | 4 => (owner, Probe::SetMember { is_member: rng.random() }),
+            // A change that cannot commit would hold back every later answer of an isolated owner.
+            3 | 4 if group.shard.home != workload.region => {
+                (owner, Probe::SetMember { is_member: rng.random() })
+            }
             _ => (guest, Probe::Intrude { seq }),
         };
         let (workload, http, group) = (workload.clone(), http.clone(), *group);

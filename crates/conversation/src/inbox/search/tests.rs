@@ -31,7 +31,13 @@ fn id(n: u16) -> ConversationId {
 impl Chats {
     fn join(&mut self, id: ConversationId, now_ms: u64) {
         let joined_seq = self.sent_ms.entry(id).or_default().len() as u64 + 1;
-        let joined = Joined { conversation: id, name: None, joined_seq, at_ver: 1 };
+        let joined = Joined {
+            conversation: id,
+            name: None,
+            joined_seq,
+            at_ver: 1,
+            since: Default::default(),
+        };
         Arc::make_mut(&mut self.inbox).put(id, Join::joined(&joined, now_ms));
     }
 
@@ -183,7 +189,13 @@ fn heads_of_rows_from_an_older_version_are_read_only_once() {
     let mut chats = Chats::default();
     let inbox = Arc::make_mut(&mut chats.inbox);
     for n in 0..3_000 {
-        let joined = Joined { conversation: id(n), name: None, joined_seq: 1, at_ver: 1 };
+        let joined = Joined {
+            conversation: id(n),
+            name: None,
+            joined_seq: 1,
+            at_ver: 1,
+            since: Default::default(),
+        };
         inbox.put(id(n), Join { joined_ms: 0, last: None, ..Join::joined(&joined, 0) });
         let sent = (0..u64::from(n % 7)).map(|m| BEGIN_MS + u64::from(n) * 1_000 + m);
         chats.sent_ms.insert(id(n), sent.collect());

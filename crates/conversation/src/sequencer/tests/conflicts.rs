@@ -216,3 +216,33 @@ fn revoking_all_invites_includes_stranded_ones() {
     survivor.run("eve", UserCommand::Join { key });
     assert!(!survivor.state.members.contains_key(&user("eve")));
 }
+
+#[test]
+fn membership_notes_from_the_lost_side_yield_to_newer_ones_with_lower_vers() {
+    let conversation = group().id();
+    let since = |epoch, ver| StreamPosition { epoch: Epoch(epoch), ver };
+    let joined = |epoch, at_ver| MeshCommand::NoteJoined {
+        conversation,
+        name: None,
+        joined_seq: 1,
+        at_ver,
+        since: since(epoch, at_ver),
+    };
+    let left = MeshCommand::NoteLeft { conversation, at_ver: 10, since: since(1, 10) };
+    let key = ConversationId::user_key(&actor("bob").tenant, &user("bob"));
+    let mut base = Side::new();
+    (base.state, base.log) = (Conversation::empty(id(ConversationKind::User, key)), Vec::new());
+    base.run("bob", joined(1, 1));
+    let membership =
+        |side: &Side| side.state.inbox.get(&conversation).map(|it| (it.joined, it.at_ver));
+
+    let (mut lost, mut survivor) = (base.clone(), base.successor());
+    lost.run("bob", left);
+    survivor.run("bob", joined(2, 6));
+    survivor.salvage(&lost.log[base.log.len()..]);
+    assert_eq!(membership(&survivor), Some((true, 1)), "the membership was only restated");
+
+    // The stream is in a region that was not lost, and has applied the note from the lost side.
+    lost.run("bob", joined(2, 6));
+    assert_eq!(membership(&lost), Some((true, 6)));
+}

@@ -41,7 +41,13 @@ fn pin(n: u8, pinned: bool) -> UserCommand {
 
 fn joined(n: u8) -> MeshCommand {
     let conversation = id(ConversationKind::Group, [n; 16]);
-    MeshCommand::NoteJoined { conversation, name: None, joined_seq: 1, at_ver: 1 }
+    MeshCommand::NoteJoined {
+        conversation,
+        name: None,
+        joined_seq: 1,
+        at_ver: 1,
+        since: Default::default(),
+    }
 }
 
 /// Returns the conversation as the next shard owner would load it after these decisions.
@@ -207,11 +213,26 @@ fn per_conversation_settings_survive_leaving_the_conversation() {
     run(&mut stream, "ann", joined(1));
     run(&mut stream, "ann", pin(1, true));
     let conversation = id(ConversationKind::Group, [1; 16]);
-    run(&mut stream, "ann", MeshCommand::NoteLeft { conversation, at_ver: 2 });
+    run(
+        &mut stream,
+        "ann",
+        MeshCommand::NoteLeft { conversation, at_ver: 2, since: Default::default() },
+    );
     assert_eq!(stream.inbox().count(), 0);
-    let again = Joined { conversation, name: None, joined_seq: 1, at_ver: 3 };
+    let again =
+        Joined { conversation, name: None, joined_seq: 1, at_ver: 3, since: Default::default() };
     let Joined { name, joined_seq, at_ver, .. } = again;
-    run(&mut stream, "ann", MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver });
+    run(
+        &mut stream,
+        "ann",
+        MeshCommand::NoteJoined {
+            conversation,
+            name,
+            joined_seq,
+            at_ver,
+            since: Default::default(),
+        },
+    );
     let (lines, _) = stream.inbox_items(None, 0);
     assert!(lines[0].settings.pinned && stream.inbox().count() == 1);
 }

@@ -14,11 +14,16 @@ fn joined(n: u8, at_ver: u64) -> MeshCommand {
         name: Some("tea".into()),
         joined_seq: at_ver * 10,
         at_ver,
+        since: Default::default(),
     }
 }
 
 fn left(n: u8, at_ver: u64) -> MeshCommand {
-    MeshCommand::NoteLeft { conversation: id(ConversationKind::Group, [n; 16]), at_ver }
+    MeshCommand::NoteLeft {
+        conversation: id(ConversationKind::Group, [n; 16]),
+        at_ver,
+        since: Default::default(),
+    }
 }
 
 #[test]
@@ -136,13 +141,14 @@ fn a_reloaded_stream_remembers_conversations_that_were_left() {
             left: true,
             at: AT,
             joined_ms: 0,
+            since: Default::default(),
         }],
         ..rows_of(&stream)
     };
     let mut loaded = Conversation::load(stream.id(), rows);
     assert_eq!(run(&mut loaded, "ann", joined(1, 2)), Decision::AlreadyApplied(Outcome::Noted));
     assert!(matches!(run(&mut loaded, "ann", joined(1, 5)), Decision::Commit(_)));
-    let change = Event::Left(Left { conversation, at_ver: 6 });
+    let change = Event::Left(Left { conversation, at_ver: 6, since: Default::default() });
     let change =
         Change { conversation: loaded.id(), ver: 99, epoch: Epoch(1), ts_ms: 0, event: change };
     assert!(loaded.apply(&change, at(1, 9)).is_err());
