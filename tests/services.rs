@@ -9,6 +9,8 @@ extern crate client as hearth_client;
 mod clients;
 #[path = "services/export.rs"]
 mod export;
+#[path = "services/history_visibility.rs"]
+mod history_visibility;
 #[path = "services/hooks.rs"]
 mod hooks;
 #[path = "services/isolation.rs"]

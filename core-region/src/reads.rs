@@ -82,6 +82,20 @@ pub(crate) enum Read {
     },
 }
 
+/// The part of a page that its reader may see. See [`conversation::visibility`].
+#[derive(Clone, Copy)]
+pub(crate) struct Visible {
+    pub(crate) first_seq: u64,
+    pub(crate) is_forward: bool,
+}
+
+impl Visible {
+    pub(crate) fn filter(self, mut answer: Answer) -> Answer {
+        conversation::visibility::filter_answer(&mut answer, self.is_forward, self.first_seq);
+        answer
+    }
+}
+
 /// Runs the reads of one shard, with bounded concurrency.
 #[derive(Clone)]
 pub(crate) struct Reads {
@@ -134,7 +148,7 @@ impl Reads {
         to: Arc<Outbox>,
         rid: u64,
         (tenant, user): Holder,
-        read: Read,
+        (read, visible): (Read, Visible),
         committed: Slot,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let bound = if user.is_some() { self.admitted_per_user } else { usize::MAX };
@@ -166,7 +180,7 @@ impl Reads {
             };
             // When the term ends, the stream is notified, and the edge asks the next owner.
             if outcome.is_ok() || !(is_stopped || term_ended.is_cancelled()) {
-                to.reply(rid, outcome);
+                to.reply(rid, outcome.map(|answer| visible.filter(answer)));
             }
             drop(permit);
         })

@@ -1,6 +1,7 @@
 //! The state of a session that its own task shares with the other layers.
 
 pub(crate) mod backfill_queue;
+pub(crate) mod history_access;
 pub(crate) mod receipts;
 pub(crate) mod registry;
 mod send_queues;
@@ -25,6 +26,7 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::memory::Account;
 use crate::outbox::{Close, Outbox};
 use backfill_queue::BackfillQueue;
+use history_access::HistoryAccess;
 use receipts::{ReadGate, SentReceipts};
 use send_queues::SendQueues;
 use typing::Typing;
@@ -61,6 +63,7 @@ pub(crate) struct Session {
     /// The attached conversations, sorted. `None` after the session has ended, which prevents
     /// further attaches.
     attached: Mutex<Option<Vec<ConversationId>>>,
+    pub(crate) history_access: HistoryAccess,
     pub(crate) backfill: BackfillQueue,
     /// Sends that wait for the media service, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
@@ -107,6 +110,7 @@ impl Session {
             stalled_ms: AtomicU64::new(0),
             refused_until_ms: AtomicU64::new(0),
             attached: Mutex::new(Some(Vec::new())),
+            history_access: HistoryAccess::default(),
             backfill: BackfillQueue::default(),
             send_queues: SendQueues::default(),
             typing: Mutex::default(),

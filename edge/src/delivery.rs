@@ -34,6 +34,7 @@ use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, Epoch, UserId};
 
 use crate::client::Session;
+use crate::client::history_access::Access;
 use crate::route::feed::Watches as _;
 use effects::{Backfill, Effects, Hole};
 use encoder::{EncodedEvent, EventEncoder};
@@ -178,7 +179,16 @@ impl Interest {
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let watched = &mut entry.watched;
         match result {
-            Ok(Answer::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms }) => {
+            Ok(Answer::Watching {
+                head_ver,
+                head_seq,
+                members,
+                head_epoch,
+                pair,
+                head_ts_ms,
+                joined_seqs,
+                visibility,
+            }) => {
                 // `members` is sorted, because it keeps the order of the request.
                 let is_member = |user: &UserId| members.binary_search(user).is_ok();
                 let head = ChangePosition { ver: head_ver, seq: head_seq };
@@ -186,10 +196,14 @@ impl Interest {
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let head_at =
                     ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
-                let pending = watched
-                    .waiting_for(rid)
-                    .filter(|recipient| is_member(&recipient.session.actor.user));
-                pending.for_each(|recipient| recipient.report(conversation, head_at));
+                for recipient in watched.waiting_for(rid) {
+                    let session = &recipient.session;
+                    let Ok(index) = members.binary_search(&session.actor.user) else { continue };
+                    let joined_seq = joined_seqs.get(index).copied().unwrap_or(1);
+                    let access = Access { joined_seq, visibility: Some(visibility), ver: head_ver };
+                    session.history_access.record(conversation, access);
+                    recipient.report(conversation, head_at);
+                }
                 if skips_gaps() {
                     watched.skip_to(head, head_epoch);
                 }

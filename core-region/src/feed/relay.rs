@@ -296,6 +296,8 @@ fn watching(head_ver: u64) -> Answer {
         head_epoch: None,
         pair: Vec::new(),
         head_ts_ms: None,
+        joined_seqs: Vec::new(),
+        visibility: wire::change::HistoryVisibility::default(),
     }
 }
 

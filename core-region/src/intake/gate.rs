@@ -179,6 +179,7 @@ fn check_query(
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::MayPost
+            | Query::Membership
             | Query::Reactors { .. }
             | Query::Changes { .. }
             | Query::Entries { .. }

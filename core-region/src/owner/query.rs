@@ -3,6 +3,7 @@
 
 use conversation::inbox::search::Search;
 use conversation::sequencer::Conversation;
+use conversation::visibility;
 use tasks::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
@@ -14,7 +15,7 @@ use crate::input::holder;
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting};
+use crate::reads::{LINES_MAX, Page, Read, Reads, Visible, count_fitting};
 
 pub(super) struct Queries {
     pub(super) region: RegionId,
@@ -34,7 +35,7 @@ impl Queries {
         entry: &Entry,
         to: ReplyTo,
         (actor, conversation): (Option<Actor>, ConversationId),
-        query: Query,
+        mut query: Query,
         (committed, now_ms): (Slot, u64),
     ) {
         if let Err(refusal) = check_readable(&entry.conversation, actor.as_ref()) {
@@ -42,7 +43,12 @@ impl Queries {
         }
         let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
         let holder = holder(actor.as_ref());
+        let first_seq =
+            actor.as_ref().map_or(1, |actor| entry.conversation.first_visible_seq(&actor.user));
+        visibility::narrow_query(&mut query, first_seq);
+        let visible = Visible { first_seq, is_forward: visibility::is_forward(&query) };
         let read = match query {
+            Query::Membership => return to.reply(Ok(membership(entry, actor.as_ref()))),
             Query::View { members_after } => {
                 let reader = actor.as_ref().map(|actor| &actor.user);
                 let view = Box::new(entry.view(self.region, reader, members_after.as_ref()));
@@ -106,7 +112,7 @@ impl Queries {
                 receipts(&entry.conversation, actor.user, seq)
             }
             Query::Reactors { seq, emoji, after, limit } => {
-                let Some(actor) = actor.filter(|_| (1..=head_seq).contains(&seq)) else {
+                let Some(actor) = actor.filter(|_| (first_seq..=head_seq).contains(&seq)) else {
                     return decider.reply(entry, to, Err(no_message()));
                 };
                 let page = ReactorsPage { conversation, seq, emoji, after, limit };
@@ -127,7 +133,8 @@ impl Queries {
                 return to.reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
             }
         };
-        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, read, committed) {
+        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, (read, visible), committed)
+        {
             self.tasks.spawn("read", fetch);
         }
     }
@@ -141,6 +148,16 @@ fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
         return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
     }
     Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
+}
+
+fn membership(entry: &Entry, actor: Option<&Actor>) -> Answer {
+    let member = actor.and_then(|actor| entry.conversation.members().get(&actor.user));
+    Answer::Membership {
+        head_seq: entry.committed_seq,
+        head_ver: entry.committed_ver,
+        joined_seq: member.map_or(1, |member| member.joined_seq),
+        visibility: entry.conversation.history_visibility(),
+    }
 }
 
 fn no_message() -> Refusal {

@@ -120,6 +120,7 @@ fn is_read(request: &OwnerRequest) -> bool {
         Query::View { .. }
         | Query::Inbox { .. }
         | Query::ConversationCount
+        | Query::Membership
         | Query::Person { .. }
         | Query::Entries { .. }
         | Query::Unknown(_) => false,

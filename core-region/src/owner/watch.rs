@@ -20,7 +20,9 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
     let members = entry.conversation.members();
     let is_direct = entry.conversation.id().kind == ConversationKind::Direct;
     let pair = members.keys().filter(|_| is_direct).cloned().collect();
-    let members = users.iter().filter(|user| members.contains_key(*user)).cloned().collect();
+    let confirmed =
+        users.iter().filter_map(|user| Some((user.clone(), members.get(user)?.joined_seq)));
+    let (members, joined_seqs) = confirmed.unzip();
     to.reply(Ok(Answer::Watching {
         head_ver: entry.committed_ver,
         head_seq: entry.committed_seq,
@@ -29,6 +31,8 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
         pair,
         // This may include uncommitted changes. A timestamp that is too late is harmless.
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
+        joined_seqs,
+        visibility: entry.conversation.history_visibility(),
     }));
 }
 

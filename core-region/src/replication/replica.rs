@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use conversation::completeness::{ChangeRange, Revisions};
 use conversation::inbox::search::Search;
+use conversation::visibility;
 use lru::LruCache;
 use mesh::WallClock;
 use parking_lot::{Mutex, MutexGuard};
@@ -35,7 +36,7 @@ use crate::input::{Turns, holder};
 use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{Page, Pages, Read};
+use crate::reads::{Page, Pages, Read, Visible};
 use shard_client::ShardClient;
 
 /// Maximum number of changes checked for one response. Beyond that, the edge falls back to the
@@ -85,17 +86,22 @@ impl Replica {
         &self,
         reader: Actor,
         (conversation, shard): (ConversationId, ShardId),
-        query: Query,
+        mut query: Query,
         at_least_ver: u64,
     ) -> Outcome {
-        let Some(as_of) = self.latest(&reader, (conversation, shard), at_least_ver).await else {
+        let Some((as_of, first_seq)) =
+            self.latest(&reader, (conversation, shard), at_least_ver).await
+        else {
             return finish(None);
         };
         let pages = Pages { heads: Some(self.heads.clone()), ..self.pages.clone() };
-        self.serve_from(&pages, reader, conversation, query, as_of).await
+        visibility::narrow_query(&mut query, first_seq);
+        let visible = Visible { first_seq, is_forward: visibility::is_forward(&query) };
+        let outcome = self.serve_from(&pages, reader, conversation, query, as_of).await;
+        outcome.map(|answer| visible.filter(answer))
     }
 
-    /// Serves a query for a member, or returns an error if some of the required data is not in this
+    /// Serves a query for a member who may see the whole history, or returns an error if some of the required data is not in this
     /// region.
     pub(crate) async fn serve(
         &self,
@@ -193,6 +199,7 @@ impl Replica {
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::MayPost
+            | Query::Membership
             | Query::Reactors { .. }
             | Query::MayAdd { .. }
             | Query::Unknown(_) => None,

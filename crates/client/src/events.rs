@@ -304,6 +304,7 @@ fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
         avatar_media_id: new.avatar_media_id.or(old.avatar_media_id),
         post_policy: new.post_policy.or(old.post_policy),
         join_policy: new.join_policy.or(old.join_policy),
+        history_visibility: new.history_visibility.or(old.history_visibility),
         pins: new.pins.or(old.pins),
         ver: new.ver,
         epoch: new.epoch,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use wire::Epoch;
-use wire::change::{Event, Recorded};
+use wire::change::{Event, HistoryVisibility, Recorded};
 use wire::command::Actor;
 
 use crate::projection::{ChangeContent, ChangeEntry};
@@ -55,6 +55,9 @@ pub struct Reader {
     /// The shard's epoch at the change `ver`.
     pub epoch: Epoch,
     pub is_member: bool,
+    /// The seq of the first message since the user joined, or 0 for an initial member.
+    pub joined_seq: u64,
+    pub visibility: HistoryVisibility,
 }
 
 impl Reader {
@@ -83,8 +86,13 @@ impl Reader {
                         self.is_member =
                             created.members.iter().any(|(user, _)| *user == actor.user);
                     } else if let Event::MembersChanged(changed) = &change.event {
-                        self.is_member |= changed.added.iter().any(|(user, _)| *user == actor.user);
+                        if changed.added.iter().any(|(user, _)| *user == actor.user) {
+                            (self.is_member, self.joined_seq) = (true, changed.head_seq + 1);
+                        }
                         self.is_member &= !changed.removed.contains(&actor.user);
+                    } else if let Event::SettingsChanged(changed) = &change.event {
+                        self.visibility =
+                            HistoryVisibility::find(&changed.settings).unwrap_or(self.visibility);
                     } else if matches!(change.event, Event::Unknown(_)) {
                         break;
                     }

@@ -30,6 +30,7 @@
 //! | [`rebuild`] | Reconstructs frames for a consumer whose position has been trimmed from the log |
 //! | [`edge_cursor`] | The next change that an edge delivers |
 //! | [`delivery`] | Which subscribers at an edge receive a change, and when |
+//! | [`visibility`] | The messages that are hidden from members who joined later |
 //! | [`presence`] | Users' online status and its fan-out to watchers |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -56,3 +57,4 @@ pub mod roles;
 pub mod sequencer;
 pub mod shard;
 pub mod trim;
+pub mod visibility;

@@ -32,9 +32,12 @@ pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use restriction::{Restriction, RestrictionKind};
 pub use revision::{Pinned, Reacted, Reactors, Revised};
-pub use settings::{JoinPolicy, PostPolicy, Setting, SettingsChanged};
+pub use settings::{HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged};
 pub use table::Stored;
 pub use user_stream::{Active, Activity, Joined, Left};
+
+/// The event kind that is reserved for [`Event::hidden`].
+const HIDDEN_KIND: u16 = u16::MAX;
 
 /// One change to one conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,6 +203,18 @@ impl Event {
             // Assume that it does: only a newer node can interpret it.
             Self::Unknown(_) => true,
         }
+    }
+
+    /// Returns the placeholder for an event that a reader may not see. It is never stored.
+    #[must_use]
+    pub fn hidden() -> Self {
+        Self::Unknown(Unknown::new(HIDDEN_KIND, Vec::new()))
+    }
+
+    /// Returns whether this is [`Event::hidden`].
+    #[must_use]
+    pub fn is_hidden(&self) -> bool {
+        matches!(self, Self::Unknown(unknown) if unknown.kind == HIDDEN_KIND)
     }
 
     /// Returns the message if this event is a new message.

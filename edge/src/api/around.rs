@@ -43,6 +43,11 @@ impl History<'_> {
             let Answer::History { messages, head_seq, has_more, .. } = &mut page else {
                 return Err(internal().into());
             };
+            // The centre is in the part of the history that is hidden from the user.
+            if messages.is_empty() && *head_seq > 0 {
+                let after = Some(0);
+                return self.read(Query::History { before: None, after, limit, notes: true }).await;
+            }
             // A page that is too large loses its oldest messages, which may include the centre.
             let (first, last) =
                 (messages.first().and_then(seq_of), messages.last().and_then(seq_of));

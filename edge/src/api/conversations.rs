@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Deserialize;
+use wire::change::{HistoryVisibility, Setting};
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
@@ -70,7 +71,7 @@ pub(crate) async fn create_group(
     user: User,
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
-    let CreateGroup { name, members, kind, home_region, durability } = request;
+    let CreateGroup { name, members, kind, home_region, durability, history_visibility } = request;
     let kind = kind.unwrap_or(ConversationKind::Group);
     check_kind(&shared, kind)?;
     let members = user_ids(&members)?;
@@ -93,7 +94,12 @@ pub(crate) async fn create_group(
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members };
-    let answer = shared.route.command(id, user.actor, command).await;
+    let mut answer = shared.route.command(id, user.actor.clone(), command).await;
+    // Until the setting is committed the group has only its initial members, who see everything.
+    if answer.is_ok() && history_visibility == Some(HistoryVisibility::Joined) {
+        let settings = vec![Setting::HistoryVisibility(HistoryVisibility::Joined)];
+        answer = shared.route.command(id, user.actor, UserCommand::ChangeSettings(settings)).await;
+    }
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
 }
 

@@ -7,6 +7,7 @@ use wire::command::Query;
 use wire::limits::SYNC_CHANGES;
 
 use super::gap::Gap;
+use crate::client::history_access::Access;
 
 /// Maximum number of messages or changes per query. The home also limits a page by bytes.
 pub(super) const PAGE_SIZE: u16 = 100;
@@ -90,6 +91,16 @@ impl Job {
             self.progress.set_client_ver(head.ver);
         }
         is_ahead
+    }
+
+    /// Returns whether the next page may contain something that is hidden from a user with this
+    /// access, so that the owner must filter it.
+    pub(super) fn needs_filtering(&self, access: Access) -> bool {
+        match self.step {
+            Step::Probe { .. } | Step::Await { .. } => false,
+            Step::Messages { after } => after < access.joined_seq - 1,
+            Step::Changes => self.position().ver < access.ver,
+        }
     }
 
     /// Returns the range to fetch, if other sessions could share it.

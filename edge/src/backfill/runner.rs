@@ -230,7 +230,9 @@ impl Runner {
                 self.paused.push(conversation);
                 continue;
             }
-            if job.step == Step::Changes && self.rejoin(conversation) {
+            let restriction = self.session.history_access.restriction(&conversation);
+            let is_filtered = restriction.is_some_and(|access| job.needs_filtering(access));
+            if job.step == Step::Changes && !is_filtered && self.rejoin(conversation) {
                 continue;
             }
             let Some(job) = self.jobs.get(&conversation) else { continue };
@@ -240,8 +242,8 @@ impl Runner {
             let response = page::request(
                 self.backfills.clone(),
                 self.session.actor.clone(),
-                (conversation, query, as_user),
-                job.gap(),
+                (conversation, query, as_user || is_filtered),
+                job.gap().filter(|_| !is_filtered),
                 PAGE_SIZE / queries,
             );
             let generation = job.generation;

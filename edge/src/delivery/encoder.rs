@@ -4,11 +4,13 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use conversation::channel;
 use conversation::delivery::{Deliverable, Pushed, Seqs};
+use conversation::{channel, visibility};
 use serde::Serialize;
 use topology::World;
-use wire::change::{Audience, Blocked, Change, Configured, Event, ProfileChanged, Role};
+use wire::change::{
+    Audience, Blocked, Change, Configured, Event, HistoryVisibility, ProfileChanged, Role,
+};
 use wire::client::Envelope;
 use wire::client::event::{
     BehindPayload, DeletedPayload, EditedPayload, GroupPayload, JoinedPayload, LeftPayload,
@@ -20,6 +22,7 @@ use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use super::effects::Effects;
 use crate::client::Session;
+use crate::client::history_access::Access;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
 use crate::outbox::lanes::Lane;
@@ -161,7 +164,8 @@ impl EncodedEvent {
         {
             effects.settings.push(session.clone());
         }
-        let Some(frame) = self.frame_for(&session.actor.user) else { return Pushed::Queued };
+        self.track_history_access(session);
+        let Some(frame) = self.frame_for_session(session) else { return Pushed::Queued };
         let seq = event.message().map_or(0, |message| message.seq);
         let queued = Queued { conversation: Some(*conversation), seq, frame };
         // Events of the user's own stream may be dropped for a slow client, which reloads that
@@ -177,9 +181,46 @@ impl EncodedEvent {
         }
     }
 
+    /// Records what this change reveals about the history that the session's user can see.
+    fn track_history_access(&self, session: &Session) {
+        let (Delivery { change, view }, known) = (&self.delivery, &session.history_access);
+        if let Event::Joined(joined) = &change.event {
+            let (joined_seq, ver) = (joined.joined_seq, joined.at_ver.saturating_sub(1));
+            known.record(joined.conversation, Access { joined_seq, visibility: None, ver });
+        } else if let Event::MembersChanged(changed) = &change.event
+            && role_in(&changed.added, &session.actor.user).is_some()
+            && let Some(view) = view
+        {
+            let visibility = Some(HistoryVisibility::find(&view.settings).unwrap_or_default());
+            let access = Access { joined_seq: changed.head_seq + 1, visibility, ver: change.ver };
+            known.record(change.conversation, access);
+        } else if let Event::SettingsChanged(changed) = &change.event
+            && let Some(visibility) = HistoryVisibility::find(&changed.settings)
+        {
+            known.set_visibility(&change.conversation, visibility, change.ver);
+        }
+    }
+
+    /// Like [`Self::frame_for`], and hides amendments to messages that the user cannot see. The
+    /// messages themselves only arrive through a backfill, for which the owner filters them.
+    fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
+        let change = &self.delivery.change;
+        if matches!(change.event, Event::Revised(_) | Event::Reacted(_) | Event::Pinned(_)) {
+            let first_seq = session.history_access.first_seq(&change.conversation);
+            if let Some(replacement) = visibility::replacement(change, first_seq) {
+                return Some(self.event("conversation.updated", UpdatedPayload::new(&replacement)));
+            }
+        }
+        self.frame_for(&session.actor.user)
+    }
+
     /// Returns the frame for a user, or `None` if the change is invisible to them.
     pub(crate) fn frame_for(&self, user: &UserId) -> Option<Encoded> {
         let Change { conversation, event, .. } = &*self.delivery.change;
+        if event.is_hidden() {
+            let payload = UpdatedPayload::new(&self.delivery.change);
+            return Some(self.event("conversation.updated", payload));
+        }
         let viewpoint = match event.audience(conversation.kind) {
             Audience::Nobody | Audience::Sessions => return None,
             Audience::Members => Viewpoint::Member,
@@ -328,11 +369,13 @@ fn role_in(list: &[(UserId, Role)], user: &UserId) -> Option<Role> {
 }
 
 fn joined_payload(names: &Names, change: &Change, view: &View, role: Role) -> JoinedPayload {
-    let group = group(names, view);
+    let mut group = group(names, view);
     let joined_seq = match &change.event {
         Event::MembersChanged(changed) => changed.head_seq + 1,
         _ => 1,
     };
+    let first_seq = group.settings.history_visibility.first_seq(joined_seq);
+    group.settings.pins.retain(|seq| *seq >= first_seq);
     JoinedPayload {
         conversation_id: group.conversation_id,
         kind: group.kind,

@@ -142,7 +142,10 @@ impl Dispatcher {
         query: &Query,
         at_least_ver: u64,
     ) -> Option<Answer> {
-        let as_of = self.route.interest(&conversation, |it| it.seen_by(&conversation, reader))?;
+        let as_of = self.route.interest(&conversation, |it| {
+            it.seen_by(&conversation, reader)
+                .filter(|_| !it.may_hide_history(&conversation, reader))
+        })?;
         let replica = self.route.replica_of(&conversation, Feature::Replicas)?;
         // An owner in the replica's region is reachable, and may have something newer.
         if at_least_ver > as_of.ver || self.route.is_served_in(&conversation, replica.region) {

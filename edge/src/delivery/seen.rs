@@ -77,6 +77,16 @@ impl Interest {
         watched.max(self.recently_shown.get(conversation))
     }
 
+    /// Returns whether part of the history may be hidden from a user who has live sessions here.
+    pub(crate) fn may_hide_history(&self, conversation: &ConversationId, user: &Actor) -> bool {
+        let mut live =
+            self.conversations.get(conversation).into_iter().flat_map(|it| it.watched.live());
+        live.any(|Recipient { session, .. }| {
+            session.actor.user == user.user
+                && session.history_access.restriction(conversation).is_some()
+        })
+    }
+
     /// Returns the position that a user has seen, if all their sessions here are live. Returns
     /// `None` if the user may not be a member, or may have seen more than the feed has delivered.
     pub(crate) fn seen_by(&self, conversation: &ConversationId, user: &Actor) -> Option<AsOf> {

@@ -61,6 +61,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         Answer::View { view, .. } => Some(view.head_ver),
         Answer::History { head_ver, .. }
         | Answer::Changes { head_ver, .. }
+        | Answer::Membership { head_ver, .. }
         | Answer::Inbox { head_ver, .. } => Some(*head_ver),
         Answer::Noted
         | Answer::Watching { .. }

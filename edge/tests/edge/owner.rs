@@ -345,6 +345,8 @@ impl Homes {
                     head_epoch,
                     pair,
                     head_ts_ms,
+                    joined_seqs: Vec::new(),
+                    visibility: wire::change::HistoryVisibility::All,
                 }),
             },
         );
@@ -435,6 +437,7 @@ impl Homes {
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::MayPost
+            | Query::Membership
             | Query::Reactors { .. }
             | Query::MayAdd { .. }
             | Query::Unknown(_) => {

@@ -154,7 +154,8 @@ async fn revisions(ann: &User) {
 }
 
 async fn permissions(ann: &User, bob: &User, eve: &User) {
-    let group = ann.group(&["bob"]).await;
+    let request = json!({"name": "talk", "members": ["bob"], "history_visibility": "joined"});
+    let group = ann.create("/v1/groups", request).await;
     let members = format!("/v1/groups/{group}/members");
     let finds_nothing = async |user: &User| {
         user.expect_hits("vault&limit=1", &[]).await;

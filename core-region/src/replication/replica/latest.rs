@@ -55,15 +55,15 @@ impl Readers {
 }
 
 impl Replica {
-    /// Returns the position of the last announced change, once this region has it. Returns `None`
-    /// if that position is unknown or below `at_least_ver`, or if the actor may not read there.
+    /// Returns the position of the last announced change, once this region has it, and the first
+    /// message that the actor can see there. Returns `None` if that position is unknown or below `at_least_ver`, or if the actor may not read there.
     /// `shard` is where the edge expects the conversation.
     pub(super) async fn latest(
         &self,
         actor: &Actor,
         (id, shard): (ConversationId, ShardId),
         at_least_ver: u64,
-    ) -> Option<AsOf> {
+    ) -> Option<(AsOf, u64)> {
         let is_stream = id.kind == ConversationKind::User;
         if is_stream && id.unique != ConversationId::user_key(&actor.tenant, &actor.user) {
             return None;
@@ -92,7 +92,8 @@ impl Replica {
         if !is_stream {
             self.readers.checked.lock().put(key, (reader, head.run));
         }
-        reader.is_member.then_some(AsOf { ver: reader.ver, seq: reader.seq, epoch: reader.epoch })
+        let as_of = AsOf { ver: reader.ver, seq: reader.seq, epoch: reader.epoch };
+        reader.is_member.then_some((as_of, reader.visibility.first_seq(reader.joined_seq)))
     }
 
     /// Advances a reader to `head`, waiting briefly for the changes to arrive.
@@ -146,9 +147,7 @@ impl Replica {
         let (actor, query) = if conversation.kind == ConversationKind::User {
             (None, Query::View { members_after: None })
         } else {
-            let empty_page =
-                Query::History { before: Some(1), after: None, limit: 1, notes: false };
-            (Some(actor.clone()), empty_page)
+            (Some(actor.clone()), Query::Membership)
         };
         let (heads, checked) = (self.heads.clone(), self.readers.checked.clone());
         let started = heads.now();
@@ -158,13 +157,25 @@ impl Replica {
             let Response::Answered(Ok(answer)) = response else { return };
             if let Answer::View { view, .. } = &answer {
                 learn(view.head_ver);
-            } else if let Answer::History { head_seq: seq, head_ver: ver, .. } = answer
+            } else if let Answer::Membership {
+                head_seq: seq,
+                head_ver: ver,
+                joined_seq,
+                visibility,
+            } = answer
                 && let Some(run) = learn(ver)
             {
                 // The epoch is not in the response, so the last change is read again. It cannot
                 // undo the membership or the seq that it led to.
                 let ver = ver.saturating_sub(1);
-                let reader = Reader { ver, seq, epoch: Epoch::default(), is_member: true };
+                let reader = Reader {
+                    ver,
+                    seq,
+                    epoch: Epoch::default(),
+                    is_member: true,
+                    joined_seq,
+                    visibility,
+                };
                 checked.lock().put(key, (reader, run));
             }
         });

@@ -146,7 +146,7 @@ impl Conversation {
             self.check_not_blocked(&actor.user)?;
             self.check_not_muted(&actor.user, context.now_ms)?;
         }
-        let (target, sent) = self.amendable(seq)?;
+        let (target, sent) = self.amendable(&actor.user, seq)?;
         let is_author = sent.message.sender == actor.user;
         let ts_ms = self.ts_ms(context);
         let event = match amendment {
@@ -188,9 +188,13 @@ impl Conversation {
         Ok(self.commit(context, event))
     }
 
-    /// Returns the cached message with this seq, unless it is deleted.
-    pub(super) fn amendable(&self, seq: u64) -> Result<(&Target, &MessageMeta), Refusal> {
-        if !(1..=self.head_seq).contains(&seq) {
+    /// Returns the cached message with this seq, unless it is deleted or hidden from the user.
+    pub(super) fn amendable(
+        &self,
+        user: &UserId,
+        seq: u64,
+    ) -> Result<(&Target, &MessageMeta), Refusal> {
+        if !(self.first_visible_seq(user)..=self.head_seq).contains(&seq) {
             return Err(no_message());
         }
         let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;

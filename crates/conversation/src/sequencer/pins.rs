@@ -29,7 +29,7 @@ impl Conversation {
         self.may_post(role)?;
         self.check_not_muted(&actor.user, context.now_ms)?;
         self.check_not_blocked(&actor.user)?;
-        if !(1..=self.head_seq).contains(&seq) {
+        if !(self.first_visible_seq(&actor.user)..=self.head_seq).contains(&seq) {
             return Err(no_message());
         }
         let has_effect = self.pins.contains(&seq) != pinned;

@@ -155,7 +155,7 @@ impl Conversation {
             let message = "only admins and owners can remove other users' reactions";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
-        let (target, sent) = self.amendable(seq)?;
+        let (target, sent) = self.amendable(&actor.user, seq)?;
         let change = ReactionChange::Remove(of);
         let emoji = change.resolve(context, target, &actor.user, emoji)?;
         let by = (&actor.user, client_msg_id, fingerprint);

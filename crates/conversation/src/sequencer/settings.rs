@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, JoinPolicy, PostPolicy, Role, Setting, SettingsChanged};
+use wire::change::{
+    Change, Event, HistoryVisibility, JoinPolicy, PostPolicy, Role, Setting, SettingsChanged,
+};
 use wire::command::{Actor, Refusal};
 use wire::ids::is_unprintable;
 use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, TOPIC_BYTES};
@@ -76,6 +78,9 @@ impl Settings {
                 Setting::Topic(text) | Setting::AvatarMediaId(text) => text.is_empty(),
                 Setting::PostPolicy(policy) => *policy == PostPolicy::default(),
                 Setting::JoinPolicy(policy) => *policy == JoinPolicy::default(),
+                Setting::HistoryVisibility(visibility) => {
+                    *visibility == HistoryVisibility::default()
+                }
                 Setting::Name(_) | Setting::Unknown(_) => false,
             },
         }
@@ -131,7 +136,7 @@ fn check(setting: &Setting) -> Result<(), Refusal> {
         Setting::Name(name) => check_name(name),
         Setting::Topic(topic) => check_text("topic", topic, TOPIC_BYTES),
         Setting::AvatarMediaId(id) => check_media_id(id),
-        Setting::PostPolicy(_) | Setting::JoinPolicy(_) => Ok(()),
+        Setting::PostPolicy(_) | Setting::JoinPolicy(_) | Setting::HistoryVisibility(_) => Ok(()),
         Setting::Unknown(_) => {
             let message = "this node does not support this setting or value";
             Err(Refusal::new(ErrorCode::UnknownType, message))
@@ -144,6 +149,20 @@ impl Conversation {
     pub(super) fn name(&self) -> Option<SmolStr> {
         let created = || self.facts.as_ref().and_then(|facts| facts.name.as_ref());
         self.settings.name().or_else(created).cloned()
+    }
+
+    /// Returns the group's history visibility.
+    #[must_use]
+    pub fn history_visibility(&self) -> HistoryVisibility {
+        let settings = self.settings.0.values().map(|(setting, _)| setting);
+        HistoryVisibility::find(settings).unwrap_or_default()
+    }
+
+    /// Returns the seq of the first message that a member can see.
+    #[must_use]
+    pub fn first_visible_seq(&self, user: &wire::UserId) -> u64 {
+        let joined_seq = self.members.get(user).map_or(1, |member| member.joined_seq);
+        self.history_visibility().first_seq(joined_seq).max(1)
     }
 
     /// Checks that a member with this role may post and edit their own messages.

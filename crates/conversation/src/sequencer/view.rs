@@ -23,12 +23,12 @@ impl Conversation {
             role: member.role,
             joined_seq: member.joined_seq,
         };
+        let mut outline = self.outline(acting);
+        let first_seq = reader.map_or(1, |reader| self.first_visible_seq(reader));
+        outline.pins.retain(|seq| *seq >= first_seq);
         if self.id.kind == ConversationKind::Channel {
             let own = reader.and_then(|reader| self.members.get_key_value(reader));
-            return View {
-                members: own.map(member_view).into_iter().collect(),
-                ..self.outline(acting)
-            };
+            return View { members: own.map(member_view).into_iter().collect(), ..outline };
         }
         let from = members_after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = self.members.range::<UserId, _>((from, Bound::Unbounded));
@@ -38,7 +38,7 @@ impl Conversation {
         View {
             members_next: if more { members.last().map(|last| last.user_id.clone()) } else { None },
             members,
-            ..self.outline(acting)
+            ..outline
         }
     }
 

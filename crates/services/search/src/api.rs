@@ -19,7 +19,7 @@ use crate::document::tag;
 use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
 use crate::feed::REBUILD_TABLE;
 use crate::index::search_unavailable;
-use crate::page::Page;
+use crate::page::{JoinedSeqs, Page};
 use crate::query::Query;
 use crate::rights::Rights;
 use crate::words::Language;
@@ -70,14 +70,17 @@ impl Api {
             rights.check_direct(&self.context, &actor, only).await?;
         }
         request.blocked = rights.blocked;
+        let mut joined_seqs = JoinedSeqs::new();
         for Readable { conversation, from_seq } in rights.conversations {
             if only.is_none_or(|only| only == conversation) {
-                let from_seq = if self.config.before_joining { 1 } else { from_seq };
-                request.scope.insert(tag(conversation), Readable { conversation, from_seq });
+                joined_seqs.insert(tag(conversation), from_seq);
+                request.scope.insert(tag(conversation), Readable { conversation, from_seq: 1 });
             }
         }
         let mut busy = Duration::ZERO;
-        let page = Page::find(&self.context, &actor, (zone, &*index), request, &mut busy).await;
+        let page =
+            Page::find(&self.context, &actor, (zone, &*index), (request, joined_seqs), &mut busy)
+                .await;
         self.budgets.settle(&actor, cost, busy, Instant::now());
         let mut page = page?;
         page.complete &= is_current && rights.are_current;

@@ -20,8 +20,6 @@ config::section! {
         language: Language = default(r#""english""#),
         /// Stemming language by tenant.
         languages: BTreeMap<TenantId, Language> = default("{}"),
-        /// Whether members can find messages from before they joined.
-        before_joining: bool = default("false"),
         /// Seconds until the terms of an edited or deleted message are purged from the index files.
         purge_after_s: u32 = default("86400"),
         /// Cost that one user's searches may have per minute at one node. A search costs 1, plus 4

@@ -53,13 +53,17 @@ struct Hit {
 /// Messages by tag and seq.
 type Messages = HashMap<(u64, u64), Recorded>;
 
+/// The caller's `joined_seq` by tag, for the conversations whose history visibility has not been
+/// looked up yet.
+pub(crate) type JoinedSeqs = HashMap<u64, u64>;
+
 impl Page {
     /// Adds the time that the search spends in the index to `busy`.
     pub(crate) async fn find(
         context: &ServiceContext,
         actor: &Actor,
         (zone, index): (&Zone, &Index),
-        mut request: Request,
+        (mut request, mut joined_seqs): (Request, JoinedSeqs),
         busy: &mut Duration,
     ) -> Result<Self, Refusal> {
         let mut page = Self { hits: Vec::new(), next: None, complete: true };
@@ -67,7 +71,8 @@ impl Page {
         // Fetch one extra hit to find out whether there is a next page.
         request.limit += 1;
         let mut request = Arc::new(request);
-        for _ in (0..ROUNDS_MAX).take_while(|_| started.elapsed() < OWNER_TIMEOUT * 2) {
+        let mut rounds = 0;
+        while rounds < ROUNDS_MAX && started.elapsed() < OWNER_TIMEOUT * 2 {
             if request.scope.is_empty() || request.query.clauses.is_empty() {
                 return Ok(page);
             }
@@ -77,6 +82,13 @@ impl Page {
             *busy += turn_started.elapsed();
             drop(turn);
             let ranks = ranks?;
+            let limits = history_limits(context, actor, &request, &ranks, &mut joined_seqs).await;
+            if !limits.is_empty() {
+                // The ranks include hidden messages, so repeat the search without them.
+                page.complete &= narrow(Arc::make_mut(&mut request), limits);
+                continue;
+            }
+            rounds += 1;
             let is_last = ranks.len() < request.limit;
             let (messages, failed) = read(context, actor, &request, &ranks).await;
             for (tag, code) in failed {
@@ -107,6 +119,53 @@ impl Page {
         self.complete &= self.next.is_some();
         self
     }
+}
+
+/// Looks up the history visibility of the conversations that have a match from before the caller
+/// joined. Returns the first visible seq of those that hide such messages, or the owner's error.
+async fn history_limits(
+    context: &ServiceContext,
+    actor: &Actor,
+    request: &Request,
+    ranks: &[Rank],
+    joined_seqs: &mut JoinedSeqs,
+) -> Vec<(u64, Result<u64, ErrorCode>)> {
+    let mut lookups = Vec::new();
+    for &Rank { tag, seq, .. } in ranks {
+        let Some(readable) = request.scope.get(&tag) else { continue };
+        if joined_seqs.get(&tag).is_none_or(|joined_seq| seq >= *joined_seq) {
+            continue;
+        }
+        joined_seqs.remove(&tag);
+        let answer = context.query(readable.conversation, Some(actor.clone()), Query::Membership);
+        lookups.push(async move {
+            let first_seq = match timeout(OWNER_TIMEOUT, answer).await {
+                Ok(Ok(Answer::Membership { joined_seq, visibility, .. })) => {
+                    Ok(visibility.first_seq(joined_seq))
+                }
+                Ok(Err(refusal)) => Err(refusal.code),
+                Ok(Ok(_)) | Err(_) => Err(ErrorCode::HomeUnavailable),
+            };
+            (tag, first_seq)
+        });
+    }
+    join_all(lookups).await.into_iter().filter(|(_, first_seq)| *first_seq != Ok(1)).collect()
+}
+
+/// Applies the results of [`history_limits`]. Returns false if an owner was unavailable.
+fn narrow(request: &mut Request, limits: Vec<(u64, Result<u64, ErrorCode>)>) -> bool {
+    let mut is_complete = true;
+    for (tag, first_seq) in limits {
+        match (first_seq, request.scope.get_mut(&tag)) {
+            (Ok(first_seq), Some(readable)) => readable.from_seq = first_seq,
+            (Ok(_), None) => {}
+            (Err(code), _) => {
+                is_complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
+                request.scope.remove(&tag);
+            }
+        }
+    }
+    is_complete
 }
 
 /// Reads the messages for these ranks. Also returns the tags whose owners rejected the read or

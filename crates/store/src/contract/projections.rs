@@ -37,6 +37,8 @@ pub struct InboxLine {
     pub read_seq: u64,
     /// Whether the user has left or was removed.
     pub has_left: bool,
+    /// The first message that the user can see.
+    pub first_seq: u64,
     /// The preview of the last message, or `None` if the message itself must be read.
     pub last: Option<LastMessage>,
     /// The `ver` of the last send, edit or deletion that the line reflects, or 0 if there is none.

@@ -10,7 +10,7 @@ use conversation::projection::{
 };
 use conversation::sequencer::LoadedConversation;
 use futures_util::future::{try_join, try_join3};
-use wire::change::{Recorded, Setting};
+use wire::change::{HistoryVisibility, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
 use wire::{ConversationId, ConversationKind, UserId};
 
@@ -18,7 +18,7 @@ use super::unread::{self, Counts};
 use super::{Rows, decode, decode_error, heads_of, load, read_one};
 use crate::contract::{InboxLine, StoreError};
 
-/// The rows of a line that all members share, besides the name.
+/// The rows of a line that all members share, besides the settings.
 const SHARED_KINDS: [Kind; 6] =
     [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Summary, Kind::Preview, Kind::LastDeleted];
 /// The rows of a line that belong to the user.
@@ -30,8 +30,9 @@ async fn line_rows(
     user: &UserId,
     id: ConversationId,
 ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-    let name = ClusteringKey::Number(Setting::Name("".into()).kind().into());
-    let mut keys = vec![(Kind::Setting, name)];
+    let settings = [Setting::Name("".into()), Setting::HistoryVisibility(HistoryVisibility::All)];
+    let key = |setting: Setting| (Kind::Setting, ClusteringKey::Number(setting.kind().into()));
+    let mut keys = Vec::from(settings.map(key));
     keys.extend(SHARED_KINDS.map(|kind| (kind, ClusteringKey::Only)));
     let own = MEMBER_KINDS.map(|kind| (kind, ClusteringKey::of_member(id, user)));
     let (shared, of_member) = (Partition::Conversation(id), Partition::of_member(id, user));
@@ -51,11 +52,11 @@ pub(super) async fn line(
     id: ConversationId,
 ) -> Result<InboxLine, StoreError> {
     let mut loaded = LoadedConversation::default();
-    let (mut read_seq, mut has_left, mut last_mention_seq) = (0, false, 0);
+    let (mut read_seq, mut member, mut last_mention_seq) = (0, None, 0);
     let (mut summary, mut last, mut deleted_seq, mut reply_seq) = (None, None, 0, 0);
     for (kind, value) in line_rows(rows, user, id).await? {
         match kind {
-            Kind::Member => has_left = decode::<MemberRow>(rows, &value)?.gone,
+            Kind::Member => member = Some(decode::<MemberRow>(rows, &value)?),
             Kind::ReadCursor => {
                 read_seq = decode::<ReadCursorRow>(rows, &value)?.read_seq.max(read_seq);
             }
@@ -71,11 +72,15 @@ pub(super) async fn line(
         }
     }
     let head_seq = loaded.last_message.map_or(0, |last| last.seq);
+    let visibility = HistoryVisibility::find(loaded.settings.iter().map(|row| &row.setting));
+    // A replica may not have the member's row yet.
+    let joined_seq = member.as_ref().map_or(u64::MAX, |member| member.joined_seq);
     Ok(InboxLine {
         conversation: id,
         heads: heads_of(id, &loaded),
         read_seq,
-        has_left,
+        has_left: member.is_some_and(|member| member.gone),
+        first_seq: visibility.unwrap_or_default().first_seq(joined_seq),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
@@ -104,6 +109,9 @@ pub(super) async fn inbox_preview(
 }
 
 async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>, StoreError> {
+    if line.head_seq() < line.first_seq {
+        return Ok(None);
+    }
     if line.last.is_some() {
         return Ok(line.last.clone());
     }

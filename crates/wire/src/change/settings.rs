@@ -1,4 +1,4 @@
-//! Group settings: name, topic, avatar, and the post and join policies.
+//! Group settings: name, topic, avatar, the post and join policies, and history visibility.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -30,6 +30,37 @@ pub enum JoinPolicy {
     Link,
 }
 
+/// The messages that a member can see.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub enum HistoryVisibility {
+    /// All messages.
+    #[default]
+    All,
+    /// Only the messages sent since the member last joined.
+    Joined,
+}
+
+impl HistoryVisibility {
+    /// Returns the value that these settings contain, if any.
+    pub fn find<'a>(settings: impl IntoIterator<Item = &'a Setting>) -> Option<Self> {
+        settings.into_iter().find_map(|setting| {
+            let Setting::HistoryVisibility(visibility) = setting else { return None };
+            Some(*visibility)
+        })
+    }
+
+    /// Returns the `seq` of the first message that a member with this `joined_seq` can see.
+    #[must_use]
+    pub fn first_seq(self, joined_seq: u64) -> u64 {
+        match self {
+            Self::All => 1,
+            Self::Joined => joined_seq,
+        }
+    }
+}
+
 /// A group setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
@@ -43,6 +74,8 @@ pub enum Setting {
     PostPolicy(PostPolicy),
     /// See [`JoinPolicy`].
     JoinPolicy(JoinPolicy),
+    /// See [`HistoryVisibility`].
+    HistoryVisibility(HistoryVisibility),
     /// A setting or value from a newer version.
     Unknown(Unknown),
 }
@@ -57,6 +90,7 @@ impl Setting {
             Self::AvatarMediaId(_) => 3,
             Self::PostPolicy(_) => 4,
             Self::JoinPolicy(_) => 5,
+            Self::HistoryVisibility(_) => 6,
             Self::Unknown(unknown) => unknown.kind,
         }
     }
@@ -71,6 +105,7 @@ impl Numbered for Setting {
             }
             Self::PostPolicy(policy) => pack(kind, &(*policy as u8), out),
             Self::JoinPolicy(policy) => pack(kind, &(*policy as u8), out),
+            Self::HistoryVisibility(visibility) => pack(kind, &(*visibility as u8), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -88,6 +123,11 @@ impl Numbered for Setting {
             5 => Self::JoinPolicy(match fields.fields::<u8>()? {
                 0 => JoinPolicy::Invite,
                 1 => JoinPolicy::Link,
+                _ => return Ok(None),
+            }),
+            6 => Self::HistoryVisibility(match fields.fields::<u8>()? {
+                0 => HistoryVisibility::All,
+                1 => HistoryVisibility::Joined,
                 _ => return Ok(None),
             }),
             _ => return Ok(None),

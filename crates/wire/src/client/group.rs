@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Change, Event, JoinPolicy, MembersChanged, PostPolicy, Role, Setting};
+use crate::change::{
+    Change, Event, HistoryVisibility, JoinPolicy, MembersChanged, PostPolicy, Role, Setting,
+};
 use crate::ids::{ConversationId, ConversationKind, Durability};
 
 /// A conversation of any kind, as seen by its members.
@@ -58,6 +60,9 @@ pub struct SettingsPayload {
     /// The members who may create invite links.
     #[serde(default)]
     pub join_policy: JoinPolicy,
+    /// Whether members can see the messages from before they joined.
+    #[serde(default)]
+    pub history_visibility: HistoryVisibility,
     /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
@@ -75,6 +80,7 @@ impl SettingsPayload {
                 Setting::AvatarMediaId(id) => payload.avatar_media_id = non_empty(id),
                 Setting::PostPolicy(policy) => payload.post_policy = *policy,
                 Setting::JoinPolicy(policy) => payload.join_policy = *policy,
+                Setting::HistoryVisibility(visibility) => payload.history_visibility = *visibility,
                 // The name is a separate field of the enclosing payload.
                 Setting::Name(_) => {}
                 Setting::Unknown(_) => {}
@@ -190,6 +196,9 @@ pub struct UpdatedPayload {
     /// The new join policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
+    /// The new history visibility.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_visibility: Option<HistoryVisibility>,
     /// The new list of pinned messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
@@ -242,6 +251,9 @@ impl UpdatedPayload {
                 Setting::AvatarMediaId(id) => self.avatar_media_id = Some(id.to_string()),
                 Setting::PostPolicy(policy) => self.post_policy = Some(*policy),
                 Setting::JoinPolicy(policy) => self.join_policy = Some(*policy),
+                Setting::HistoryVisibility(visibility) => {
+                    self.history_visibility = Some(*visibility)
+                }
                 Setting::Unknown(_) => {}
             }
         }

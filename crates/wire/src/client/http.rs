@@ -9,7 +9,7 @@ use super::content::{MessageContent, with_content};
 pub use super::edit::EditMessage;
 use super::event::MessagePayload;
 use super::person::ConversationSettingsPayload;
-use crate::change::{JoinPolicy, PostPolicy, Role, Setting};
+use crate::change::{HistoryVisibility, JoinPolicy, PostPolicy, Role, Setting};
 use crate::code::ErrorCode;
 use crate::ids::{ConversationId, ConversationKind, Durability};
 #[cfg(feature = "schema")]
@@ -76,6 +76,9 @@ pub struct CreateGroup {
     /// Defaults to the tenant's durability class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
+    /// Whether members can see the messages from before they joined. Defaults to `all`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_visibility: Option<HistoryVisibility>,
 }
 
 /// Request body of `POST /v1/groups/{id}/members`.
@@ -120,19 +123,25 @@ pub struct ChangeSettings {
     /// The members who may create invite links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
+    /// Whether members can see the messages from before they joined. It applies to current members
+    /// too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_visibility: Option<HistoryVisibility>,
 }
 
 impl ChangeSettings {
     /// Returns the settings that are present.
     #[must_use]
     pub fn into_settings(self) -> Vec<Setting> {
-        let Self { name, topic, avatar_media_id, post_policy, join_policy } = self;
+        let Self { name, topic, avatar_media_id, post_policy, join_policy, history_visibility } =
+            self;
         let present = [
             name.map(|name| Setting::Name(name.into())),
             topic.map(|topic| Setting::Topic(topic.into())),
             avatar_media_id.map(|id| Setting::AvatarMediaId(id.into())),
             post_policy.map(Setting::PostPolicy),
             join_policy.map(Setting::JoinPolicy),
+            history_visibility.map(Setting::HistoryVisibility),
         ];
         present.into_iter().flatten().collect()
     }

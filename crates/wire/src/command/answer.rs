@@ -4,7 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Home, Invite, Recorded, Restriction, Role, Setting, Stored, StreamPosition};
+use crate::change::{
+    HistoryVisibility, Home, Invite, Recorded, Restriction, Role, Setting, Stored, StreamPosition,
+};
 use crate::code::ErrorCode;
 use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
@@ -277,6 +279,10 @@ pub enum Answer {
         /// An upper bound on the time of the latest change, in Unix milliseconds. `None` from an
         /// older owner.
         head_ts_ms: Option<u64>,
+        /// The `joined_seq` of each of `members`. Empty from an older owner.
+        joined_seqs: Vec<u64>,
+        /// The group's setting.
+        visibility: HistoryVisibility,
     },
     /// Response to [`MeshCommand::Move`](super::MeshCommand::Move): the conversation is moving or
     /// has moved to this shard.
@@ -334,6 +340,17 @@ pub enum Answer {
         /// The cursor for the next page.
         next: Option<UserId>,
     },
+    /// Response to [`Query::Membership`](super::Query::Membership).
+    Membership {
+        /// The `seq` of the latest message, or 0 if there is none.
+        head_seq: u64,
+        /// The `ver` of the latest change.
+        head_ver: u64,
+        /// The `seq` of the first message since the actor joined.
+        joined_seq: u64,
+        /// The group's setting.
+        visibility: HistoryVisibility,
+    },
     /// Response to [`Query::Person`](super::Query::Person) and to a profile change.
     Person(Box<PersonView>),
     /// Response to [`UserCommand::Block`](super::UserCommand::Block).
@@ -365,7 +382,7 @@ kinds! {
     4 => Changes { changes, head_ver },
     5 => Inbox { lines, next, head_ver },
     6 => Noted,
-    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms },
+    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility },
     8 => Moving(home),
     9 => TransferAccepted { everywhere },
     16 => Recent { lines, next },
@@ -376,6 +393,7 @@ kinds! {
     112 => Invites(invites),
     113 => InvitePreview { name, member_count, invited_by },
     114 => Reactors { users, next },
+    119 => Membership { head_seq, head_ver, joined_seq, visibility },
     120 => Person(person),
     121 => Blocked { since },
     122 => Configured(settings),

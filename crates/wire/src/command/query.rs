@@ -100,6 +100,8 @@ pub enum Query {
         /// The user whose stream is queried.
         user: UserId,
     },
+    /// The heads, and the part of the history that the actor can see.
+    Membership,
     /// A user's profile. Anyone in the tenant may send this to that user's stream.
     Person {
         /// The user whose stream is queried.
@@ -160,6 +162,7 @@ kinds! {
     114 => Reactors { seq, emoji, after, limit },
     115 => MayAdd { user },
     116 => MayPost,
+    119 => Membership,
     120 => Person { user },
     121 => People { begins, limit },
     200 => Entries { prefix, after, limit },

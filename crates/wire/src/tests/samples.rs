@@ -522,6 +522,8 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
                 head_epoch: Some(Epoch(2)),
                 pair: vec![user("ann"), user("bob")],
                 head_ts_ms: Some(1_767_225_600_000),
+                joined_seqs: vec![4],
+                visibility: crate::change::HistoryVisibility::Joined,
             },
         ),
         ("moving", Answer::Moving(home())),

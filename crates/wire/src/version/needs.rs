@@ -1,6 +1,7 @@
 //! The feature that each frame requires of its receiver. Add every new kind of frame here.
 
 use super::Feature;
+use crate::change::HistoryVisibility;
 use crate::command::{Command, MeshCommand, Query, UserCommand};
 use crate::stream::{FromOwner, NodeRequest, ToOwner};
 
@@ -19,6 +20,9 @@ impl UserCommand {
             Self::Register => None,
             Self::Amend { .. } => Some(Feature::Amendments),
             Self::Restrict { .. } | Self::RemoveReactions { .. } => Some(Feature::Safety),
+            Self::ChangeSettings(settings) if HistoryVisibility::find(settings).is_some() => {
+                Some(Feature::Safety)
+            }
             Self::ChangeSettings(_)
             | Self::Leave
             | Self::Pin { .. }
@@ -79,7 +83,7 @@ impl Query {
             | Self::Unknown(_) => None,
             Self::Entries { .. } => Some(Feature::Services),
             Self::Thread { .. } => Some(Feature::Groups),
-            Self::Restrictions { .. } | Self::Invites | Self::MayPost | Self::InvitePreview { .. } | Self::Reactors { .. } => Some(Feature::Safety),
+            Self::Restrictions { .. } | Self::Invites | Self::MayPost | Self::Membership | Self::InvitePreview { .. } | Self::Reactors { .. } => Some(Feature::Safety),
             Self::Person { .. } | Self::People { .. } => Some(Feature::People),
         }
     }

@@ -144,6 +144,7 @@ export const ar = {
   action: "الإجراء",
   forEveryone: "للجميع",
   membersPost: "يمكن للأعضاء النشر",
+  earlierHistory: "يمكن للأعضاء قراءة الرسائل السابقة لانضمامهم",
   membersInvite: "يمكن للأعضاء الدعوة",
   forYou: "لك وحدك",
   notifyOf: "الإشعارات",

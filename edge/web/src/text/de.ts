@@ -125,6 +125,7 @@ export const de = {
   action: "Aktion",
   forEveryone: "Für alle",
   membersPost: "Mitglieder dürfen schreiben",
+  earlierHistory: "Mitglieder sehen Nachrichten von vor ihrem Beitritt",
   membersInvite: "Mitglieder dürfen einladen",
   forYou: "Für dich",
   notifyOf: "Benachrichtigen",

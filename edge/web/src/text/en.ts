@@ -119,6 +119,7 @@ export const en = {
   action: "Action",
   forEveryone: "For everyone",
   membersPost: "Members can post",
+  earlierHistory: "Members can read messages from before they joined",
   membersInvite: "Members can invite",
   forYou: "For you",
   notifyOf: "Notify me of",

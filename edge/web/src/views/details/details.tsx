@@ -100,6 +100,11 @@ function Rules({ group }: { group: GroupPayload }) {
         on={group.join_policy === "link"}
         onChange={(on) => toastOnError(set({ join_policy: on ? "link" : "invite" }))}
       />
+      <Switch
+        label={t.earlierHistory}
+        on={group.history_visibility !== "joined"}
+        onChange={(on) => toastOnError(set({ history_visibility: on ? "all" : "joined" }))}
+      />
       <button type="button" class="setting" onClick={rename}>
         {t.nameAndTopic}
         <Icon name="edit" />
