@@ -75,8 +75,8 @@ async fn assert_hidden(group: &Group, eve: &User) {
         ("messages?before=4", vec![]),
         ("messages?around=1&limit=2", vec![4, 5]),
         ("messages?at_ms=0", vec![4, 5]),
-        ("threads/1", vec![5]),
-        ("threads/1?after=0", vec![5]),
+        ("threads/1/messages", vec![5]),
+        ("threads/1/messages?after=0", vec![5]),
     ] {
         let page = eve.request_ok("GET", &group.path(rest), Value::Null).await;
         assert_eq!((seqs(&page), &page["has_more"]), (expected, &json!(false)), "{rest}: {page}");

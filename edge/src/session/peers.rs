@@ -67,7 +67,8 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                 }
             }
             Ok(NodeRequest::RemoveDevice { rid, tenant, user, device }) => {
-                let result = devices::serve(&sessions, &peer, &UserKey { tenant, user }, &device);
+                let user = UserKey { tenant, user };
+                let result = devices::serve(&sessions, &peer, &user, &device);
                 NodeReply::Done { rid, result: result.await }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {
