@@ -1,8 +1,8 @@
 //! Tests that nobody but its two users can tell whether a direct conversation exists.
 
-use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 use wire::{TenantId, UserId};
 
@@ -100,8 +100,12 @@ async fn probe(edge: &str, token: &str, id: &str) -> Vec<(String, Value)> {
     let mut responses = Vec::new();
     for (method, path, body) in requests() {
         let body = if body.is_null() { String::new() } else { body.to_string().replace("ID", id) };
-        let response =
-            http::request(&method, edge, &path.replace("ID", id), Some(token), body).await.unwrap();
+        let target = path.replace("ID", id);
+        let response = eventually("a response that is not shed", || async {
+            let response = http::request(&method, edge, &target, Some(token), body.clone()).await;
+            Some(response.unwrap()).filter(|response| response.status != 503)
+        })
+        .await;
         responses.push((format!("{method} {path}"), response.body));
     }
     let mut previous = Socket::open(edge, token).await.unwrap();

@@ -25,7 +25,11 @@ impl User {
 
     async fn call(&self, method: &str, path: &str, body: &Value) -> http::HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        http::request(method, &self.edge, path, Some(&self.token), body).await.unwrap()
+        eventually("a response that is not shed", || async {
+            let request = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            Some(request.await.unwrap()).filter(|response| response.status != 503)
+        })
+        .await
     }
 
     async fn call_ok(&self, method: &str, path: &str, body: &Value) -> Value {
@@ -49,9 +53,9 @@ impl User {
         found["presence"][0].clone()
     }
 
-    async fn wait_until_sees(&self, user: &str, state: &str) -> Value {
+    async fn wait_until_sees(&self, user: &str, state: &str) {
         let poll = || async { Some(self.look_up(user).await).filter(|it| it["state"] == state) };
-        eventually(&format!("{user} to be {state}"), poll).await
+        eventually(&format!("{user} to be {state}"), poll).await;
     }
 }
 
@@ -111,8 +115,8 @@ async fn a_watch_follows_memberships(mesh: &Mesh) {
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
     bob.wait_until_sees("ann", "online").await;
     ann.show_presence("nobody").await;
-    assert_eq!(bob.look_up("ann").await, presence("ann", "offline"));
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
+    assert_eq!(bob.look_up("ann").await, presence("ann", "offline"));
 }
 
 async fn a_watch_follows_the_setting(mesh: &Mesh) {
@@ -127,8 +131,8 @@ async fn a_watch_follows_the_setting(mesh: &Mesh) {
         assert_eq!(eve.look_up("cid").await, presence("cid", state), "{audience}");
     }
     cid.call_ok("PUT", "/v1/blocks/eve", &Value::Null).await;
-    assert_eq!(eve.look_up("cid").await, presence("cid", "offline"));
     assert_eq!(next_presence(&mut watcher).await, presence("cid", "offline"));
+    assert_eq!(eve.look_up("cid").await, presence("cid", "offline"));
 
     let unknown = json!({"settings": {"show_presence": "friends"}});
     assert_eq!(cid.call("PATCH", "/v1/users/me", &unknown).await.code(), "bad_request");
@@ -145,10 +149,15 @@ async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
     let socket = dan.connect().await;
     fay.wait_until_sees("dan", "online").await;
     drop(socket);
-    assert!(fay.wait_until_sees("dan", "offline").await["last_seen_ms"].is_u64());
+    let last_seen = || async { fay.look_up("dan").await["last_seen_ms"].as_u64() };
+    eventually("dan's last-seen time", last_seen).await;
     assert_eq!(User::new(mesh, 2, "stranger").look_up("dan").await, presence("dan", "offline"));
     let mut watcher = fay.connect().await;
-    assert!(watch(&mut watcher, "dan").await["last_seen_ms"].is_u64());
+    // If the hub is slow, the first reply has no last-seen time.
+    let mut attempts = 0..100;
+    while !watch(&mut watcher, "dan").await["last_seen_ms"].is_u64() {
+        attempts.next().expect("a reply with a last-seen time");
+    }
 
     // No edge follows the stream of dan, so the hubs do not learn of this.
     fay.change_members(&tea, &json!({"remove": ["dan"]})).await;

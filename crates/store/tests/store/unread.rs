@@ -150,7 +150,7 @@ impl History {
             }
             Step::Edit { .. } | Step::Delete { .. } | Step::Read { .. } if len == 0 => {}
             Step::Edit { message, mentions } => {
-                self.amend(message.index(len), Amendment::Edit(self.draft(mentions))).await;
+                self.amend(message.index(len), Amendment::Edit(self.draft(mentions).into())).await;
                 self.messages[message.index(len)].mentions = mentions;
             }
             Step::Delete { from, count } => {
