@@ -2,6 +2,8 @@
 //! pages. The cases share one mesh, and each has its own users.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -11,6 +13,7 @@ use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
+use wire::client::event::ReceiptKind;
 
 use crate::{group, text};
 
@@ -58,8 +61,8 @@ impl Member {
 
     /// Sends a message with these additional fields, and returns its seq.
     async fn say(&self, mut fields: Value) -> u64 {
-        static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
-        let n = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let n = NEXT.fetch_add(1, Ordering::Relaxed);
         fields["conversation_id"] = json!(self.id);
         fields["client_msg_id"] = json!(format!("m{n}"));
         fields["body"] = fields.get("body").cloned().unwrap_or(json!("hi"));
@@ -134,6 +137,7 @@ async fn read_state_is_correct_for_every_client() {
         a_deleted_root_keeps_its_thread_and_deleted_replies_do_not_count,
         totals_skip_muted_conversations,
         pages_are_centred_on_a_seq_or_a_time,
+        the_sdk_reads_and_marks_over_http,
     );
 }
 
@@ -340,4 +344,20 @@ async fn pages_are_centred_on_a_seq_or_a_time(mesh: &Mesh) {
         join_all((0..10).map(|_| ann.say(json!({"body": "x".repeat(16_000)})))).await;
     }
     assert!(ann.seqs("around=22&limit=200").await.contains(&22));
+}
+
+async fn the_sdk_reads_and_marks_over_http(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann12", "bob12"]).await;
+    for _ in 0..3 {
+        ann.say(json!({})).await;
+    }
+    let (edges, token) = (vec![bob.edge.clone()], client::fixed_token(bob.token.trim().into()));
+    let options = client::Options::new(Arc::new(net::OsNet), client::fixed(edges), token);
+    let (sdk, id) = (client::Http::new(&options), bob.id.parse().unwrap());
+    assert_eq!(sdk.history_around(id, 2, 1).await.unwrap().messages[0].seq, 2);
+    assert_eq!(sdk.history_at(id, 0, 1).await.unwrap().messages[0].seq, 1);
+    sdk.send_typing(id, true).await.unwrap();
+    sdk.send_receipt(id, ReceiptKind::Read, 2).await.unwrap();
+    bob.expect_totals([1, 0, 1]).await;
+    assert_eq!(sdk.unread().await.unwrap().unread, 1);
 }
