@@ -148,7 +148,7 @@ async fn reads_are_local_and_current_in_every_region_for_a_user_who_connects_lat
     let send = async |edge: &str, id: &str, n: usize| {
         let message = json!({"conversation_id": id, "client_msg_id": format!("m-{n}"), "body": format!("line {n}")});
         let sent = http::post(edge, "/v1/messages", &ann, message).await;
-        assert_eq!(sent.status, 201, "{sent:?}");
+        assert_eq!(sent.body["seq"], n, "{sent:?}");
     };
     let mut groups = Vec::new();
     for (region, edge) in regions.iter().zip(&edges) {

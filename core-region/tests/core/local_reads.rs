@@ -26,8 +26,8 @@ use super::notes::wait_for_inbox;
 struct Tally {
     store: Arc<dyn Store>,
     calls: Calls,
-    /// Whether the load of a group waits for a deduplication lookup to start.
-    needs_overlap: bool,
+    /// The groups whose loads are counted. Each load waits for a deduplication lookup to start.
+    groups: Vec<ConversationId>,
 }
 
 type Calls = Arc<Mutex<BTreeMap<&'static str, usize>>>;
@@ -53,10 +53,12 @@ impl Layer for Tally {
         &self,
         id: ConversationId,
     ) -> Result<Option<LoadedConversation>, StoreError> {
-        if self.needs_overlap && id.kind == wire::ConversationKind::Group {
-            let has_started = || self.calls.lock().unwrap().contains_key("dedupe").then_some(());
-            eventually("the lookup starts during the load", has_started).await;
+        if !self.groups.contains(&id) {
+            // The test edge also queries a nonexistent group to find the owner.
+            return self.store.conversation(id).await;
         }
+        let has_started = || self.calls.lock().unwrap().contains_key("dedupe").then_some(());
+        eventually("the lookup starts during the load", has_started).await;
         self.count("load", 1).conversation(id).await
     }
 
@@ -104,9 +106,9 @@ impl Layer for Tally {
     }
 }
 
-fn add_counted(harness: &mut Harness, name: &str, needs_overlap: bool) -> Calls {
+fn add_counted(harness: &mut Harness, name: &str, groups: Vec<ConversationId>) -> Calls {
     let (core, calls) = (node(name), Calls::default());
-    let tally = Tally { store: harness.store(core.region), calls: calls.clone(), needs_overlap };
+    let tally = Tally { store: harness.store(core.region), calls: calls.clone(), groups };
     harness.add_with(&core, Arc::new(Layered(tally)), Limits::default());
     calls
 }
@@ -215,7 +217,7 @@ async fn reads_become_local_again_after_a_takeover() {
 #[tokio::test(start_paused = true)]
 async fn an_inbox_page_reads_each_line_once() {
     let mut harness = Harness::empty(ONE);
-    let calls = add_counted(&mut harness, "r1/core/1", false);
+    let calls = add_counted(&mut harness, "r1/core/1", Vec::new());
     harness.wait_for_owners().await;
     settle().await;
     let edge = harness.edge(&node("r1/edge/1"));
@@ -251,7 +253,7 @@ async fn a_first_message_looks_for_duplicates_while_the_conversation_loads() {
     }
     settle().await;
     harness.kill(&first);
-    let calls = add_counted(&mut harness, "r1/core/2", true);
+    let calls = add_counted(&mut harness, "r1/core/2", ids.to_vec());
     harness.wait_for_owners().await;
     settle().await;
 

@@ -475,6 +475,16 @@ fn the_seen_position_is_known_only_for_live_members() {
     assert_eq!(seen(&watched, 0), None);
 }
 
+#[test]
+fn the_seen_position_is_known_before_the_first_change_arrives() {
+    let mut watched: Watched<TestSubscriber, TestChange> = Watched::default();
+    watched.join(TestSubscriber { id: 0, user: user_id(0) }, 5);
+    watched.build_request(1, 10);
+    let head = ChangePosition { ver: 5, seq: 0 };
+    watched.on_response(1, head, Some(Epoch(1)), |_| true);
+    assert_eq!(watched.seen_by(|_| true).map(|(position, _)| position), Some(head));
+}
+
 /// Returns the seq of the last message queued for the subscriber, if it is live.
 fn live_at(rejoined: RejoinOutcome) -> Option<u64> {
     match rejoined {

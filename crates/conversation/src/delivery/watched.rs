@@ -102,14 +102,17 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
 
     /// Returns the position up to which the matching subscribers have seen every change, and after
     /// which they have seen none. Returns `None` unless there is at least one such subscriber and
-    /// all of them are live.
+    /// all of them are live. The epoch is 0 if the watch started after a known `ver`, as that of a
+    /// user stream does, and no change has arrived since.
     #[must_use]
     pub fn seen_by(&self, predicate: impl Fn(&S) -> bool) -> Option<(ChangePosition, Epoch)> {
         let cursor = self.cursor.as_ref()?;
         let mut matching = self.subscribers.iter().filter(|it| predicate(&it.client)).peekable();
         matching.peek()?;
         let position = self.position.filter(|position| position.ver == cursor.last())?;
-        matching.all(|it| it.state == State::Live).then_some((position, cursor.epoch()?))
+        matching
+            .all(|it| it.state == State::Live)
+            .then_some((position, cursor.epoch().unwrap_or_default()))
     }
 
     /// Returns whether the conversation has no subscribers, including pending ones.
