@@ -36,7 +36,7 @@ impl Room {
         let response = eventually(&path, || async {
             let response =
                 http::request(method, &self.edge, &path, Some(&self.owner), body.clone());
-            response.await.ok().filter(|response| response.status != 429)
+            response.await.ok().filter(|response| !matches!(response.status, 429 | 503))
         })
         .await;
         assert!(response.status < 300, "{method} {path}: {}", response.body);

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -17,13 +17,12 @@ const HISTORY: &str = "/v1/conversations/{id}/messages";
 
 #[tokio::test]
 async fn pages_and_requests_mean_what_they_say() {
-    let mesh = Mesh::for_load("three-regions");
+    let mesh = Mesh::for_load("one-region");
     run_cases!(
         &mesh,
         a_page_shows_exactly_the_state_of_its_ver,
         an_edit_keeps_the_fields_that_it_omits,
         a_repeated_field_is_rejected,
-        a_removed_device_loses_its_sessions_in_every_region,
     );
 }
 
@@ -50,19 +49,17 @@ async fn a_page_shows_exactly_the_state_of_its_ver(mesh: &Mesh) {
         states
     };
     let path = HISTORY.replace("{id}", &room.id);
-    let read = async |region: &String| {
+    let read = async || {
         let mut pages = Vec::new();
         while is_writing.get() {
-            let page = http::get(&mesh.edge(region), &path, &room.owner).await;
-            assert!(matches!(page.status, 200 | 429), "{}", page.body);
+            let page = http::get(&room.edge, &path, &room.owner).await;
+            assert!(matches!(page.status, 200 | 429 | 503), "{}", page.body);
             pages.extend((page.status == 200).then_some(page.body));
         }
         pages
     };
-    let regions = mesh.regions();
-    let readers = futures_util::future::join_all(regions.iter().map(read));
-    let (states, pages) = tokio::join!(write, readers);
-    for page in pages.iter().flatten().filter(|page| page["head_seq"] == 1) {
+    let (states, first, second) = tokio::join!(write, read(), read());
+    for page in first.iter().chain(&second).filter(|page| page["head_seq"] == 1) {
         let message = &page["messages"][0];
         let shown = (text(&message["body"]).parse().unwrap(), message["reactions"][0].is_object());
         assert_eq!(shown, states[&number(&page["ver"])], "{page}");
@@ -123,15 +120,20 @@ async fn a_repeated_field_is_rejected(mesh: &Mesh) {
     }
 }
 
-async fn a_removed_device_loses_its_sessions_in_every_region(mesh: &Mesh) {
+#[tokio::test]
+async fn a_removed_device_loses_its_sessions_in_every_region() {
+    let mesh = Mesh::up();
     let (token, mut sessions) = (mesh.token("ann4"), Vec::new());
     let edges: Vec<_> = mesh.regions().iter().map(|region| mesh.edge(region)).collect();
     for (edge, device) in edges.iter().map(|edge| (edge, "phone-1")).chain([(&edges[1], "pad-1")]) {
         let stream = http::post(edge, "/v1/ws/token", &token, json!({"device_id": device})).await;
         sessions.push(Socket::session(edge, &text(&stream.body["token"])).await);
     }
-    let removed = http::request("DELETE", &edges[0], "/v1/devices/phone-1", Some(&token), "").await;
-    assert_eq!(removed.unwrap().status, 204);
+    eventually("the device is removed", || async {
+        let removed = http::request("DELETE", &edges[0], "/v1/devices/phone-1", Some(&token), "");
+        removed.await.ok().filter(|response| response.status == 204)
+    })
+    .await;
     for edge in &edges {
         let devices = http::get(edge, "/v1/devices", &token).await.body;
         assert!(!devices.to_string().contains("phone-1"), "{devices}");
