@@ -109,8 +109,7 @@ pub struct InboxItem {
     #[serde(default)]
     pub settings: ConversationSettings,
     /// The `ver` of the last message, edit or deletion that the preview reflects, or 0 if unknown.
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub preview_ver: u64,
 }
 
@@ -140,8 +139,8 @@ pub struct InboxPreview {
     pub uncounted: u32,
 }
 
-fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
-    *number == T::default()
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// A preview of a conversation's latest message.

@@ -160,9 +160,6 @@ impl UserCommand {
             Self::Send(draft) => pack_record(3, draft, out),
             Self::ChangeMembers { add, remove, roles } => pack(4, &(add, remove, roles), out),
             Self::Amend { client_msg_id, seq, amendment } => match amendment {
-                Amendment::Edit(Edit { draft, keeps_mentions: false, keeps_meta: false }) => {
-                    pack(5, &(client_msg_id, seq, draft), out)
-                }
                 Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta }) => {
                     pack(5, &(client_msg_id, seq, draft, keeps_mentions, keeps_meta), out)
                 }
