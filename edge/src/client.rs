@@ -20,6 +20,7 @@ use wire::command::{Actor, Refusal};
 use wire::presence::Privacy;
 use wire::{ConversationId, DeviceId};
 
+use crate::admission::rates::RETRY_MIN;
 use crate::admission::sessions::SessionPermit;
 use crate::options::Limits;
 use crate::outbox::encoded::Encoded;
@@ -60,6 +61,8 @@ pub(crate) struct Session {
     stalled_ms: AtomicU64,
     /// Until when messages are rejected, on the same clock.
     refused_until_ms: AtomicU64,
+    /// Whether unread input may contain messages that follow a rejected one.
+    has_refused_backlog: AtomicBool,
     /// The attached conversations, sorted. `None` after the session has ended, which prevents
     /// further attaches.
     attached: Mutex<Option<Vec<ConversationId>>>,
@@ -109,6 +112,7 @@ impl Session {
             pinged_ms: AtomicU64::new(now_ms),
             stalled_ms: AtomicU64::new(0),
             refused_until_ms: AtomicU64::new(0),
+            has_refused_backlog: AtomicBool::new(false),
             attached: Mutex::new(Some(Vec::new())),
             history_access: HistoryAccess::default(),
             backfill: BackfillQueue::default(),
@@ -287,6 +291,22 @@ impl Session {
     /// could overtake its retry.
     pub(crate) fn refuse_sends(&self, now_ms: u64, wait_ms: u64) {
         self.refused_until_ms.store(now_ms.saturating_add(wait_ms), Ordering::Relaxed);
+        self.has_refused_backlog.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that all input of the client has been read.
+    pub(crate) fn mark_drained(&self) {
+        self.has_refused_backlog.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the retry delay if the next message must be rejected. The delay is extended until the
+    /// edge has read everything that was sent behind a rejected message, however slowly it reads.
+    pub(crate) fn refuse_next_send(&self, now_ms: u64) -> Option<u64> {
+        let has_backlog = self.has_refused_backlog.load(Ordering::Relaxed);
+        let extension = has_backlog.then_some(RETRY_MIN.as_millis() as u64);
+        let wait_ms = self.sends_refused_ms(now_ms).or(extension)?;
+        self.refuse_sends(now_ms, wait_ms);
+        Some(wait_ms)
     }
 
     /// Returns the remaining time for which messages are rejected, in milliseconds.
@@ -415,6 +435,16 @@ mod tests {
         assert_eq!(code(&stalled), None);
         stalled.tick(35 * SECOND, 0, &limits());
         assert_eq!(code(&stalled), Some(close::TOO_SLOW));
+    }
+
+    #[test]
+    fn messages_behind_a_rejected_one_are_rejected_however_late_they_are_read() {
+        let session = session();
+        session.refuse_sends(0, 500);
+        assert_eq!(session.refuse_next_send(100), Some(400));
+        assert_eq!(session.refuse_next_send(9 * SECOND), Some(500));
+        session.mark_drained();
+        assert_eq!(session.refuse_next_send(10 * SECOND), None);
     }
 
     #[test]

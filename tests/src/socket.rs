@@ -116,6 +116,17 @@ impl Socket {
         self.send_raw(Message::text(frame.to_string())).await
     }
 
+    /// Sends JSON frames in as few writes as possible.
+    ///
+    /// # Errors
+    /// Returns an error if the connection is closed.
+    pub async fn send_together(&mut self, frames: Vec<Value>) -> Result<(), tungstenite::Error> {
+        for frame in frames {
+            self.stream.feed(Message::text(frame.to_string())).await?;
+        }
+        self.stream.flush().await
+    }
+
     /// Sends an arbitrary WebSocket message.
     ///
     /// # Errors

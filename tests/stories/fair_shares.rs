@@ -221,9 +221,11 @@ async fn clients_that_obey_the_retry_delay_are_neither_closed_nor_reordered() {
     let pipelining = async {
         let conversation = group(&edge, &ann, "tea", &[]).await;
         let mut socket = Socket::session(&edge, &ann).await;
-        for n in 0..700 {
-            socket.send_message(&conversation, &format!("m{n}"), &n.to_string()).await.unwrap();
-        }
+        let message = |n: u32| {
+            json!({"id": format!("m{n}"), "type": "message.send", "conversation_id": conversation,
+                   "client_msg_id": format!("m{n}"), "payload": {"body": n.to_string()}})
+        };
+        socket.send_together((0..700).map(message).collect()).await.unwrap();
         let mut wait_ms = 0;
         for _ in 0..700 {
             let reply = socket.next_where("a reply", |frame| frame["re"].is_string()).await;
@@ -233,7 +235,6 @@ async fn clients_that_obey_the_retry_delay_are_neither_closed_nor_reordered() {
         let bodies: Vec<_> = stored.iter().map(|message| text(&message["body"])).collect();
         assert_eq!(bodies, (0..bodies.len()).map(|n| n.to_string()).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_millis(wait_ms + 1)).await;
-        socket.send_raw(tokio_tungstenite::tungstenite::Message::Ping("".into())).await.unwrap();
         socket.send_message(&conversation, "last", "hi").await.unwrap();
         let last = socket.next_where("the last reply", |frame| frame["re"] == "last").await;
         assert_eq!(last["type"], "message.ack", "{last}");

@@ -303,7 +303,7 @@ async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversatio
 /// `rate_limited`, also until the retry delay of an earlier rejected message has passed.
 fn charge_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
     let now_ms = sessions.env.now_ms();
-    if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
+    if let Some(wait_ms) = session.refuse_next_send(now_ms) {
         return Err(rates::rate_limited(Duration::from_millis(wait_ms), "send", "messages"));
     }
     let result = sessions.admission.rates.acquire(&session.actor, RequestKind::Send);

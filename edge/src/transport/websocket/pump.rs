@@ -173,6 +173,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             }
             let Poll::Ready(incoming) = self.socket.poll_read(cx) else {
                 self.flood.mark_drained();
+                self.session.mark_drained();
                 return Poll::Pending;
             };
             let Incoming::Text(frame) = incoming else { return Poll::Ready(incoming) };
@@ -309,8 +310,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 metrics::counter!("hearth_edge_read_pauses_total").increment(1);
                 self.pause =
                     Some(Box::pin(tokio::time::sleep(Duration::from_millis(flood::ROUND_MS))));
-                // Unread messages must not overtake the rejected ones after the pause. The delay
-                // grows, so that a client that obeys it lets its backlog clear.
+                // The retry delay grows, so that a client that obeys it lets its backlog clear.
                 if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
                     let extended_ms = 2 * flood::ROUND_MS * u64::from(strikes);
                     session.refuse_sends(now_ms, wait_ms.max(extended_ms));
