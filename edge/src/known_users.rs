@@ -14,7 +14,7 @@ use crate::delivery::dispatcher::Dispatcher;
 use crate::problem::internal;
 use crate::route::Route;
 
-const CONCURRENT_LOOKUPS: usize = 64;
+const CONCURRENT_LOOKUPS: usize = 256;
 
 /// Registers an authenticated user if the tenant requires it. Idempotent.
 ///

@@ -26,15 +26,24 @@ struct Member {
     id: String,
 }
 
+/// Unlike [`Mesh::token`], this does not block the cases that run on the same thread.
+async fn token(edge: &str, user: &str) -> String {
+    let body = json!({"user": user}).to_string();
+    text(&http::request("POST", edge, "/v1/dev/token", None, body).await.unwrap().body["token"])
+}
+
 /// Creates a group of the first user. The users are at different edges.
 async fn members<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [Member; N] {
     let mut regions = mesh.regions().into_iter().cycle();
     let mut members = names.map(|name| Member {
         name: name.to_owned(),
         edge: mesh.edge(&regions.next().unwrap()),
-        token: mesh.token(name),
+        token: String::new(),
         id: String::new(),
     });
+    for member in &mut members {
+        member.token = token(&member.edge, &member.name).await;
+    }
     let id = group(&members[0].edge, &members[0].token, "tea", &names[1..]).await;
     members.iter_mut().for_each(|member| member.id.clone_from(&id));
     members
@@ -152,7 +161,7 @@ async fn signals_over_http_need_no_session(mesh: &Mesh) {
         json!({"user_id": "bob1", "state": "start", "expires_ms": 6000}),
         json!({"user_id": "bob1", "kind": "read", "seq": 1}),
     ];
-    let eve = Member { token: mesh.token("eve1"), ..bob.clone() };
+    let eve = Member { token: token(&bob.edge, "eve1").await, ..bob.clone() };
     for ((path, body), payload) in requests.into_iter().zip(expected) {
         assert_eq!(bob.call("POST", path, body.clone()).await.status, 204);
         while events.next().await.unwrap()["payload"] != payload {}
@@ -351,7 +360,7 @@ async fn the_sdk_reads_and_marks_over_http(mesh: &Mesh) {
     for _ in 0..3 {
         ann.say(json!({})).await;
     }
-    let (edges, token) = (vec![bob.edge.clone()], client::fixed_token(bob.token.trim().into()));
+    let (edges, token) = (vec![bob.edge.clone()], client::fixed_token(bob.token.clone()));
     let options = client::Options::new(Arc::new(net::OsNet), client::fixed(edges), token);
     let (sdk, id) = (client::Http::new(&options), bob.id.parse().unwrap());
     assert_eq!(sdk.history_around(id, 2, 1).await.unwrap().messages[0].seq, 2);

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use hearth_stories::eventually;
 use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
+use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
 use serde_json::{Value, json};
 
-use crate::make_group;
+use crate::{make_group, text};
 
 /// How long to wait for a response that may rightly never come.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -111,26 +111,26 @@ async fn a_replaced_owner_gives_no_final_answer_from_its_stale_state() {
     assert_eq!(eventually("a rejection", || cut_off.attempt(&missing)).await.status, 404);
 }
 
-/// Starts a mesh in which acknowledged changes to a group exist only in `ap-south`. Returns `None`
-/// if the region's lease expired before all of them were acknowledged.
+/// Starts a mesh in which acknowledged changes to a group exist only in `ap-south`, because the other
+/// regions are down. Returns `None` if its lease expired before all of them were acknowledged.
 async fn strand_changes() -> Option<(Mesh, String)> {
     let mesh = Mesh::up_with(&["--no-services"]);
+    let members = ["bob", "cid", "dan"];
     let request =
-        json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": ["bob"]});
-    let group = make_group(&mesh.edge("ap-south"), &mesh.token("ann"), request).await;
-    let ann = Caller::new(&mesh, "ap-south", "ann", &group);
+        json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": members});
+    let ann = Caller::new(&mesh, "ap-south", "ann", "");
+    let created = ann.ok(("POST", "/v1/groups".into(), request)).await;
+    let ann = Caller { group: text(&created["conversation_id"]), ..ann };
     ann.ok(ann.send("10", None)).await;
-    // A planned failover completes only when the successor has everything so far.
-    mesh.run_ok(&["region", "failover", "ap-south"]);
-    mesh.run_ok(&["region", "failback", "ap-south"]);
     ann.ok(ann.edit(1, "15")).await;
 
-    isolate_ap_south(&mesh, "cut");
+    mesh.run_ok(&["region", "kill", "eu-west"]);
+    mesh.run_ok(&["region", "kill", "us-east"]);
     for request in [
         ann.edit(1, "20"),
         ann.at("PUT", "messages/1/reactions/%F0%9F%91%8D"),
         ann.at("PUT", "pins/1"),
-        ann.members(json!({"add": ["dan", "eve"], "roles": {"bob": "admin"}})),
+        ann.members(json!({"remove": ["cid", "dan"], "roles": {"bob": "admin"}})),
         ann.group("PATCH", json!({"name": "stranded"})),
         ann.send("root", None),
         ann.send("reply", Some(2)),
@@ -138,24 +138,32 @@ async fn strand_changes() -> Option<(Mesh, String)> {
         let response = ann.attempt(&request).await?;
         assert!(response.status < 300, "{request:?}: {}", response.body);
     }
-    Some((mesh, group))
+    Some((mesh, ann.group))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
-    let (mesh, group) = eventually("stranded changes", strand_changes).await;
+    let (mesh, group) =
+        eventually_within(3 * HANG_TIMEOUT, "stranded changes", strand_changes).await;
     mesh.run_ok(&["region", "kill", "ap-south"]);
-    mesh.run_ok(&["region", "failover", "ap-south", "--accept-loss"]);
+    mesh.run_ok(&["region", "restore", "eu-west"]);
+    mesh.run_ok(&["region", "restore", "us-east"]);
+    eventually("the failover", || async {
+        mesh.run(&["region", "failover", "ap-south", "--accept-loss"])
+            .status
+            .success()
+            .then_some(())
+    })
+    .await;
     let ann = Caller::new(&mesh, "eu-west", "ann", &group);
     assert_eq!(ann.ok(ann.send("meanwhile", None)).await["seq"], 2, "the root is stranded");
     ann.ok(ann.edit(1, "30")).await;
     // None of these changes anything on this side of the fork.
     ann.ok(ann.at("DELETE", "messages/1/reactions/%F0%9F%91%8D")).await;
     ann.ok(ann.at("DELETE", "pins/1")).await;
-    ann.ok(ann.members(json!({"remove": ["eve"], "roles": {"bob": "member"}}))).await;
+    ann.ok(ann.members(json!({"add": ["cid"], "roles": {"bob": "member"}}))).await;
     ann.ok(ann.group("PATCH", json!({"name": "g"}))).await;
 
-    isolate_ap_south(&mesh, "heal");
     mesh.run_ok(&["region", "restore", "ap-south"]);
     let messages = eventually("the salvage", || async {
         let page = ann.ok(ann.at("GET", "messages")).await;
@@ -181,7 +189,7 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
             "reply": [3, 3],
             "pins": 0,
             "name": "g",
-            "roles": [["ann", "owner"], ["bob", "member"], ["dan", "member"]],
+            "roles": [["ann", "owner"], ["bob", "member"], ["cid", "member"]],
         })
     );
 }

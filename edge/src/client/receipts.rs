@@ -62,22 +62,33 @@ pub(crate) struct SentReceipts {
     conversation: Option<ConversationId>,
     read: u64,
     delivered: u64,
+    /// Whether the last receipt was a read receipt, and its `seq` as the client sent it.
+    last: (bool, u64),
 }
 
 impl SentReceipts {
-    pub(crate) fn record(&mut self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
+    /// Records a receipt. `head_seq` is the head as far as this edge knows. A receipt beyond it
+    /// covers only its exact echo, or it would hide later receipts of the user's other devices.
+    pub(crate) fn record(
+        &mut self,
+        conversation: ConversationId,
+        (kind, seq): (ReceiptKind, u64),
+        head_seq: u64,
+    ) {
         if self.conversation != Some(conversation) {
             *self = Self { conversation: Some(conversation), ..Self::default() };
         }
-        self.delivered = self.delivered.max(seq);
+        self.last = (kind == ReceiptKind::Read, seq);
+        self.delivered = self.delivered.max(seq.min(head_seq));
         if kind == ReceiptKind::Read {
-            self.read = self.read.max(seq);
+            self.read = self.read.max(seq.min(head_seq));
         }
     }
 
     pub(crate) fn covers(&self, conversation: ConversationId, read: bool, seq: u64) -> bool {
         let sent = if read { self.read } else { self.delivered };
-        self.conversation == Some(conversation) && seq <= sent
+        let is_echo = self.last == (true, seq) || self.last == (read, seq);
+        self.conversation == Some(conversation) && (seq <= sent || is_echo)
     }
 }
 

@@ -36,11 +36,10 @@ impl Dispatcher {
                 self.unmark(session, conversation);
             }
         }
-        // Recording a seq beyond the head would hide later receipts of the user's other devices.
         let head_seq = self.route.interest(&conversation, |interest| {
             interest.conversations.get(&conversation).and_then(|entry| entry.watched.last_seq())
         });
-        session.sent_receipts().record(conversation, kind, seq.min(head_seq.unwrap_or(0)));
+        session.sent_receipts().record(conversation, (kind, seq), head_seq.unwrap_or(0));
         let actor = session.stable_actor();
         for signal in receipts::signals(kind, seq, receipts::shares_read_receipts(session)) {
             self.route.receipt((Some(session.number), &actor), conversation, signal);

@@ -266,7 +266,7 @@ fn unknown_fields_are_preserved_in_rows_and_rebuilt_frames() {
         let joined = with_messages(vec![entry], message.into_iter().collect());
         assert_eq!(joined.len(), 1, "{name}");
         assert_eq!((joined[0].0, &*joined[0].1), (frame.at(), &**expected), "{name}");
-        if name == "revised" {
+        if matches!(expected.event, Event::Revised(_)) {
             // The content is stored in another row, so this change is re-encoded.
             continue;
         }

@@ -20,6 +20,7 @@ use crate::roles;
 
 /// Requests emoji presentation. Some keyboards append it to emoji that do not need it.
 const EMOJI_PRESENTATION: char = '\u{fe0f}';
+const KEYCAP: char = '\u{20e3}';
 
 fn not_a_reaction() -> Refusal {
     let message = "emoji: must be one emoji, or the :name: of one of the tenant's custom reactions";
@@ -40,6 +41,8 @@ pub fn stored_reaction(text: &str, custom: &[String], is_stored: bool) -> Result
         return Ok(text.into());
     }
     let emoji = emojis::get(text).or_else(|| emojis::get(text.strip_suffix(EMOJI_PRESENTATION)?));
+    // The table also maps a digit with a presentation selector to its keycap.
+    let emoji = emoji.filter(|emoji| emoji.as_str().contains(KEYCAP) == text.contains(KEYCAP));
     emoji.map(|emoji| emoji.as_str().into()).ok_or_else(not_a_reaction)
 }
 

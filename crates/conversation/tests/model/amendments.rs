@@ -37,8 +37,10 @@ enum Request {
 
 use Request::{AnnClears, AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatRetracts};
 
-const REQUESTS: [Request; 7] =
-    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatRetracts, AnnClears];
+const REQUESTS: &[Request] =
+    &[BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatRetracts];
+/// Explored separately, because the number of orders grows with the factorial of the requests.
+const REACTIONS: &[Request] = &[AnnReacts, CatReacts, CatRetracts, AnnClears];
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -60,7 +62,7 @@ enum Mutant {
     DedupeForgotten,
 }
 
-struct Amendments(Option<Mutant>);
+struct Amendments(Option<Mutant>, &'static [Request]);
 
 #[derive(Clone)]
 struct State {
@@ -251,31 +253,32 @@ impl Model for Amendments {
     fn steps(&self, state: &State, found: &mut Vec<Step<State, Action>>) {
         let takeover = (state.epoch == Epoch(1)).then_some(Action::Takeover);
         let late = (0..state.log.len()).filter(|slot| state.log[*slot].epoch < state.epoch);
-        for action in REQUESTS
-            .map(Action::Submit)
-            .into_iter()
-            .chain(takeover)
-            .chain(late.map(Action::ProjectLate))
-        {
+        let requests = self.1.iter().copied().map(Action::Submit);
+        for action in requests.chain(takeover).chain(late.map(Action::ProjectLate)) {
             found.push(Step { action, to: self.step(state.clone(), action) });
         }
     }
 
     fn is_goal(&self, state: &State) -> bool {
-        state.acked.len() == REQUESTS.len()
+        state.acked.len() == self.1.len()
     }
 }
 
 #[test]
 fn a_message_reflects_its_acknowledged_changes_in_every_order() {
-    let outcome = search(&Amendments(None), 1_000_000);
-    println!("{} states", outcome.states);
-    assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
+    for requests in [REQUESTS, REACTIONS] {
+        let outcome = search(&Amendments(None, requests), 100_000);
+        println!("{} states", outcome.states);
+        assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
+    }
 }
 
 #[test]
 fn each_mutant_of_amendments_is_caught() {
     for mutant in [Mutant::LastWriteWins, Mutant::ReactorsForgotten, Mutant::DedupeForgotten] {
-        assert!(search(&Amendments(Some(mutant)), 100_000).violation.is_some(), "{mutant:?}");
+        assert!(
+            search(&Amendments(Some(mutant), REQUESTS), 100_000).violation.is_some(),
+            "{mutant:?}"
+        );
     }
 }

@@ -143,10 +143,12 @@ async fn no_channel_is_relayed_to_a_node_with_a_revoked_certificate() {
     // The direct link was authenticated with the previous certificate, so it is not closed.
     let pem = rig.ca.issue_pem(target, 1).unwrap();
     nodes[2].renew(Identity::from_pem(&pem.cert, &pem.key, rig.ca.cert_pem()).unwrap()).unwrap();
-    assert_echo(open(&nodes[0], target).await, "before the revocation").await;
+    assert!(assert_echo(open(&nodes[0], target).await, "not revoked").await.is_relayed());
     let revoked = [serial_of_pem(&pem.cert).unwrap()].into();
     nodes[0].set_admission(Admission { allowlist: None, revoked });
-    assert!(nodes[0].open(target, wire::stream::Purpose::Control).await.is_err());
+    // The fallback is the silent direct link.
+    let opened = nodes[0].open(target, wire::stream::Purpose::Control).await;
+    assert!(!opened.is_ok_and(|channel| channel.is_relayed()));
 }
 
 #[tokio::test(start_paused = true)]
