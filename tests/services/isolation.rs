@@ -42,9 +42,7 @@ async fn subscription_tests_that_hang_affect_nobody_else() {
     for (user, path) in attackers.iter().zip(&paths) {
         for _ in 0..CALLS_PER_USER {
             let (user, path) = (user.clone(), path.clone());
-            calls.spawn(async move {
-                http::request("POST", &user.edge, &path, Some(&user.token), "").await.is_ok()
-            });
+            calls.spawn(async move { user.request("POST", &path, Value::Null).await.status });
         }
     }
     eventually("every call to hang or end", || {
@@ -60,8 +58,14 @@ async fn subscription_tests_that_hang_affect_nobody_else() {
             ("GET", "/v1/subscriptions", 200),
             ("POST", own_test.as_str(), 200),
         ] {
-            let response = http::request(method, &user.edge, path, Some(&user.token), "").await;
-            assert_eq!(response.unwrap().status, status, "{path}");
+            // An overloaded machine may shed a request, but no pool may reject one.
+            let response = eventually(path, || async {
+                let response = http::request(method, &user.edge, path, Some(&user.token), "");
+                let response = response.await.ok()?;
+                assert!(!response.body.to_string().contains("too many concurrent"), "{response:?}");
+                (response.status != 503).then_some(response)
+            });
+            assert_eq!(response.await.status, status, "{path}");
         }
     }
 }

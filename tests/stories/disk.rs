@@ -67,12 +67,13 @@ fn is_private(dir: &Path) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
 async fn concurrent_uploads_leave_the_store_its_space() {
-    let Some((_disk, dir)) = SmallDisk::mount(240) else { return };
+    let Some((disk, dir)) = SmallDisk::mount(240) else { return };
     let mesh = Mesh::up_on(dir);
     let eve = User::new(&mesh, &mesh.regions()[0], "demo", "eve");
-    // All files are announced while the disk is empty. Together they are larger than the disk.
-    let (content, mut urls) = (media::filler(4 * MIB), Vec::new());
-    for _ in 0..64 {
+    // Uploads leave a fifth of the disk, which is 48 MiB. The files would use all of that.
+    disk.fill(64);
+    let (content, mut urls) = (media::filler(2 * MIB), Vec::new());
+    for _ in 0..32 {
         urls.push(eve.announce("", media::announcement(content.len())).await.1["url"].clone());
     }
     let mut stored = 0;
@@ -84,7 +85,7 @@ async fn concurrent_uploads_leave_the_store_its_space() {
         let responses = futures_util::future::join_all(puts).await;
         stored += responses.iter().flatten().filter(|response| response.status == 200).count();
     }
-    assert!((16..=48).contains(&stored), "{stored} files leave less than a fifth of the disk");
+    assert!((1..=8).contains(&stored), "{stored} files leave less than a fifth of the disk");
     let refused = eve.request("POST", "/v1/media", media::announcement(50 * MIB)).await;
     assert_eq!(refused.code(), "quota_exceeded");
     let token = mesh.tenant_token("demo-eu", "ann");

@@ -26,6 +26,8 @@ const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
 /// When there are this many pools, the unused ones are removed.
 const POOLS_MAX: usize = 256;
 
+type Slot = PoolPermit<TenantId, String>;
+
 /// The channel of a call, used first by the request body and then by the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 
@@ -36,6 +38,7 @@ struct Server {
 }
 
 /// The calls in progress. Each operation has its own pool, so that a slow one delays no other.
+/// Each service also has a pool for each peer, which is its share of that link's channels.
 #[derive(Default)]
 struct Slots(Mutex<HashMap<String, Pool<TenantId, String>>>);
 
@@ -83,7 +86,7 @@ impl Server {
         let handler = handler.ok_or_else(|| {
             Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
         })?;
-        let _slot = self.slots.acquire(head)?;
+        let _slot = self.slots.acquire(peer, head)?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
@@ -92,22 +95,38 @@ impl Server {
 }
 
 impl Slots {
-    fn acquire(&self, head: &CallHead) -> Result<PoolPermit<TenantId, String>, Refusal> {
-        let CallHead { tenant, service, operation, caller, path, .. } = head;
-        // Without a token, the secret in the path identifies the caller. Calls with neither are
-        // made by nodes.
-        let holder = caller.as_ref().map(|it| it.actor.user.to_string());
-        let holder = holder.or_else(|| path.first().cloned());
-        let bound = if holder.is_some() { CALLS.per_user } else { CALLS.total };
-        let mut by_operation = self.0.lock();
-        if by_operation.len() >= POOLS_MAX {
-            by_operation.retain(|_, pool| pool.usage().held > 0);
+    fn acquire(&self, peer: &NodeId, head: &CallHead) -> Result<Vec<Slot>, Refusal> {
+        let CallHead { tenant, service, operation, caller, path, public_url, .. } = head;
+        let mut needed = vec![(format!("{service}/{operation}"), CALLS)];
+        // Without a token, the secret in the path identifies the client. A call without a public URL
+        // is a node's own, which clients must not be able to block.
+        let secret = path.first().filter(|_| !public_url.is_empty()).cloned();
+        let client = caller.as_ref().map(|it| it.actor.user.to_string()).or(secret);
+        if client.is_some() {
+            needed.push((format!("{service} for {peer}"), Capacity::new(channels_max(service))));
         }
-        by_operation
-            .entry(format!("{service}/{operation}"))
-            .or_insert_with(|| Pool::reserving(CALLS))
-            .try_acquire_within(tenant.clone(), holder.unwrap_or_default(), 1, bound)
-            .map_err(|bound| pools::rejected("calls", bound))
+        let bound = if client.is_some() { CALLS.per_user } else { CALLS.total };
+        let (client, mut all) = (client.unwrap_or_default(), self.0.lock());
+        if all.len() >= POOLS_MAX {
+            all.retain(|_, pool| pool.usage().held > 0);
+        }
+        let acquire = |(name, capacity): (String, Capacity)| {
+            all.entry(name)
+                .or_insert_with(|| Pool::reserving(capacity))
+                .try_acquire_within(tenant.clone(), client.clone(), 1, bound)
+                .map_err(|bound| pools::rejected("calls", bound))
+        };
+        needed.into_iter().map(acquire).collect()
+    }
+}
+
+/// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of a service may
+/// use. All services together leave a quarter of them for the shards.
+fn channels_max(service: &str) -> usize {
+    match service {
+        "media" => 320,
+        "hooks" => 208,
+        _ => 80,
     }
 }
 
@@ -185,24 +204,47 @@ mod tests {
         assert!(!accepts(2, "r1/edge/1") && !accepts(1, "r2/edge/1") && !accepts(1, "r2/core/1"));
     }
 
+    fn head(service: &str, operation: &str, tenant: usize, user: usize) -> CallHead {
+        let tenant = TenantId::new(format!("t{tenant}")).unwrap();
+        let user = UserId::new(format!("u{user}")).unwrap();
+        let actor = Actor { tenant: tenant.clone(), user, device: None };
+        let caller = Some(Caller { actor, roles: Vec::new() });
+        CallHead { caller, ..CallHead::new(service, operation, tenant) }
+    }
+
+    fn acquire(slots: &Slots, edge: usize, head: &CallHead) -> Result<Vec<Slot>, Refusal> {
+        slots.acquire(&format!("r1/edge/{edge}").parse().unwrap(), head)
+    }
+
+    fn fill(slots: &Slots, edge: usize, head: &CallHead) -> Vec<Vec<Slot>> {
+        std::iter::from_fn(|| acquire(slots, edge, head).ok()).collect()
+    }
+
     #[test]
     fn users_who_hold_calls_open_leave_room_for_other_users_tenants_and_operations() {
         let slots = Slots::default();
-        let head = |operation, tenant: usize, user: usize| {
-            let tenant = TenantId::new(format!("t{tenant}")).unwrap();
-            let user = UserId::new(format!("u{user}")).unwrap();
-            let actor = Actor { tenant: tenant.clone(), user, device: None };
-            let caller = Some(Caller { actor, roles: Vec::new() });
-            CallHead { caller, ..CallHead::new("any", operation, tenant) }
-        };
-        let fill =
-            |head: CallHead| Vec::from_iter(std::iter::from_fn(|| slots.acquire(&head).ok()));
-        let mut held: Vec<_> = (0..8).map(|user| fill(head("slow", 0, user))).collect();
+        let slow = |tenant, user| head("media", "slow", tenant, user);
+        let mut held: Vec<_> = (0..8).map(|user| fill(&slots, 1, &slow(0, user))).collect();
         assert_eq!(held[0].len(), CALLS.per_user);
-        assert_eq!(slots.acquire(&head("slow", 0, 0)).unwrap_err().code, ErrorCode::RateLimited);
-        assert!(slots.acquire(&head("slow", 0, 8)).is_ok());
-        held.extend((8..999).map(|user| fill(head("slow", 0, user))));
-        assert!(slots.acquire(&head("slow", 1, 0)).is_ok());
-        assert!(slots.acquire(&head("other", 0, 0)).is_ok());
+        assert_eq!(acquire(&slots, 1, &slow(0, 0)).unwrap_err().code, ErrorCode::RateLimited);
+        assert!(acquire(&slots, 1, &slow(0, 8)).is_ok());
+        held.extend((8..999).map(|user| fill(&slots, 1, &slow(0, user))));
+        assert!(acquire(&slots, 1, &slow(1, 0)).is_ok());
+        assert!(acquire(&slots, 1, &head("media", "other", 0, 0)).is_ok());
+    }
+
+    #[test]
+    fn clients_leave_channels_of_a_link_for_other_services_shards_and_nodes() {
+        let (slots, mut held) = (Slots::default(), Vec::new());
+        for service in ["media", "hooks", "search", "push", "moderation"] {
+            assert!(acquire(&slots, 1, &head(service, "a", 0, 0)).is_ok());
+            for n in 0..999 {
+                held.extend(fill(&slots, 1, &head(service, ["a", "b", "c"][n % 3], n, n)));
+            }
+        }
+        assert_eq!(held.len(), mesh::CHANNELS_PER_LINK as usize / 4 * 3);
+        assert!(acquire(&slots, 2, &head("hooks", "a", 0, 0)).is_ok());
+        let own = CallHead::new("hooks", "check_bot", TenantId::new("t0").unwrap());
+        assert!(acquire(&slots, 1, &CallHead { path: vec!["bot:1".into()], ..own }).is_ok());
     }
 }
