@@ -84,7 +84,7 @@ impl Dispatch {
                 replays,
                 tasks: tasks.clone(),
             },
-            queries: Queries { region, reads, tasks: tasks.clone() },
+            queries: Queries { reads, tasks: tasks.clone() },
             receipts: Receipts::default(),
         }
     }
@@ -143,26 +143,15 @@ impl Dispatch {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
             }
-            OwnerRequest::Query { rid, actor: Some(actor), query, .. }
-                if rights::is_query(&query) =>
-            {
-                let outcome =
-                    rights::answer(&entry.conversation, &actor, &query, self.decider.now_ms);
+            OwnerRequest::Query { rid, actor: Some(by), query, .. } if rights::handles(&query) => {
+                let outcome = rights::answer(&entry.conversation, &by, &query, self.decider.now_ms);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, outcome);
             }
-            OwnerRequest::Query { rid, actor, conversation, query } => {
+            OwnerRequest::Query { rid, actor, query, .. } => {
                 let to = ReplyTo { outbox: from, rid };
                 let is_receipts_query = matches!(query, Query::Receipts { .. });
                 let until = if is_receipts_query { self.commit_receipts() } else { committed };
-                let as_of = (until, self.decider.now_ms);
-                self.queries.serve(
-                    &mut self.decider,
-                    entry,
-                    to,
-                    (actor, conversation),
-                    query,
-                    as_of,
-                );
+                self.queries.serve(&mut self.decider, entry, to, actor, query, until);
             }
             OwnerRequest::Watch { rid, users, relayed: true, .. } => {
                 watch::reply_watching(entry, ReplyTo { outbox: from, rid }, &users);

@@ -8,7 +8,7 @@ use wire::command::{Actor, Answer, Query, Refusal};
 use crate::outbox::Outcome;
 
 /// Returns whether [`answer`] handles the query.
-pub(super) fn is_query(query: &Query) -> bool {
+pub(super) fn handles(query: &Query) -> bool {
     matches!(
         query,
         Query::Restrictions { .. }

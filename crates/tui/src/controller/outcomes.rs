@@ -41,17 +41,19 @@ pub(in super::super) enum Outcome {
 }
 
 impl Controller {
+    fn on_started(&mut self, inbox: Result<Vec<InboxEntry>, HttpError>, blocked: &[String]) {
+        blocked.iter().for_each(|user| self.model.set_blocked(user, true));
+        self.opening -= 1;
+        match inbox {
+            Ok(entries) => self.on_inbox(&entries),
+            Err(error) => self.fail(format!("failed to load your inbox: {error}")),
+        }
+        self.open_initial_room();
+    }
+
     pub(super) fn apply_outcome(&mut self, outcome: Outcome) {
         match outcome {
-            Outcome::Inbox(inbox, blocked) => {
-                blocked.iter().for_each(|user| self.model.set_blocked(user, true));
-                self.opening -= 1;
-                match inbox {
-                    Ok(entries) => self.on_inbox(&entries),
-                    Err(error) => self.fail(format!("failed to load your inbox: {error}")),
-                }
-                self.open_initial_room();
-            }
+            Outcome::Inbox(inbox, blocked) => self.on_started(inbox, &blocked),
             Outcome::Opened(opened) => {
                 self.opening -= 1;
                 match opened {
