@@ -170,6 +170,7 @@ impl Admission {
     /// Evicts the short-lived address and byte-rate state. Called once a second.
     pub(crate) fn evict_expired(&self) {
         self.addresses.evict_expired();
+        self.requests.evict_expired();
         self.large_frames.evict_expired(Instant::now().into_std());
     }
 }

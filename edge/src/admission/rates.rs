@@ -44,7 +44,7 @@ const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
 /// without delay.
 const FRAME_BYTES_PER_SEND: u64 = 100 * wire::limits::BODY_BYTES as u64;
 
-type KeyedLimiter<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
+pub(super) type KeyedLimiter<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
 pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
 
 pub(crate) struct RateLimits {
@@ -84,7 +84,7 @@ fn direct(quota: Quota) -> DirectLimiter {
     RateLimiter::new(quota, InMemoryState::default(), MonotonicClock)
 }
 
-fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
+pub(super) fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
     RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock)
 }
 

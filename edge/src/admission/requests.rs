@@ -7,10 +7,12 @@
 //! accept another connection.
 
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use governor::Quota;
 use limits::{Capacity, Exhausted, Pool, PoolPermit, Usage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -20,16 +22,19 @@ use wire::{ErrorCode, TenantId, UserId};
 
 use super::addresses::prefix_of;
 use super::connections::{Connection, OpenRequest, Protection};
-use super::rates::rate_limited;
+use super::rates::{KeyedLimiter, keyed, rate_limited};
 use crate::options::Limits;
 
 /// Maximum number of open requests without a token, such as media transfers, per address.
 const ANONYMOUS_PER_ADDRESS: usize = 256;
 /// Retry delay for a client that has too many open requests.
 const RETRY: Duration = Duration::from_secs(1);
+/// The rate at which a client's rejections are sent at once. Further ones wait for [`RETRY`].
+const PROMPT_REJECTIONS: Quota =
+    Quota::per_second(NonZeroU32::new(100).expect("the value is non-zero"));
 
 /// Whom a request is charged to within its tenant. Clients without a token share the tenant `None`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Holder {
     User(UserId),
     Address(IpAddr),
@@ -53,6 +58,7 @@ pub(crate) struct RequestPools {
     sessions: RequestPool,
     bodies: RequestPool,
     keep_alive: Pool<TenantId, UserId>,
+    rejections: KeyedLimiter<(Option<TenantId>, Holder)>,
     count_loopback: bool,
 }
 
@@ -65,8 +71,15 @@ impl RequestPools {
             bodies: Pool::evicting(Capacity::new(limits.body_memory_bytes)),
             // An idle connection is evicted when its slot is needed, so there is no total.
             keep_alive: Pool::reserving(Capacity::new(usize::MAX)),
+            rejections: keyed(PROMPT_REJECTIONS),
             count_loopback: limits.count_loopback,
         })
+    }
+
+    /// Forgets the clients that have had no recent rejections.
+    pub(super) fn evict_expired(&self) {
+        self.rejections.retain_recent();
+        self.rejections.shrink_to_fit();
     }
 
     /// Returns the usage of each pool, with its metric label.
@@ -209,6 +222,16 @@ impl RequestPermits {
         Refusal::new(ErrorCode::Overloaded, detail)
     }
 
+    /// Releases everything that a rejected request holds. Returns how long to delay the response,
+    /// which slows down a client that retries at once. Otherwise its connections would crowd out
+    /// those of others before the edge knows whose they are.
+    pub(crate) fn reject(&self) -> Option<Duration> {
+        let mut held = self.held.lock();
+        (held.slot, held.body) = (None, None);
+        let client = (held.tenant.clone(), held.holder.clone());
+        self.pools.rejections.check_key(&client).is_err().then_some(RETRY)
+    }
+
     /// Releases the body. From now on, an eviction closes the connection.
     pub(crate) fn begin_response(&self) {
         let mut held = self.held.lock();
@@ -225,5 +248,29 @@ fn refusal(bound: Exhausted, kind: &'static str, resource: &str) -> Refusal {
             metrics::counter!("hearth_edge_overloaded_total").increment(1);
             Refusal::new(ErrorCode::Overloaded, format!("this edge has too many {resource}"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::connections::Connections;
+
+    #[tokio::test]
+    async fn rejections_release_their_slots_and_only_a_flood_of_them_is_delayed() {
+        let pools = RequestPools::new(&Limits::default());
+        let connection = Connections::new(1).acquire().await;
+        let reject = |user: &str| {
+            let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new(user).unwrap());
+            let request = RequestPermits::begin(&pools, &connection, [127, 0, 0, 1].into(), false);
+            let actor = Actor { tenant, user, device: None };
+            request.admit_user(&actor, &TenantLimits::default(), None).unwrap();
+            let delay = request.reject();
+            assert_eq!(pools.requests.usage().held, 0);
+            delay
+        };
+        assert!((0..100).all(|_| reject("mallory").is_none()));
+        assert!((0..10_000).any(|_| reject("mallory").is_some()));
+        assert_eq!(reject("ann"), None);
     }
 }

@@ -112,6 +112,11 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
                     refusal = open.evicted() => Refused::from(refusal).into_response(),
                 },
             };
+            let is_retry = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE]
+                .contains(&response.status());
+            if is_retry && let Some(delay) = open.reject() {
+                tokio::time::sleep(delay).await;
+            }
             open.begin_response();
             // Do not throttle a shared connection, whose next request may be another client's.
             connection

@@ -64,7 +64,9 @@ async fn a_client_that_does_not_read_responses_is_disconnected() {
     };
     let harness = Harness::with_limits(limits).await;
     let mut client = RawConnection::open(harness.edge.local_addr()).await;
-    let requests = get("/v1/limits", &harness.token("ann")).repeat(100_000);
+    // Requests over the rate limit would be delayed, so only the first one authenticates.
+    let token = harness.token("ann");
+    let requests = get("/v1/limits", &token) + &get("/nowhere", &token).repeat(100_000);
     let sent = tokio::time::timeout(TIMEOUT, client.0.write_all(requests.as_bytes())).await;
     assert!(sent.expect("the edge closes the connection").is_err(), "the edge read all requests");
 }

@@ -12,8 +12,11 @@ use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::group;
+use crate::raw::{Raw, head};
 
 const USERS: usize = 5;
+/// The source address of the HTTP requests, which no attacker shares.
+const ADDRESS: [u8; 4] = [127, 0, 100, 1];
 /// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it.
 const MESSAGES: usize = 80;
 /// The tolerated ratio of p99 during an attack to p99 before it. `HEARTH_ATTACK_SLOWDOWN` overrides
@@ -141,8 +144,12 @@ impl LegitimateUser {
         let Some(socket) = &mut self.socket else {
             let message =
                 json!({"conversation_id": self.conversation, "client_msg_id": id, "body": body});
-            let response = http::post(&self.edge, "/v1/messages", &self.token, message).await;
-            assert_eq!(response.status, 201, "{}", response.body);
+            let message = message.to_string();
+            let length = format!("content-length: {}\r\n", message.len());
+            let request = head("POST", "/v1/messages", &self.token, &length) + &message;
+            let response = Raw::request(ADDRESS, &self.edge, &request).await;
+            let (_, status, response) = response.expect("the edge responds to a legitimate user");
+            assert_eq!(status, 201, "{response}");
             return;
         };
         socket.send_message(&self.conversation, id, body).await.unwrap();

@@ -82,6 +82,8 @@ struct Pump<'a, S> {
     socket: &'a mut Socket<S>,
     bad_frames: BadFrameCounter,
     flood: Flood,
+    /// Set by a wasted frame, after which other tasks run first.
+    must_yield: bool,
     /// Runs while the client is not read because it floods.
     pause: Option<Pin<Box<Sleep>>>,
     /// Holds events back until the client's first frame, or until it fires.
@@ -108,6 +110,7 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
         socket,
         bad_frames,
         flood: Flood::default(),
+        must_yield: false,
         pause: None,
         settle,
         close_timer,
@@ -150,6 +153,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 Poll::Ready(incoming) => {
                     if let Some(end) = self.handle(incoming) {
                         return Poll::Ready(end);
+                    }
+                    if std::mem::take(&mut self.must_yield) {
+                        break;
                     }
                 }
             }
@@ -298,6 +304,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         if frames == 0 {
             return;
         }
+        self.must_yield = true;
         let (rates, session) = (&self.shared.admission.rates, self.session);
         let frames = u32::try_from(frames).unwrap_or(u32::MAX);
         let allowance = || match rates.charge_wasted(&session.actor, frames) {
