@@ -16,13 +16,13 @@ use wire::version::Feature;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, RegionId, ShardId};
 
 use crate::feed::relay::Relays;
+use crate::heads::Heads;
 use crate::intake::{self, Intake};
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
 use crate::ownership::{Ownership, OwnershipOptions};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
-use crate::replication::heads::Heads;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
 use crate::status::CoreStatus;

@@ -23,8 +23,8 @@ use wire::stream::Purpose;
 
 use self::stream::StreamKind;
 use crate::feed::relay::Relays;
+use crate::heads::announcer::Announcer;
 use crate::limits::Limits;
-use crate::replication::heads::announcer::Announcer;
 use crate::replication::replica::Replica;
 use crate::shard_table::{HandoffSenders, ShardTable};
 

@@ -10,6 +10,7 @@
 //! | `owner` | one task per shard and term: decides, commits in batches, acknowledges |
 //! | `feed` | delivers committed changes to subscribed streams, encoded once |
 //! | `inbox_notifier` | the log consumer that updates users' inboxes |
+//! | `heads` | exchanges the heads of conversations between cores, so that reads can stay in the region |
 //! | `replication` | follows single-region shards of other regions; watermark, failover, salvage |
 //! | `reads`, `projector` | read and write the projections of the log |
 //! | `lease_renewal` | renews the timed lease of this process |
@@ -25,6 +26,7 @@
 mod clock;
 mod core;
 mod feed;
+mod heads;
 mod inbox_notifier;
 mod input;
 mod intake;

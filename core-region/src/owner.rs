@@ -65,11 +65,11 @@ use topology::World;
 use wire::stream::StreamEnd;
 use wire::{NodeId, RegionId, ShardId, Slot};
 
+use crate::heads::Heads;
 use crate::input::{Input, OwnerRequest};
 use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
 use crate::outbox::Outbox;
-use crate::replication::heads::Heads;
 use crate::status::Progress;
 use consumer::Consumers;
 use shard_client::ShardClient;

@@ -20,9 +20,9 @@ use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
 use self::runner::{Runner, RunnerOptions};
+use crate::heads::Heads;
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
-use crate::replication::heads::Heads;
 use crate::shard_table::HandoffSenders;
 use crate::shard_table::{ShardState, ShardTable};
 use crate::status::{Progress, Stage};

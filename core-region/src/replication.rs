@@ -4,7 +4,6 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`follower`] | Projects the logs of shards served in other regions, and records its progress |
-//! | [`heads`] | Exchanges the heads of conversations between cores, for shards of both durabilities |
 //! | [`replica`] | Serves edge queries from this region's rows |
 //! | [`watermark`] | Tracks the slot up to which a shard is replicated to every region of the zone |
 //! | [`failover`] | Fails a region's shards over to other regions, and back |
@@ -12,7 +11,6 @@
 
 pub(crate) mod failover;
 pub(crate) mod follower;
-pub(crate) mod heads;
 pub(crate) mod replica;
 pub(crate) mod salvage;
 pub(crate) mod watermark;

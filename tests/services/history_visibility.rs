@@ -118,7 +118,7 @@ async fn a_member_sees_nothing_from_before_joining_until_the_setting_changes() {
     let members = format!("/v1/groups/{}/members", group.id);
     group.ann.request_ok("POST", &members, json!({"add": ["eve"]})).await;
     assert_eq!(early.next_of("conversation.joined").await["payload"]["pins"], json!([]));
-    let inbox = eve.request_ok("GET", "/v1/conversations", Value::Null).await.to_string();
+    let inbox = eve.request_ok("GET", "/v1/inbox", Value::Null).await.to_string();
     assert!(inbox.contains(&group.id) && !inbox.contains(SECRET), "{inbox}");
 
     let mut late = Socket::session(&eve.edge, &eve.token).await;

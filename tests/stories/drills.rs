@@ -18,7 +18,7 @@ fn statuses(mesh: &Mesh) -> Vec<Value> {
     output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Returns the number of UDP sockets that the mesh process has open. Each node has one.
+/// Returns the number of UDP sockets that the mesh process has open.
 fn udp_sockets(mesh: &Mesh) -> usize {
     let table = std::fs::read_to_string(format!("/proc/{}/net/udp", mesh.pid())).unwrap();
     let inodes = table.lines().filter_map(|line| line.split_whitespace().nth(9));
@@ -29,10 +29,13 @@ fn udp_sockets(mesh: &Mesh) -> usize {
     open.intersection(&sockets).count()
 }
 
-fn assert_only_running_nodes_have_sockets(mesh: &Mesh, context: &str) {
+/// Each running node has one socket, and one more reserves the mesh's block of ports. The count is
+/// retried, because the kernel's table can skip entries while other processes open sockets.
+async fn assert_only_running_nodes_have_sockets(mesh: &Mesh) {
     let running: usize =
         statuses(mesh).iter().map(|it| it["nodes"].as_array().unwrap().len()).sum();
-    assert_eq!(udp_sockets(mesh), running, "after {context}");
+    let is_expected = || async { (udp_sockets(mesh) == running + 1).then_some(()) };
+    eventually("the sockets of killed nodes to be closed", is_expected).await;
 }
 
 /// Sends a message through a region's edge, and retries until it is acknowledged.
@@ -53,7 +56,7 @@ async fn a_region_that_executed_a_move_can_be_killed_and_restored() {
     let group = make_group(&mesh.edge("eu-west"), &token, json!({"name": "g"})).await;
     mesh.run_ok(&["conversation", "move", &group, "--to", "ap-south"]);
     mesh.run_ok(&["region", "kill", "ap-south"]);
-    assert_only_running_nodes_have_sockets(&mesh, "the kill");
+    assert_only_running_nodes_have_sockets(&mesh).await;
     mesh.run_ok(&["region", "restore", "ap-south"]);
     send(&mesh, "ap-south", &token, &group, "after").await;
 
@@ -128,7 +131,7 @@ async fn random_commands(seed: u64, bursts: usize) {
             }
         };
         finish(quick);
-        assert_only_running_nodes_have_sockets(&mesh, &commands.join(", "));
+        assert_only_running_nodes_have_sockets(&mesh).await;
         repair(&mesh);
         finish(slow);
         for (region, group) in REGIONS.iter().zip(&groups) {

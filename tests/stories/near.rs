@@ -122,8 +122,8 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
     assert_eq!(reads(&mesh).await, [local + pages, remote]);
 }
 
-/// Reads a path until neither the page nor an inbox line needs another region. An overloaded machine
-/// can delay announcements, after which a core first has to learn the heads again.
+/// Reads a path until neither the page nor an inbox line needs another region. An overloaded
+/// machine can delay announcements, after which a core first has to learn the heads again.
 async fn until_entirely_local(mesh: &Mesh, edge: &str, path: &str, token: &str) -> Value {
     let admin = mesh.admin(&mesh.regions()[0]);
     let quorum_lines = || http::counter(&admin, "hearth_inbox_lines_total{from=\"quorum\"}");
@@ -146,7 +146,8 @@ async fn reads_are_local_and_current_in_every_region_for_a_user_who_connects_lat
     let edges: Vec<String> = regions.iter().map(|region| mesh.edge(region)).collect();
     let [ann, bob, cid] = ["ann", "bob", "cid"].map(|user| mesh.token(user));
     let send = async |edge: &str, id: &str, n: usize| {
-        let message = json!({"conversation_id": id, "client_msg_id": format!("m-{n}"), "body": format!("line {n}")});
+        let (key, body) = (format!("m-{n}"), format!("line {n}"));
+        let message = json!({"conversation_id": id, "client_msg_id": key, "body": body});
         let sent = http::post(edge, "/v1/messages", &ann, message).await;
         assert_eq!(sent.body["seq"], n, "{sent:?}");
     };
@@ -181,7 +182,8 @@ async fn reads_are_local_and_current_in_every_region_for_a_user_who_connects_lat
         }
     }
 
-    // An acknowledged message is visible at once at every edge, although its rows are still on the way.
+    // An acknowledged message is visible at once at every edge, although its rows are still on the
+    // way.
     let (id, path) = (&groups[0], format!("/v1/conversations/{}/messages", groups[0]));
     for (n, edge) in (2..).zip(&edges) {
         send(&edges[0], id, n).await;

@@ -3,8 +3,8 @@
 //! result that is still valid.
 //!
 //! A request for a conversation that is being loaded starts its lookup immediately, so that both
-//! reads take one round trip together. Such a conversation has no unprojected changes in this shard.
-//! If it arrives from another shard meanwhile, the result is
+//! reads take one round trip together. Such a conversation has no unprojected changes in this
+//! shard. If it arrives from another shard meanwhile, the result is
 //! [discarded](super::cache::ConversationCache::reset).
 
 use std::sync::Arc;

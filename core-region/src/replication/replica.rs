@@ -31,7 +31,7 @@ use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId};
 use self::latest::Readers;
 use self::streams::StreamCache;
 use super::follower::Followers;
-use super::heads::Heads;
+use crate::heads::Heads;
 use crate::input::{Turns, holder};
 use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
@@ -101,8 +101,8 @@ impl Replica {
         outcome.map(|answer| visible.filter(answer))
     }
 
-    /// Serves a query for a member who may see the whole history, or returns an error if some of the required data is not in this
-    /// region.
+    /// Serves a query for a member who may see the whole history, or returns an error if some of
+    /// the required data is not in this region.
     pub(crate) async fn serve(
         &self,
         reader: Actor,

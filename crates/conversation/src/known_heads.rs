@@ -156,7 +156,8 @@ impl KnownHeads {
         (self.runs.get(&head.shard)?.began == head.run).then_some(*head)
     }
 
-    /// Returns the run of this term, beginning one if necessary, or `None` if the term was replaced.
+    /// Returns the run of this term, beginning one if necessary, or `None` if the term was
+    /// replaced.
     fn run(&mut self, source: &NodeId, shard: ShardId, term: Epoch) -> Option<&mut Run> {
         let newest = self.newest_terms.entry(shard).or_insert(term);
         if term < *newest {

@@ -109,8 +109,7 @@ pub struct ConversationSettings {
     /// Whether the conversation is listed before unpinned ones.
     pub pinned: bool,
     /// Whether the user has marked the conversation as unread. Their next read receipt clears it.
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub marked_unread: bool,
 }
 
@@ -141,8 +140,7 @@ pub struct ConversationSettingsChange {
     /// See [`ConversationSettings::pinned`].
     pub pinned: Option<bool>,
     /// See [`ConversationSettings::marked_unread`].
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub marked_unread: Option<bool>,
 }
 

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::{Received, Socket};
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::group;
@@ -31,7 +31,6 @@ static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 
 pub(super) struct LegitimateUsers {
-    edge: String,
     users: Vec<LegitimateUser>,
     slowdowns: Vec<(String, f64)>,
 }
@@ -74,7 +73,7 @@ impl LegitimateUsers {
                 sent: 0,
             });
         }
-        Self { edge: edge.to_owned(), users, slowdowns: Vec::new() }
+        Self { users, slowdowns: Vec::new() }
     }
 
     /// Returns the user ids.
@@ -110,7 +109,7 @@ impl LegitimateUsers {
     /// order, and that no attack slowed the users too much.
     pub(super) async fn assert_unharmed(&self) {
         for user in &self.users {
-            let messages = http::history(&self.edge, &user.conversation, &user.token).await;
+            let messages = user.history().await;
             let stored: Vec<_> = messages.iter().map(|message| message["body"].clone()).collect();
             let sent: Vec<_> = (1..=user.sent).map(|n| format!("honest {n}")).collect();
             assert_eq!(stored, sent);
@@ -123,6 +122,27 @@ impl LegitimateUsers {
 }
 
 impl LegitimateUser {
+    /// Reads the whole history from [`ADDRESS`], because attackers may have used up the limits of
+    /// the default address.
+    async fn history(&self) -> Vec<Value> {
+        let mut messages = Vec::new();
+        loop {
+            let (id, after) = (&self.conversation, messages.len());
+            let path = format!("/v1/conversations/{id}/messages?after={after}&limit=200");
+            let request = head("GET", &path, &self.token, "connection: close\r\n");
+            let (mut raw, status, response) =
+                Raw::request(ADDRESS, &self.edge, &request).await.unwrap();
+            assert_eq!(status, 200, "{response}");
+            let mut body = Vec::new();
+            raw.0.read_to_end(&mut body).await.unwrap();
+            let page: Value = serde_json::from_slice(&body).unwrap();
+            messages.extend(page["messages"].as_array().unwrap().iter().cloned());
+            if page["has_more"] == false {
+                return messages;
+            }
+        }
+    }
+
     async fn send_messages(&mut self) -> Vec<Duration> {
         let configured =
             std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());

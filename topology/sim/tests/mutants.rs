@@ -54,6 +54,7 @@ fn last_caught_by(mutant: Mutant) -> u64 {
         (Mutant::ShowsWhatIsHere, 3),
         (Mutant::ReactionCountedTwice, 2),
         (Mutant::LeaseNotWaitedFor, 19),
+        (Mutant::SalvageOverwrites, 2),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }

@@ -17,8 +17,8 @@ use wire::stream::{AsOf, ToOwner};
 use wire::{ConversationId, ConversationKind, Durability, Epoch, ShardId, TenantId, UserId};
 
 use super::Replica;
+use crate::heads::POLL_INTERVAL;
 use crate::input::holder;
-use crate::replication::heads::POLL_INTERVAL;
 
 /// Maximum number of changes that are read to check a membership.
 const CHANGES_MAX: usize = 1_024;
@@ -56,8 +56,9 @@ impl Readers {
 
 impl Replica {
     /// Returns the position of the last announced change, once this region has it, and the first
-    /// message that the actor can see there. Returns `None` if that position is unknown or below `at_least_ver`, or if the actor may not read there.
-    /// `shard` is where the edge expects the conversation.
+    /// message that the actor can see there. Returns `None` if that position is unknown or below
+    /// `at_least_ver`, or if the actor may not read there. `shard` is where the edge expects the
+    /// conversation.
     pub(super) async fn latest(
         &self,
         actor: &Actor,

@@ -35,8 +35,8 @@ impl StreamCache {
 }
 
 impl Replica {
-    /// Returns a user stream that includes all changes up to `as_of`, or `None` if some are missing.
-    /// A long stream is rebuilt in steps, over several requests.
+    /// Returns a user stream that includes all changes up to `as_of`, or `None` if some are
+    /// missing. A long stream is rebuilt in steps, over several requests.
     pub(super) async fn rebuild_stream(
         &self,
         id: ConversationId,

@@ -230,7 +230,7 @@ mod tests {
         assert!(acquire(&slots, 1, &slow(0, 8)).is_ok());
         held.extend((8..999).map(|user| fill(&slots, 1, &slow(0, user))));
         assert!(acquire(&slots, 1, &slow(1, 0)).is_ok());
-        assert!(acquire(&slots, 1, &head("media", "other", 0, 0)).is_ok());
+        assert!(acquire(&slots, 1, &head("media", "other", 0, 999)).is_ok());
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
             }
         }
         assert_eq!(held.len(), mesh::CHANNELS_PER_LINK as usize / 4 * 3);
-        assert!(acquire(&slots, 2, &head("hooks", "a", 0, 0)).is_ok());
+        assert!(acquire(&slots, 2, &head("hooks", "a", 0, 999)).is_ok());
         let own = CallHead::new("hooks", "check_bot", TenantId::new("t0").unwrap());
         assert!(acquire(&slots, 1, &CallHead { path: vec!["bot:1".into()], ..own }).is_ok());
     }

@@ -142,8 +142,8 @@ fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
 }
 
 impl Scylla {
-    /// Returns the number of requests that this connection's store handles have made. A batch counts
-    /// as one. Retries and further pages of a result do not count.
+    /// Returns the number of requests that this connection's store handles have made. A batch
+    /// counts as one. Retries and further pages of a result do not count.
     #[must_use]
     pub fn requests(&self) -> u64 {
         self.admission.requests.load(Ordering::Relaxed)

@@ -4,9 +4,9 @@
 //! timestamp is the row's stamp. A frame's rows with the same partition key are sent as one
 //! unlogged batch, which is a single request and, in Cassandra, a single mutation. A message writes
 //! to three partitions: one for the message and its change; one for the head, last message and read
-//! cursor; and one for its `client_msg_id`. A few small partitions share a batch, so a short message
-//! costs one request. Writes are not atomic across partition keys and need not be, because a frame
-//! is projected again until all of its rows are stored.
+//! cursor; and one for its `client_msg_id`. A few small partitions share a batch, so a short
+//! message costs one request. Writes are not atomic across partition keys and need not be, because
+//! a frame is projected again until all of its rows are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -26,7 +26,8 @@ pub(super) const OVERFLOW_MARKER: [u8; 1] = [0xff];
 /// rows at which ScyllaDB rejects writes.
 const ROWS_PER_WINDOW: u8 = 64;
 const WINDOW: Duration = Duration::from_secs(60 * 60);
-/// Partitions that hash to the same counter share its budget, which only makes them overflow sooner.
+/// Partitions that hash to the same counter share its budget, which only makes them overflow
+/// sooner.
 const COUNTERS: usize = 1 << 20;
 
 /// Returns the shared partition of the row with this key.

@@ -134,13 +134,8 @@ pub struct InboxPreview {
     pub counterpart: Option<UserId>,
     /// Number of messages after the read cursor that do not count as unread: deleted ones, those
     /// of blocked users, and the user's own replies in threads.
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub uncounted: u32,
-}
-
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 /// A preview of a conversation's latest message.
@@ -213,8 +208,7 @@ pub struct PrivateData {
     pub conversations: Vec<u64>,
     /// The conversations that the user has marked as unread. A list of
     /// [`MARKS_LISTED`](crate::limits::MARKS_LISTED) entries may be incomplete.
-    // Only the last field can be skipped. Remove the skip when adding a field after it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub marked_unread: Vec<ConversationId>,
 }
 

@@ -1,6 +1,6 @@
 //! Reads from the rows of a core's own region, to which the core responds with
-//! [`FromOwner::Reply`](super::FromOwner::Reply), and the [`Announcement`]s that tell a core whether
-//! those rows are current.
+//! [`FromOwner::Reply`](super::FromOwner::Reply), and the [`Announcement`]s that tell a core
+//! whether those rows are current.
 
 use serde::{Deserialize, Serialize};
 

@@ -80,6 +80,18 @@ fn numbered_values_tolerate_fields_from_newer_versions() {
     assert_numbered_compat(samples::settings());
 }
 
+/// These records omit their last field if it has the default value. A newer node writes it before
+/// its own fields.
+#[test]
+fn records_with_an_optional_last_field_tolerate_fields_from_newer_versions() {
+    let (mut settings, mut change) = (samples::conversation_settings(), samples::settings_change());
+    let mut preview = samples::inbox_preview();
+    (settings.marked_unread, change.marked_unread, preview.uncounted) = (true, Some(true), 1);
+    assert_record_compat(&settings);
+    assert_record_compat(&change);
+    assert_record_compat(&preview);
+}
+
 #[test]
 fn records_tolerate_fields_from_newer_versions() {
     for (_, change) in samples::changes() {
@@ -109,8 +121,6 @@ fn records_tolerate_fields_from_newer_versions() {
     assert_record_compat(&samples::blocked());
     assert_record_compat(&samples::configured());
     assert_record_compat(&samples::listed());
-    assert_record_compat(&samples::conversation_settings());
-    assert_record_compat(&samples::settings_change());
     assert_record_compat(&samples::profile_change());
     assert_record_compat(&samples::person());
     assert_record_compat(&samples::signal_delivery());
@@ -118,7 +128,6 @@ fn records_tolerate_fields_from_newer_versions() {
     assert_record_compat(&samples::view());
     assert_record_compat(&samples::member());
     assert_record_compat(&samples::inbox_item());
-    assert_record_compat(&samples::inbox_preview());
     assert_record_compat(&samples::inbox_preview().last.unwrap());
     assert_record_compat(&samples::inbox_cursor());
     assert_record_compat(&samples::delivery());

@@ -26,8 +26,10 @@ impl World {
         }
         let mut to = state.clone();
         let Actor::Owner { owner, .. } = &mut to.actors[actor] else { return };
-        // The owner of the last epoch has no successor, so its answers cannot be stale.
-        if self.bounds.reduced && owner.epoch().0 == self.bounds.epochs {
+        // The owner of the last epoch has no successor, so its answers cannot be stale. With timed
+        // leases they are still needed for the goal, because expired owners are removed.
+        let is_last = owner.epoch().0 == self.bounds.epochs;
+        if is_last && self.bounds.reduced && self.bounds.timed.is_none() {
             return;
         }
         let is_stale = state.committed.iter().flatten().any(|epoch| *epoch > owner.epoch());
