@@ -497,22 +497,20 @@ components:
         pins: {"type": "array", "description": "The remaining pins, if the deleted message was pinned.", "items": {"type": "integer", "minimum": 0}}
         sender: {"type": "string", "description": "The user who deleted the message: its author or an admin."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        thread: {"type": "integer", "description": "The root of the thread, if the deleted message was a reply.", "minimum": 0}
         ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
         - {"epoch": 3, "sender": "alice", "seq": 42, "ts_ms": 1767225620000, "ver": 47}
     EditPayload:
       type: "object"
-      description: "Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored."
+      description: "Payload of `message.edit`."
       required: ["seq", "body"]
       properties:
-        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
         body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
-        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
-        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
-        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        mentions: {"type": "array", "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "maximum": 18446744073709551615, "minimum": 1}
-        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
         - {"body": "The lamp is lit again.", "seq": 42}
     EditedPayload:
@@ -596,7 +594,7 @@ components:
     JoinedPayload:
       type: "object"
       description: "Payload of `conversation.joined`: the conversation and the user's membership in it."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
@@ -604,6 +602,7 @@ components:
         durability: {"$ref": "./openapi.yaml#/components/schemas/Durability", "description": "The durability class of its messages."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        history_visibility: {"$ref": "./openapi.yaml#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
         join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
         joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "minimum": 0}
@@ -653,17 +652,6 @@ components:
       type: "string"
       description: "The presence that a device sets for its user.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `invisible`: The device appears to be disconnected."
       enum: ["online", "away", "dnd", "invisible"]
-    PresencePayload:
-      type: "object"
-      description: "Payload of `presence`."
-      required: ["user_id", "state"]
-      properties:
-        last_seen_ms: {"type": "integer", "description": "When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "minimum": 0}
-        state: {"$ref": "#/components/schemas/PresenceState", "description": "The user's presence, aggregated over all devices."}
-        user_id: {"type": "string", "description": "The user id."}
-      examples:
-        - {"state": "away", "user_id": "bob"}
-        - {"last_seen_ms": 1767225640000, "state": "offline", "user_id": "bob"}
     PresenceSetPayload:
       type: "object"
       description: "Payload of `presence.set`."
@@ -672,10 +660,6 @@ components:
         state: {"$ref": "#/components/schemas/PresenceChoice", "description": "The presence of this device."}
       examples:
         - {"state": "invisible"}
-    PresenceState:
-      type: "string"
-      description: "A user's presence as seen by others.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `offline`: Disconnected or invisible."
-      enum: ["online", "away", "dnd", "offline"]
     PresenceWatchPayload:
       type: "object"
       description: "Payload of `presence.watch` and `presence.unwatch`."
@@ -700,25 +684,23 @@ components:
       required: ["seq", "ver", "epoch", "sender", "ts_ms", "emoji", "active", "count"]
       properties:
         active: {"type": "boolean", "description": "`true` adds the reaction, `false` removes it."}
+        all: {"type": "boolean", "description": "Whether this reaction was removed for all users. `count` is then 0."}
         count: {"type": "integer", "description": "Number of users with this reaction on the message after the change.", "minimum": 0}
         emoji: {"type": "string", "description": "The reaction."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
-        sender: {"type": "string", "description": "The user who reacted."}
+        removed_by: {"type": "string", "description": "The admin or owner who removed the reaction. Absent if users change their own."}
+        sender: {"type": "string", "description": "The user whose reaction changed. With `all`, the user who removed the reactions."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
         - {"active": true, "count": 2, "emoji": "👍", "epoch": 3, "sender": "bob", "seq": 42, "ts_ms": 1767225630000, "ver": 48}
-    ReceiptKind:
-      type: "string"
-      description: "The kind of receipt.\n\n- `delivered`: A device received the messages.\n- `read`: The user read the messages, which implies delivery."
-      enum: ["delivered", "read"]
     ReceiptPayload:
       type: "object"
       description: "Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins."
       required: ["user_id", "kind", "seq"]
       properties:
-        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        kind: {"$ref": "./openapi.yaml#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
         seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "minimum": 0}
         user_id: {"type": "string", "description": "The user id."}
       examples:
@@ -728,7 +710,7 @@ components:
       description: "Payload of `receipt.send`."
       required: ["kind", "seq"]
       properties:
-        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        kind: {"$ref": "./openapi.yaml#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
         seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "read", "seq": 42}
@@ -753,12 +735,13 @@ components:
     SyncDonePayload:
       type: "object"
       description: "Payload of `sync.done`."
-      required: ["heads", "vers"]
+      required: ["heads", "vers", "unknown"]
       properties:
         heads: {"type": "object", "description": "The latest `seq` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
+        unknown: {"type": "object", "description": "The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only for the first `sync` or `resume` of a session.", "additionalProperties": {"type": "integer", "minimum": 0}}
         vers: {"type": "object", "description": "The latest `ver` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
       examples:
-        - {"heads": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42}, "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47}}
+        - {"heads": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42}, "unknown": {}, "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47}}
     SyncPayload:
       type: "object"
       description: "Payload of `sync`."
@@ -769,13 +752,15 @@ components:
         - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}}
     SyncResetPayload:
       type: "object"
-      description: "Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue from this position."
+      description: "Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one."
       required: ["head_seq", "ver"]
       properties:
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing."}
         ver: {"type": "integer", "description": "The `ver` of the latest change.", "minimum": 0}
       examples:
         - {"head_seq": 9042, "ver": 9977}
+        - {"head_seq": 40, "reason": "ahead", "ver": 44}
     TokenRenewedPayload:
       type: "object"
       description: "Payload of `token.renewed`."
@@ -790,7 +775,7 @@ components:
       required: ["user_id", "state", "expires_ms"]
       properties:
         expires_ms: {"type": "integer", "description": "Treat the user as having stopped if no further `typing` frame arrives within this many milliseconds.", "minimum": 0}
-        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+        state: {"$ref": "./openapi.yaml#/components/schemas/TypingState", "description": "Whether the user is typing."}
         user_id: {"type": "string", "description": "The user id."}
       examples:
         - {"expires_ms": 6000, "state": "start", "user_id": "bob"}
@@ -799,13 +784,9 @@ components:
       description: "Payload of `typing.send`."
       required: ["state"]
       properties:
-        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+        state: {"$ref": "./openapi.yaml#/components/schemas/TypingState", "description": "Whether the user is typing."}
       examples:
         - {"state": "start"}
-    TypingState:
-      type: "string"
-      description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
-      enum: ["start", "stop"]
     UpdatedPayload:
       type: "object"
       description: "Payload of `conversation.updated`. Absent fields are unchanged."
@@ -816,6 +797,7 @@ components:
         avatar_media_id: {"type": "string", "description": "The media id of the new avatar. Empty if it was cleared."}
         by: {"type": "string", "description": "The user who made the change. Absent if an operator moved the conversation."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        history_visibility: {"$ref": "./openapi.yaml#/components/schemas/HistoryVisibility", "description": "The new history visibility."}
         home_region: {"type": "string", "description": "The new home region."}
         join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The new join policy."}
         member_count: {"type": "integer", "description": "Number of members after the change.", "minimum": 0}

@@ -2133,6 +2133,26 @@ components:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"entries": [], "next": null}
+    BanEntry:
+      type: "object"
+      description: "A ban or mute that is in force."
+      required: ["user_id", "kind", "by"]
+      properties:
+        by: {"type": "string", "description": "The admin or owner who imposed it."}
+        kind: {"$ref": "#/components/schemas/RestrictionKind", "description": "Whether the user is banned or muted."}
+        until_ms: {"type": "integer", "description": "When the restriction ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "minimum": 0}
+        user_id: {"type": "string", "description": "The restricted user."}
+      examples:
+        - {"by": "alice", "kind": "mute", "until_ms": 1767312000000, "user_id": "mallory"}
+    BansResponse:
+      type: "object"
+      description: "Response to `GET /v1/groups/{id}/bans`."
+      required: ["bans", "next"]
+      properties:
+        bans: {"type": "array", "description": "One page of the bans and mutes in force, ordered by user id.", "items": {"$ref": "#/components/schemas/BanEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"bans": [{"by": "alice", "kind": "mute", "until_ms": 1767312000000, "user_id": "mallory"}], "next": null}
     BlocksResponse:
       type: "object"
       description: "Response to `GET /v1/blocks`."
@@ -2177,6 +2197,7 @@ components:
       additionalProperties: false
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar. An empty string clears it.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
+        history_visibility: {"description": "Whether members can see the messages from before they joined. It applies to current members too.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         join_policy: {"description": "The members who may create invite links.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
         name: {"type": ["string", "null"], "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1}
         post_policy: {"description": "The members who may post in a group.", "anyOf": [{"$ref": "#/components/schemas/PostPolicy"}, {"type": "null"}]}
@@ -2210,7 +2231,7 @@ components:
       description: "Response to `GET /v1/config`: the information that a client needs before it has a token."
       required: ["region", "edges", "dev_login", "issuers", "features"]
       properties:
-        dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh."}
+        dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client."}
         edges: {"type": "array", "description": "The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`.", "items": {"$ref": "#/components/schemas/EdgeEntry"}}
         features: {"type": "array", "description": "The optional features that the mesh currently supports, such as `receipts`.", "items": {"type": "string"}}
         issuers: {"type": "array", "description": "The identity providers at which users can sign in.", "items": {"$ref": "#/components/schemas/IssuerEntry"}}
@@ -2230,14 +2251,15 @@ components:
     ConversationSettingsPayload:
       type: "object"
       description: "A user's private settings for one conversation. Also the payload of `conversation.settings`."
-      required: ["muted_until_ms", "notify", "archived", "pinned"]
+      required: ["muted_until_ms", "notify", "archived", "pinned", "marked_unread"]
       properties:
         archived: {"type": "boolean", "description": "Whether the conversation is archived."}
+        marked_unread: {"type": "boolean", "description": "True if the user has marked the conversation as unread. Their next read receipt clears it."}
         muted_until_ms: {"type": ["integer", "null"], "description": "Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "minimum": 0}
         notify: {"$ref": "#/components/schemas/Notify", "description": "The messages that trigger a notification."}
         pinned: {"type": "boolean", "description": "Whether the conversation is listed before unpinned ones."}
       examples:
-        - {"archived": false, "muted_until_ms": 1767312000000, "notify": "mentions", "pinned": true}
+        - {"archived": false, "marked_unread": false, "muted_until_ms": 1767312000000, "notify": "mentions", "pinned": true}
     CreateGroup:
       type: "object"
       description: "Request body of `POST /v1/groups`."
@@ -2245,6 +2267,7 @@ components:
       additionalProperties: false
       properties:
         durability: {"description": "Defaults to the tenant's durability class.", "anyOf": [{"$ref": "#/components/schemas/Durability"}, {"type": "null"}]}
+        history_visibility: {"description": "Whether members can see the messages from before they joined. Defaults to `all`.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         home_region: {"type": ["string", "null"], "description": "Name of the home region. Defaults to the nearest region in the tenant's zone."}
         kind: {"description": "Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.", "anyOf": [{"$ref": "#/components/schemas/ConversationKind"}, {"type": "null"}], "enum": ["group", "channel", null]}
         members: {"type": "array", "description": "Initial members in addition to the caller.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
@@ -2323,7 +2346,7 @@ components:
       required: ["user"]
       additionalProperties: false
       properties:
-        roles: {"type": "array", "description": "The user's roles in the tenant, such as `tenant_admin` and `moderator`.", "items": {"type": "string"}}
+        roles: {"type": "array", "description": "The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`.", "items": {"type": "string", "pattern": "^(tenant_admin|moderator|compliance)$"}}
         tenant: {"type": ["string", "null"], "description": "The user's tenant. Defaults to the first tenant in the world file."}
         user: {"type": "string", "description": "The user to issue the token for.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
@@ -2385,18 +2408,18 @@ components:
       properties:
         body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
         client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
-        mentions: {"type": "array", "description": "The new list of mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
-        meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes."}
+        mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
       examples:
         - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
     ErrorCode:
       type: "string"
-      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation."
+      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation."
       enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported"]
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
@@ -2404,6 +2427,7 @@ components:
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
         epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
@@ -2428,6 +2452,10 @@ components:
         ver: {"type": "integer", "description": "The `ver` of the latest change. The page shows the messages as of this version.", "minimum": 0}
       examples:
         - {"has_more": false, "head_seq": 0, "messages": [], "ver": 1}
+    HistoryVisibility:
+      type: "string"
+      description: "The messages that a member can see.\n\n- `all`: All messages.\n- `joined`: Only the messages sent since the member last joined."
+      enum: ["all", "joined"]
     Hook:
       type: "object"
       description: "An incoming webhook."
@@ -2464,9 +2492,9 @@ components:
         name: {"type": ["string", "null"], "description": "The name of the group, if the conversation is one."}
         read_seq: {"type": "integer", "description": "The highest `seq` that the user has read.", "minimum": 0}
         settings: {"$ref": "#/components/schemas/ConversationSettingsPayload", "description": "The user's settings for the conversation."}
-        unread: {"type": "integer", "description": "Number of unread messages: `head_seq - max(read_seq, joined_seq - 1)`.", "minimum": 0}
+        unread: {"type": "integer", "description": "Number of messages after `read_seq`, except deleted ones, the user's own and blocked users'.", "minimum": 0}
       examples:
-        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "head_seq": 42, "kind": "group", "last": {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}, "last_ts_ms": 1767225600123, "mentions": 1, "name": "lighthouse keepers", "read_seq": 40, "settings": {"archived": false, "muted_until_ms": null, "notify": "all", "pinned": true}, "unread": 2}
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "head_seq": 42, "kind": "group", "last": {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}, "last_ts_ms": 1767225600123, "mentions": 1, "name": "lighthouse keepers", "read_seq": 40, "settings": {"archived": false, "marked_unread": false, "muted_until_ms": null, "notify": "all", "pinned": true}, "unread": 2}
     InboxResponse:
       type: "object"
       description: "Response to `GET /v1/inbox`."
@@ -2476,6 +2504,28 @@ components:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"conversations": [], "next": null}
+    InviteEntry:
+      type: "object"
+      description: "An invite link. Its code is not stored, so it cannot be listed."
+      required: ["invite_id", "invited_by", "expires_at_ms", "uses"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        invite_id: {"type": "string", "description": "The id with which the link can be revoked. It cannot be used to join."}
+        invited_by: {"type": "string", "description": "The creator of the link."}
+        max_uses: {"type": "integer", "description": "Maximum number of users who may join with the link. Absent if unlimited.", "minimum": 0}
+        uses: {"type": "integer", "description": "Number of users who have joined with the link.", "minimum": 0}
+      examples:
+        - {"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "uses": 3}
+    InvitePreview:
+      type: "object"
+      description: "Response to `GET /v1/invites/{code}`."
+      required: ["name", "member_count", "invited_by"]
+      properties:
+        invited_by: {"type": "string", "description": "The creator of the link."}
+        member_count: {"type": "integer", "description": "The number of members.", "minimum": 0}
+        name: {"type": "string", "description": "The name of the group."}
+      examples:
+        - {"invited_by": "alice", "member_count": 3, "name": "lighthouse keepers"}
     InviteResponse:
       type: "object"
       description: "A newly created invite link."
@@ -2486,6 +2536,14 @@ components:
         url: {"type": "string", "description": "The URL to POST to in order to join."}
       examples:
         - {"code": "inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "url": "http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"}
+    InvitesResponse:
+      type: "object"
+      description: "Response to `GET /v1/groups/{id}/invites`."
+      required: ["invites"]
+      properties:
+        invites: {"type": "array", "description": "The links that can currently be used, oldest first.", "items": {"$ref": "#/components/schemas/InviteEntry"}}
+      examples:
+        - {"invites": [{"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "uses": 3}]}
     IssuerEntry:
       type: "object"
       description: "An identity provider that supports the authorization code flow with PKCE."
@@ -2496,8 +2554,9 @@ components:
         name: {"type": "string", "description": "The name of the provider's tenant."}
         resource: {"type": ["string", "null"], "description": "The resource indicator (RFC 8707), or null if none should be sent."}
         scopes: {"type": "array", "description": "The scopes to request.", "items": {"type": "string"}}
+        signup_url: {"type": "string", "description": "The page at which new users register, if the provider has one."}
       examples:
-        - {"client_id": "hearth-web", "issuer": "https://id.acme.example", "name": "acme", "resource": "https://chat.example", "scopes": ["openid"]}
+        - {"client_id": "hearth-web", "issuer": "https://id.acme.example", "name": "acme", "resource": "https://chat.example", "scopes": ["openid"], "signup_url": "https://id.acme.example/register"}
     JoinPolicy:
       type: "string"
       description: "The members who may create invite links.\n\n- `invite`: Admins and owners only.\n- `link`: All members."
@@ -2516,7 +2575,7 @@ components:
     LimitsResponse:
       type: "object"
       description: "The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period."
-      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes"]
+      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "sessions_per_user", "open_requests_per_user", "presence_watches_per_user", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes"]
       properties:
         body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "minimum": 0}
         conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "minimum": 0}
@@ -2528,12 +2587,15 @@ components:
         http_body_bytes: {"type": "integer", "description": "Maximum size of an HTTP request body, in bytes.", "minimum": 0}
         members_added_per_hour: {"type": "integer", "description": "Users added to conversations per hour.", "minimum": 0}
         members_per_change: {"type": "integer", "description": "Maximum number of users in one membership change.", "minimum": 0}
+        open_requests_per_user: {"type": "integer", "description": "Maximum concurrent HTTP requests, not counting event streams and long polls.", "minimum": 0}
+        presence_watches_per_user: {"type": "integer", "description": "Maximum presence watches over all sessions.", "minimum": 0}
         requests_per_minute: {"type": "integer", "description": "HTTP requests per minute.", "minimum": 0}
         sends_burst: {"type": "integer", "description": "Burst size for messages.", "minimum": 0}
         sends_per_second: {"type": "integer", "description": "Messages per second.", "minimum": 0}
         sessions_per_device_type: {"type": "integer", "description": "Maximum concurrent sessions per device type.", "minimum": 0}
+        sessions_per_user: {"type": "integer", "description": "Maximum concurrent sessions over all transports and device types.", "minimum": 0}
       examples:
-        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10}
+        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50}
     LinksCondition:
       type: "object"
       description: "The text links to a host in `deny`, or to a host that is not in `allow`."
@@ -2547,7 +2609,7 @@ components:
         - {"allow": ["example.org"], "kind": "links"}
     MePayload:
       type: "object"
-      description: "The caller's own profile and private settings. Also the payload of `user.updated`."
+      description: "The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions."
       required: ["user_id", "display_name", "avatar_media_id", "status_text", "settings"]
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
@@ -2557,7 +2619,7 @@ components:
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
         user_id: {"type": "string", "description": "The user id."}
       examples:
-        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"push_preview": "sender", "read_receipts": true, "show_last_seen": false}, "status_text": "On watch", "user_id": "alice"}
+        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}, "status_text": "On watch", "user_id": "alice"}
     MediaPayload:
       type: "object"
       description: "Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`."
@@ -2666,6 +2728,7 @@ components:
       additionalProperties: false
       properties:
         archived: {"type": ["boolean", "null"], "description": "Whether the conversation is archived."}
+        marked_unread: {"type": ["boolean", "null"], "description": "Marks the conversation as unread until the user's next read receipt."}
         muted_until_ms: {"type": ["integer", "null"], "description": "Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.", "maximum": 18446744073709551615, "minimum": 0}
         notify: {"description": "The messages that trigger a notification.", "anyOf": [{"$ref": "#/components/schemas/Notify"}, {"type": "null"}]}
         pinned: {"type": ["boolean", "null"], "description": "Whether the conversation is listed before unpinned ones."}
@@ -2677,7 +2740,7 @@ components:
       additionalProperties: false
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
-        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
         settings: {"description": "The settings to change.", "anyOf": [{"$ref": "#/components/schemas/PatchUserSettings"}, {"type": "null"}]}
         status_text: {"type": ["string", "null"], "description": "The status text, at most 512 bytes.", "maxLength": 512, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
       examples:
@@ -2690,6 +2753,7 @@ components:
         push_preview: {"description": "The amount of detail shown in push notifications.", "anyOf": [{"$ref": "#/components/schemas/PushPreview"}, {"type": "null"}]}
         read_receipts: {"type": ["boolean", "null"], "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": ["boolean", "null"], "description": "Whether other users can see when the user was last online."}
+        show_presence: {"description": "Who can see the user's presence and last-seen time.", "anyOf": [{"$ref": "#/components/schemas/ShowPresence"}, {"type": "null"}]}
       examples:
         - {"show_last_seen": false}
     PollResponse:
@@ -2721,6 +2785,48 @@ components:
       type: "string"
       description: "The members who may post in a group.\n\n- `all`: All members.\n- `admins`: Admins and owners only."
       enum: ["all", "admins"]
+    PostReceipt:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/receipts`."
+      required: ["kind", "seq"]
+      additionalProperties: false
+      properties:
+        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"kind": "read", "seq": 42}
+    PostTyping:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/typing`."
+      required: ["state"]
+      additionalProperties: false
+      properties:
+        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+      examples:
+        - {"state": "start"}
+    PresencePayload:
+      type: "object"
+      description: "Payload of `presence`."
+      required: ["user_id", "state"]
+      properties:
+        last_seen_ms: {"type": "integer", "description": "When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/PresenceState", "description": "The user's presence, aggregated over all devices."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"state": "away", "user_id": "bob"}
+        - {"last_seen_ms": 1767225640000, "state": "offline", "user_id": "bob"}
+    PresenceResponse:
+      type: "object"
+      description: "Response to `GET /v1/presence`."
+      required: ["presence"]
+      properties:
+        presence: {"type": "array", "description": "The presence of each requested user, in the order of the request.", "items": {"$ref": "#/components/schemas/PresencePayload"}}
+      examples:
+        - {"presence": [{"state": "away", "user_id": "bob"}, {"last_seen_ms": 1767225640000, "state": "offline", "user_id": "cid"}]}
+    PresenceState:
+      type: "string"
+      description: "A user's presence as seen by others.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `offline`: Disconnected or invisible."
+      enum: ["online", "away", "dnd", "offline"]
     Problem:
       type: "object"
       description: "An error response in the `application/problem+json` format (RFC 9457)."
@@ -2739,6 +2845,16 @@ components:
       type: "string"
       description: "The amount of detail shown in push notifications.\n\n- `none`: Only the fact that a message arrived.\n- `sender`: The sender.\n- `full`: The sender and the text."
       enum: ["none", "sender", "full"]
+    PutBan:
+      type: "object"
+      description: "Request body of `PUT /v1/groups/{id}/bans/{user}`."
+      required: ["kind"]
+      additionalProperties: false
+      properties:
+        kind: {"$ref": "#/components/schemas/RestrictionKind", "description": "Whether to ban or mute the user."}
+        until_ms: {"type": ["integer", "null"], "description": "When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"kind": "mute", "until_ms": 1767312000000}
     RateCondition:
       type: "object"
       description: "The sender has sent `messages` other messages to the conversation within the window."
@@ -2760,6 +2876,19 @@ components:
         me: {"type": "boolean", "description": "Whether the caller is one of them."}
       examples:
         - {"count": 2, "emoji": "👍", "me": true}
+    ReactorsResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`."
+      required: ["users", "next"]
+      properties:
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+        users: {"type": "array", "description": "One page of the ids of the users who reacted, in order.", "items": {"type": "string"}}
+      examples:
+        - {"next": null, "users": ["alice", "bob"]}
+    ReceiptKind:
+      type: "string"
+      description: "The kind of receipt.\n\n- `delivered`: A device received the messages.\n- `read`: The user read the messages, which implies delivery."
+      enum: ["delivered", "read"]
     ReceiptsEntry:
       type: "object"
       description: "The read and delivery positions of one member."
@@ -2838,6 +2967,10 @@ components:
         reason: {"type": ["string", "null"], "description": "For `suspend_user`, the reason shown to the suspended user.", "maxLength": 256}
       examples:
         - {"action": "suspend_user", "duration_s": 86400, "reason": "threats"}
+    RestrictionKind:
+      type: "string"
+      description: "What a restricted user may not do.\n\n- `ban`: The user is removed, and can neither join nor be added.\n- `mute`: The user can read, but cannot send, edit, react or pin."
+      enum: ["ban", "mute"]
     Role:
       type: "string"
       description: "A member's role in a conversation.\n\n- `member`: Can read and post.\n- `admin`: Can also add and remove members.\n- `owner`: Can also assign roles."
@@ -2892,6 +3025,10 @@ components:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"complete": true, "hits": [], "next": null}
+    ShowPresence:
+      type: "string"
+      description: "Who can see a user's presence and last-seen time. The user appears offline to everyone else.\n\n- `everyone`: All users of the tenant.\n- `shared`: Users who share a direct conversation or a group with the user. Channels do not count.\n- `nobody`: No other user."
+      enum: ["everyone", "shared", "nobody"]
     StreamTokenRequest:
       type: "object"
       description: "Request body of `POST /v1/ws/token`."
@@ -2920,7 +3057,7 @@ components:
         created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "minimum": 0}
         events: {"type": "array", "items": {"$ref": "#/components/schemas/WebhookEvent"}}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.", "enum": ["active", "gone", "left"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.", "enum": ["active", "gone", "left", "demoted"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:
@@ -2973,6 +3110,20 @@ components:
         suspensions: {"type": "array", "items": {"$ref": "#/components/schemas/Suspension"}}
       examples:
         - {"suspensions": []}
+    TypingState:
+      type: "string"
+      description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
+      enum: ["start", "stop"]
+    UnreadResponse:
+      type: "object"
+      description: "Response to `GET /v1/unread`: totals over the conversations that the user has not muted."
+      required: ["unread", "mentions", "conversations"]
+      properties:
+        conversations: {"type": "integer", "description": "Number of conversations that have unread messages or are marked as unread.", "minimum": 0}
+        mentions: {"type": "integer", "description": "The sum of `mentions` in the inbox.", "minimum": 0}
+        unread: {"type": "integer", "description": "The sum of `unread` in the inbox.", "minimum": 0}
+      examples:
+        - {"conversations": 3, "mentions": 1, "unread": 12}
     Upload:
       type: "object"
       description: "Upload instructions. Send either the whole file to `url` or each part to its own URL."
@@ -3007,7 +3158,7 @@ components:
         - {"media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "upload": {"expires_at_ms": 1767225900000, "headers": {}, "method": "PUT", "url": "https://edge.example.org/v1/blobs/TICKET"}}
     UserPayload:
       type: "object"
-      description: "A user's profile, visible to everyone in the tenant."
+      description: "A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a watched user."
       required: ["user_id", "display_name", "avatar_media_id", "status_text"]
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
@@ -3020,13 +3171,14 @@ components:
     UserSettingsPayload:
       type: "object"
       description: "The user's privacy and notification settings."
-      required: ["read_receipts", "show_last_seen", "push_preview"]
+      required: ["read_receipts", "show_last_seen", "push_preview", "show_presence"]
       properties:
         push_preview: {"$ref": "#/components/schemas/PushPreview", "description": "The amount of detail shown in push notifications."}
         read_receipts: {"type": "boolean", "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": "boolean", "description": "Whether other users can see when the user was last online."}
+        show_presence: {"$ref": "#/components/schemas/ShowPresence", "description": "Who can see the user's presence and last-seen time."}
       examples:
-        - {"push_preview": "sender", "read_receipts": true, "show_last_seen": false}
+        - {"push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}
     UsersResponse:
       type: "object"
       description: "Response to `GET /v1/users`."

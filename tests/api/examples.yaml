@@ -82,7 +82,7 @@ ErrorPayload:
 GoawayPayload:
   - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
 GroupPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
 Hello:
   - {session_id: ses_1, user_id: alice, tenant: demo, device_id: phone-1, region: eu-west, edge: r1/edge/1, server_time_ms: 1767225600000, heartbeat_ms: 20000, resume: rsm_7kq2, limits: {frame_bytes: 65536, body_bytes: 16384}}
 HelloLimits:
@@ -108,7 +108,7 @@ InvitesResponse:
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
 LastEntry:
   - {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}
 LeftPayload:
@@ -203,7 +203,7 @@ SearchHit:
 SearchResponse:
   - {hits: [], next: null, complete: true}
 SettingsPayload:
-  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
 StreamTokenRequest:
   - {device_id: phone-1}
 StreamTokenResponse:

@@ -23,10 +23,13 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// and are served in turn across tenants and users.
 const IN_FLIGHT_MAX: usize = 256;
 
+/// Serves tenants and users in turn. A service's own requests have neither.
+type Turns = FairSemaphore<Option<TenantId>, Option<UserId>>;
+
 pub(crate) struct Owners {
     mesh: Mesh,
     client: ShardClient,
-    permits: Mutex<HashMap<ShardId, FairSemaphore<Option<TenantId>, Option<UserId>>>>,
+    permits: Mutex<HashMap<ShardId, Turns>>,
 }
 
 impl Owners {

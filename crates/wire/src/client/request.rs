@@ -19,8 +19,10 @@ use crate::limits;
 /// Maximum nesting depth of a frame. The protocol needs only a few levels; the rest is for `meta`.
 const DEPTH_MAX: usize = 32;
 
-/// Number of characters kept at each end of a truncated parser error.
-const ERROR_END_CHARS: usize = 100;
+/// Number of characters kept at the start and at the end of a long parser error. The end lists the
+/// expected fields.
+const ERROR_HEAD_CHARS: usize = 80;
+const ERROR_TAIL_CHARS: usize = 160;
 
 /// A validated client frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -419,11 +421,11 @@ fn without_position(error: &serde_json::Error) -> String {
 #[must_use]
 pub fn truncate_middle(text: &str) -> String {
     let count = text.chars().count();
-    if count <= 2 * ERROR_END_CHARS {
+    if count <= ERROR_HEAD_CHARS + ERROR_TAIL_CHARS {
         return text.to_owned();
     }
-    let begin = text.chars().take(ERROR_END_CHARS);
-    let end = text.chars().skip(count - ERROR_END_CHARS);
+    let begin = text.chars().take(ERROR_HEAD_CHARS);
+    let end = text.chars().skip(count - ERROR_TAIL_CHARS);
     begin.chain(['…']).chain(end).collect()
 }
 
