@@ -122,7 +122,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/groups/{id}/invites": {
+    "/v1/groups/{id}/bans": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the bans and mutes of a group
+         * @description Requires the admin or owner role.
+         */
+        get: operations["listBans"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/groups/{id}/bans/{user}": {
         parameters: {
             query?: never;
             header?: never;
@@ -130,6 +150,34 @@ export interface paths {
             cookie?: never;
         };
         get?: never;
+        /**
+         * Ban or mute a user
+         * @description Replaces the user's earlier ban or mute. Admins can restrict members and non-members, and owners anyone but themselves.
+         */
+        put: operations["ban"];
+        post?: never;
+        /**
+         * Lift a ban or mute
+         * @description Succeeds if there is none.
+         */
+        delete: operations["liftBan"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/groups/{id}/invites": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the usable invite links of a group
+         * @description Requires the admin or owner role.
+         */
+        get: operations["listInvites"];
         put?: never;
         /**
          * Create an invite link
@@ -143,7 +191,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/invites/{code}": {
+    "/v1/groups/{id}/invites/{invite_id}": {
         parameters: {
             query?: never;
             header?: never;
@@ -151,6 +199,30 @@ export interface paths {
             cookie?: never;
         };
         get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Revoke a listed invite link
+         * @description Allowed for admins, owners and the link's creator.
+         */
+        delete: operations["revokeListedInvite"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/invites/{code}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describe the group behind an invite link
+         * @description Fails with the same errors as joining.
+         */
+        get: operations["previewInvite"];
         put?: never;
         /**
          * Join a group with an invite link
@@ -257,7 +329,7 @@ export interface paths {
         };
         /**
          * Get a page of messages
-         * @description Returns messages oldest first. Specify at most one of `before` and `after`; both are exclusive. With neither, the newest page is returned.
+         * @description Returns messages oldest first. Specify at most one of `before`, `after`, `around` and `at_ms`. `before` and `after` are exclusive. With none, the newest page is returned.
          */
         get: operations["readHistory"];
         put?: never;
@@ -281,7 +353,31 @@ export interface paths {
          */
         get: operations["readReceipts"];
         put?: never;
-        post?: never;
+        /**
+         * Send a read or delivery receipt
+         * @description The HTTP form of `receipt.send`. A read receipt also clears `marked_unread`.
+         */
+        post: operations["sendReceipt"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/typing": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Send a typing signal
+         * @description The HTTP form of `typing.send`.
+         */
+        post: operations["sendTyping"];
         delete?: never;
         options?: never;
         head?: never;
@@ -319,14 +415,21 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * List the users who reacted with an emoji
+         * @description In a channel, ordinary readers see only themselves.
+         */
+        get: operations["listReactors"];
         /**
          * Add a reaction
          * @description Adding a reaction that already exists succeeds.
          */
         put: operations["react"];
         post?: never;
-        /** Remove a reaction */
+        /**
+         * Remove a reaction
+         * @description Removes the caller's reaction. Admins and owners can remove those of other users with `user_id` or `all`.
+         */
         delete: operations["takeReactionBack"];
         options?: never;
         head?: never;
@@ -362,6 +465,23 @@ export interface paths {
         };
         /** List the caller's conversations, most recently active first */
         get: operations["readInbox"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/unread": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get the unread totals of the caller's unmuted conversations */
+        get: operations["readUnread"];
         put?: never;
         post?: never;
         delete?: never;
@@ -443,6 +563,26 @@ export interface paths {
          * @description Specify either `ids` or `query`.
          */
         get: operations["readUsers"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/presence": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the current presence of users
+         * @description A user who hides their presence from the caller is `offline`, without `last_seen_ms`.
+         */
+        get: operations["readPresence"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1163,7 +1303,7 @@ export interface components {
             "conversation.left": components["schemas"]["LeftPayload"];
             "conversation.updated": components["schemas"]["UpdatedPayload"];
             "conversation.settings": components["schemas"]["ConversationSettingsPayload"];
-            "user.updated": components["schemas"]["MePayload"];
+            "user.updated": components["schemas"]["MePayload"] | components["schemas"]["UserPayload"];
             "user.blocked": components["schemas"]["BlockedPayload"];
             typing: components["schemas"]["TypingPayload"];
             receipt: components["schemas"]["ReceiptPayload"];
@@ -1318,6 +1458,8 @@ export interface components {
             epoch: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
+            /** @description Whether members can see the messages from before they joined. */
+            history_visibility: components["schemas"]["HistoryVisibility"];
             /** @description The conversation's home region. */
             home_region: string;
             /** @description The members who may create invite links. */
@@ -1354,6 +1496,14 @@ export interface components {
          * @enum {string}
          */
         Durability: "region" | "multi-region";
+        /**
+         * @description The messages that a member can see.
+         *
+         *     - `all`: All messages.
+         *     - `joined`: Only the messages sent since the member last joined.
+         * @enum {string}
+         */
+        HistoryVisibility: "all" | "joined";
         /**
          * @description The members who may create invite links.
          *
@@ -1411,6 +1561,8 @@ export interface components {
         CreateGroup: {
             /** @description Defaults to the tenant's durability class. */
             durability?: components["schemas"]["Durability"] | null;
+            /** @description Whether members can see the messages from before they joined. Defaults to `all`. */
+            history_visibility?: components["schemas"]["HistoryVisibility"] | null;
             /** @description Name of the home region. Defaults to the nearest region in the tenant's zone. */
             home_region?: string | null;
             /**
@@ -1433,6 +1585,8 @@ export interface components {
         ChangeSettings: {
             /** @description The media id of the avatar. An empty string clears it. */
             avatar_media_id?: string | null;
+            /** @description Whether members can see the messages from before they joined. It applies to current members too. */
+            history_visibility?: components["schemas"]["HistoryVisibility"] | null;
             /** @description The members who may create invite links. */
             join_policy?: components["schemas"]["JoinPolicy"] | null;
             /** @description The group name, 1 to 256 bytes. */
@@ -1441,6 +1595,106 @@ export interface components {
             post_policy?: components["schemas"]["PostPolicy"] | null;
             /** @description The topic, up to 1024 bytes. An empty string clears it. */
             topic?: string | null;
+        };
+        /**
+         * @description Response to `GET /v1/groups/{id}/bans`.
+         * @example {
+         *       "bans": [
+         *         {
+         *           "by": "alice",
+         *           "kind": "mute",
+         *           "until_ms": 1767312000000,
+         *           "user_id": "mallory"
+         *         }
+         *       ],
+         *       "next": null
+         *     }
+         */
+        BansResponse: {
+            /** @description One page of the bans and mutes in force, ordered by user id. */
+            bans: components["schemas"]["BanEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+        };
+        /**
+         * @description A ban or mute that is in force.
+         * @example {
+         *       "by": "alice",
+         *       "kind": "mute",
+         *       "until_ms": 1767312000000,
+         *       "user_id": "mallory"
+         *     }
+         */
+        BanEntry: {
+            /** @description The admin or owner who imposed it. */
+            by: string;
+            /** @description Whether the user is banned or muted. */
+            kind: components["schemas"]["RestrictionKind"];
+            /** @description When the restriction ends, in Unix milliseconds. Absent if it lasts until it is lifted. */
+            until_ms?: number;
+            /** @description The restricted user. */
+            user_id: string;
+        };
+        /**
+         * @description What a restricted user may not do.
+         *
+         *     - `ban`: The user is removed, and can neither join nor be added.
+         *     - `mute`: The user can read, but cannot send, edit, react or pin.
+         * @enum {string}
+         */
+        RestrictionKind: "ban" | "mute";
+        /**
+         * @description Request body of `PUT /v1/groups/{id}/bans/{user}`.
+         * @example {
+         *       "kind": "mute",
+         *       "until_ms": 1767312000000
+         *     }
+         */
+        PutBan: {
+            /** @description Whether to ban or mute the user. */
+            kind: components["schemas"]["RestrictionKind"];
+            /** @description When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted. */
+            until_ms?: number | null;
+        };
+        /**
+         * @description Response to `GET /v1/groups/{id}/invites`.
+         * @example {
+         *       "invites": [
+         *         {
+         *           "expires_at_ms": 1767312000000,
+         *           "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
+         *           "invited_by": "alice",
+         *           "max_uses": 10,
+         *           "uses": 3
+         *         }
+         *       ]
+         *     }
+         */
+        InvitesResponse: {
+            /** @description The links that can currently be used, oldest first. */
+            invites: components["schemas"]["InviteEntry"][];
+        };
+        /**
+         * @description An invite link. Its code is not stored, so it cannot be listed.
+         * @example {
+         *       "expires_at_ms": 1767312000000,
+         *       "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
+         *       "invited_by": "alice",
+         *       "max_uses": 10,
+         *       "uses": 3
+         *     }
+         */
+        InviteEntry: {
+            /** @description The expiry time, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description The id with which the link can be revoked. It cannot be used to join. */
+            invite_id: string;
+            /** @description The creator of the link. */
+            invited_by: string;
+            /** @description Maximum number of users who may join with the link. Absent if unlimited. */
+            max_uses?: number;
+            /** @description Number of users who have joined with the link. */
+            uses: number;
         };
         /**
          * @description Request body of `POST /v1/groups/{id}/invites`.
@@ -1470,6 +1724,22 @@ export interface components {
             expires_at_ms: number;
             /** @description The URL to POST to in order to join. */
             url: string;
+        };
+        /**
+         * @description Response to `GET /v1/invites/{code}`.
+         * @example {
+         *       "invited_by": "alice",
+         *       "member_count": 3,
+         *       "name": "lighthouse keepers"
+         *     }
+         */
+        InvitePreview: {
+            /** @description The creator of the link. */
+            invited_by: string;
+            /** @description The number of members. */
+            member_count: number;
+            /** @description The name of the group. */
+            name: string;
         };
         /**
          * @description A page of messages.
@@ -1688,6 +1958,45 @@ export interface components {
             device_id: string;
         };
         /**
+         * @description Request body of `POST /v1/conversations/{id}/receipts`.
+         * @example {
+         *       "kind": "read",
+         *       "seq": 42
+         *     }
+         */
+        PostReceipt: {
+            /** @description The kind of receipt. */
+            kind: components["schemas"]["ReceiptKind"];
+            /** @description The receipt covers all messages up to and including this `seq`. */
+            seq: number;
+        };
+        /**
+         * @description The kind of receipt.
+         *
+         *     - `delivered`: A device received the messages.
+         *     - `read`: The user read the messages, which implies delivery.
+         * @enum {string}
+         */
+        ReceiptKind: "delivered" | "read";
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/typing`.
+         * @example {
+         *       "state": "start"
+         *     }
+         */
+        PostTyping: {
+            /** @description Whether the user is typing. */
+            state: components["schemas"]["TypingState"];
+        };
+        /**
+         * @description Whether the user is typing.
+         *
+         *     - `start`: The user started or is still typing.
+         *     - `stop`: The user stopped typing.
+         * @enum {string}
+         */
+        TypingState: "start" | "stop";
+        /**
          * @description Request body of `PATCH /v1/conversations/{id}/messages/{seq}`.
          * @example {
          *       "body": "Ship passed the cape at dawn.",
@@ -1699,9 +2008,9 @@ export interface components {
             body: string;
             /** @description The caller's idempotency key for the edit. */
             client_msg_id: string;
-            /** @description The new list of mentioned users. */
-            mentions?: string[];
-            /** @description The new `meta`: arbitrary JSON of up to 4096 bytes. */
+            /** @description The new list of mentioned users. If omitted, the list is unchanged. */
+            mentions?: string[] | null;
+            /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
         };
         /**
@@ -1731,6 +2040,22 @@ export interface components {
             ts_ms: number;
             /** @description The `ver` of the change. Absent if an older node committed it. */
             ver?: number;
+        };
+        /**
+         * @description Response to `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`.
+         * @example {
+         *       "next": null,
+         *       "users": [
+         *         "alice",
+         *         "bob"
+         *       ]
+         *     }
+         */
+        ReactorsResponse: {
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+            /** @description One page of the ids of the users who reacted, in order. */
+            users: string[];
         };
         /**
          * @description Request body of `POST /v1/messages`.
@@ -1795,6 +2120,7 @@ export interface components {
          *       "read_seq": 40,
          *       "settings": {
          *         "archived": false,
+         *         "marked_unread": false,
          *         "muted_until_ms": null,
          *         "notify": "all",
          *         "pinned": true
@@ -1823,7 +2149,7 @@ export interface components {
             read_seq: number;
             /** @description The user's settings for the conversation. */
             settings: components["schemas"]["ConversationSettingsPayload"];
-            /** @description Number of unread messages: `head_seq - max(read_seq, joined_seq - 1)`. */
+            /** @description Number of messages after `read_seq`, except deleted ones, the user's own and blocked users'. */
             unread: number;
         };
         /**
@@ -1849,6 +2175,7 @@ export interface components {
          * @description A user's private settings for one conversation. Also the payload of `conversation.settings`.
          * @example {
          *       "archived": false,
+         *       "marked_unread": false,
          *       "muted_until_ms": 1767312000000,
          *       "notify": "mentions",
          *       "pinned": true
@@ -1857,6 +2184,8 @@ export interface components {
         ConversationSettingsPayload: {
             /** @description Whether the conversation is archived. */
             archived: boolean;
+            /** @description True if the user has marked the conversation as unread. Their next read receipt clears it. */
+            marked_unread: boolean;
             /** @description Notifications are muted until this time, in Unix milliseconds. Null if not muted. */
             muted_until_ms: number | null;
             /** @description The messages that trigger a notification. */
@@ -1874,6 +2203,22 @@ export interface components {
          */
         Notify: "all" | "mentions" | "none";
         /**
+         * @description Response to `GET /v1/unread`: totals over the conversations that the user has not muted.
+         * @example {
+         *       "conversations": 3,
+         *       "mentions": 1,
+         *       "unread": 12
+         *     }
+         */
+        UnreadResponse: {
+            /** @description Number of conversations that have unread messages or are marked as unread. */
+            conversations: number;
+            /** @description The sum of `mentions` in the inbox. */
+            mentions: number;
+            /** @description The sum of `unread` in the inbox. */
+            unread: number;
+        };
+        /**
          * @description Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
          * @example {
          *       "pinned": true
@@ -1882,6 +2227,8 @@ export interface components {
         PatchConversationSettings: {
             /** @description Whether the conversation is archived. */
             archived?: boolean | null;
+            /** @description Marks the conversation as unread until the user's next read receipt. */
+            marked_unread?: boolean | null;
             /** @description Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes. */
             muted_until_ms?: number | null;
             /** @description The messages that trigger a notification. */
@@ -1890,14 +2237,15 @@ export interface components {
             pinned?: boolean | null;
         };
         /**
-         * @description The caller's own profile and private settings. Also the payload of `user.updated`.
+         * @description The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions.
          * @example {
          *       "avatar_media_id": null,
          *       "display_name": "Alice Moreau",
          *       "settings": {
          *         "push_preview": "sender",
          *         "read_receipts": true,
-         *         "show_last_seen": false
+         *         "show_last_seen": false,
+         *         "show_presence": "shared"
          *       },
          *       "status_text": "On watch",
          *       "user_id": "alice"
@@ -1922,7 +2270,8 @@ export interface components {
          * @example {
          *       "push_preview": "sender",
          *       "read_receipts": true,
-         *       "show_last_seen": false
+         *       "show_last_seen": false,
+         *       "show_presence": "shared"
          *     }
          */
         UserSettingsPayload: {
@@ -1932,6 +2281,8 @@ export interface components {
             read_receipts: boolean;
             /** @description Whether other users can see when the user was last online. */
             show_last_seen: boolean;
+            /** @description Who can see the user's presence and last-seen time. */
+            show_presence: components["schemas"]["ShowPresence"];
         };
         /**
          * @description The amount of detail shown in push notifications.
@@ -1943,6 +2294,15 @@ export interface components {
          */
         PushPreview: "none" | "sender" | "full";
         /**
+         * @description Who can see a user's presence and last-seen time. The user appears offline to everyone else.
+         *
+         *     - `everyone`: All users of the tenant.
+         *     - `shared`: Users who share a direct conversation or a group with the user. Channels do not count.
+         *     - `nobody`: No other user.
+         * @enum {string}
+         */
+        ShowPresence: "everyone" | "shared" | "nobody";
+        /**
          * @description Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string clears a text field.
          * @example {
          *       "display_name": "Alice Moreau",
@@ -1952,7 +2312,7 @@ export interface components {
         PatchMe: {
             /** @description The media id of the avatar. */
             avatar_media_id?: string | null;
-            /** @description The display name: at most 128 bytes, without control or bidirectional formatting characters. */
+            /** @description The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. */
             display_name?: string | null;
             /** @description The settings to change. */
             settings?: components["schemas"]["PatchUserSettings"] | null;
@@ -1972,9 +2332,11 @@ export interface components {
             read_receipts?: boolean | null;
             /** @description Whether other users can see when the user was last online. */
             show_last_seen?: boolean | null;
+            /** @description Who can see the user's presence and last-seen time. */
+            show_presence?: components["schemas"]["ShowPresence"] | null;
         };
         /**
-         * @description A user's profile, visible to everyone in the tenant.
+         * @description A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a watched user.
          * @example {
          *       "avatar_media_id": null,
          *       "display_name": "Alice Moreau",
@@ -2011,6 +2373,56 @@ export interface components {
             /** @description The users that were found. */
             users: components["schemas"]["UserPayload"][];
         };
+        /**
+         * @description Response to `GET /v1/presence`.
+         * @example {
+         *       "presence": [
+         *         {
+         *           "state": "away",
+         *           "user_id": "bob"
+         *         },
+         *         {
+         *           "last_seen_ms": 1767225640000,
+         *           "state": "offline",
+         *           "user_id": "cid"
+         *         }
+         *       ]
+         *     }
+         */
+        PresenceResponse: {
+            /** @description The presence of each requested user, in the order of the request. */
+            presence: components["schemas"]["PresencePayload"][];
+        };
+        /**
+         * @description Payload of `presence`.
+         * @example {
+         *       "state": "away",
+         *       "user_id": "bob"
+         *     }
+         * @example {
+         *       "last_seen_ms": 1767225640000,
+         *       "state": "offline",
+         *       "user_id": "bob"
+         *     }
+         */
+        PresencePayload: {
+            /** @description When the user was last online, in Unix milliseconds. Present only for offline users who share it. */
+            last_seen_ms?: number;
+            /** @description The user's presence, aggregated over all devices. */
+            state: components["schemas"]["PresenceState"];
+            /** @description The user id. */
+            user_id: string;
+        };
+        /**
+         * @description A user's presence as seen by others.
+         *
+         *     - `online`: Connected and active.
+         *     - `away`: Connected but idle.
+         *     - `dnd`: Connected, with do-not-disturb enabled.
+         *     - `offline`: Disconnected or invisible.
+         * @enum {string}
+         */
+        PresenceState: "online" | "away" | "dnd" | "offline";
         /**
          * @description Response to `GET /v1/blocks`.
          * @example {
@@ -2049,10 +2461,13 @@ export interface components {
          *       "http_body_bytes": 262144,
          *       "members_added_per_hour": 10000,
          *       "members_per_change": 1000,
+         *       "open_requests_per_user": 32,
+         *       "presence_watches_per_user": 2000,
          *       "requests_per_minute": 600,
          *       "sends_burst": 60,
          *       "sends_per_second": 20,
-         *       "sessions_per_device_type": 10
+         *       "sessions_per_device_type": 10,
+         *       "sessions_per_user": 50
          *     }
          */
         LimitsResponse: {
@@ -2076,6 +2491,10 @@ export interface components {
             members_added_per_hour: number;
             /** @description Maximum number of users in one membership change. */
             members_per_change: number;
+            /** @description Maximum concurrent HTTP requests, not counting event streams and long polls. */
+            open_requests_per_user: number;
+            /** @description Maximum presence watches over all sessions. */
+            presence_watches_per_user: number;
             /** @description HTTP requests per minute. */
             requests_per_minute: number;
             /** @description Burst size for messages. */
@@ -2084,6 +2503,8 @@ export interface components {
             sends_per_second: number;
             /** @description Maximum concurrent sessions per device type. */
             sessions_per_device_type: number;
+            /** @description Maximum concurrent sessions over all transports and device types. */
+            sessions_per_user: number;
         };
         /**
          * @description Response to `GET /v1/config`: the information that a client needs before it has a token.
@@ -2114,7 +2535,7 @@ export interface components {
          *     }
          */
         ConfigResponse: {
-            /** @description Whether `POST /v1/dev/token` is available. True only in a local mesh. */
+            /** @description Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client. */
             dev_login: boolean;
             /** @description The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`. */
             edges: components["schemas"]["EdgeEntry"][];
@@ -2147,7 +2568,8 @@ export interface components {
          *       "resource": "https://chat.example",
          *       "scopes": [
          *         "openid"
-         *       ]
+         *       ],
+         *       "signup_url": "https://id.acme.example/register"
          *     }
          */
         IssuerEntry: {
@@ -2161,6 +2583,8 @@ export interface components {
             resource: string | null;
             /** @description The scopes to request. */
             scopes: string[];
+            /** @description The page at which new users register, if the provider has one. */
+            signup_url?: string;
         };
         /**
          * @description Request body of `POST /v1/dev/token`.
@@ -2170,7 +2594,7 @@ export interface components {
          *     }
          */
         DevTokenRequest: {
-            /** @description The user's roles in the tenant, such as `tenant_admin` and `moderator`. */
+            /** @description The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`. */
             roles?: string[];
             /** @description The user's tenant. Defaults to the first tenant in the world file. */
             tenant?: string | null;
@@ -2503,9 +2927,10 @@ export interface components {
              *     - `active`: Events are delivered.
              *     - `gone`: The receiver responded with status 410.
              *     - `left`: The creator can no longer read the conversation.
+             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.
              * @enum {string}
              */
-            state: "active" | "gone" | "left";
+            state: "active" | "gone" | "left" | "demoted";
             subscription_id: string;
             url: string;
         };
@@ -3039,6 +3464,8 @@ export interface components {
             sender: string;
             /** @description The `seq` of the message. */
             seq: number;
+            /** @description The root of the thread, if the deleted message was a reply. */
+            thread?: number;
             /** @description When the change was made, in Unix milliseconds. */
             ts_ms: number;
             /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
@@ -3060,13 +3487,17 @@ export interface components {
         ReactionPayload: {
             /** @description `true` adds the reaction, `false` removes it. */
             active: boolean;
+            /** @description Whether this reaction was removed for all users. `count` is then 0. */
+            all?: boolean;
             /** @description Number of users with this reaction on the message after the change. */
             count: number;
             /** @description The reaction. */
             emoji: string;
             /** @description The epoch in which the change was committed. */
             epoch: number;
-            /** @description The user who reacted. */
+            /** @description The admin or owner who removed the reaction. Absent if users change their own. */
+            removed_by?: string;
+            /** @description The user whose reaction changed. With `all`, the user who removed the reactions. */
             sender: string;
             /** @description The `seq` of the message. */
             seq: number;
@@ -3113,6 +3544,8 @@ export interface components {
             epoch: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
+            /** @description Whether members can see the messages from before they joined. */
+            history_visibility: components["schemas"]["HistoryVisibility"];
             /** @description The conversation's home region. */
             home_region: string;
             /** @description The members who may create invite links. */
@@ -3193,6 +3626,8 @@ export interface components {
             by?: string;
             /** @description The epoch in which the change was committed. */
             epoch: number;
+            /** @description The new history visibility. */
+            history_visibility?: components["schemas"]["HistoryVisibility"];
             /** @description The new home region. */
             home_region?: string;
             /** @description The new join policy. */
@@ -3259,14 +3694,6 @@ export interface components {
             user_id: string;
         };
         /**
-         * @description Whether the user is typing.
-         *
-         *     - `start`: The user started or is still typing.
-         *     - `stop`: The user stopped typing.
-         * @enum {string}
-         */
-        TypingState: "start" | "stop";
-        /**
          * @description Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins.
          * @example {
          *       "kind": "read",
@@ -3282,44 +3709,6 @@ export interface components {
             /** @description The user id. */
             user_id: string;
         };
-        /**
-         * @description The kind of receipt.
-         *
-         *     - `delivered`: A device received the messages.
-         *     - `read`: The user read the messages, which implies delivery.
-         * @enum {string}
-         */
-        ReceiptKind: "delivered" | "read";
-        /**
-         * @description Payload of `presence`.
-         * @example {
-         *       "state": "away",
-         *       "user_id": "bob"
-         *     }
-         * @example {
-         *       "last_seen_ms": 1767225640000,
-         *       "state": "offline",
-         *       "user_id": "bob"
-         *     }
-         */
-        PresencePayload: {
-            /** @description When the user was last online, in Unix milliseconds. Present only for offline users who share it. */
-            last_seen_ms?: number;
-            /** @description The user's presence, aggregated over all devices. */
-            state: components["schemas"]["PresenceState"];
-            /** @description The user id. */
-            user_id: string;
-        };
-        /**
-         * @description A user's presence as seen by others.
-         *
-         *     - `online`: Connected and active.
-         *     - `away`: Connected but idle.
-         *     - `dnd`: Connected, with do-not-disturb enabled.
-         *     - `offline`: Disconnected or invisible.
-         * @enum {string}
-         */
-        PresenceState: "online" | "away" | "dnd" | "offline";
         /**
          * @description Payload of `behind`.
          * @example {
@@ -3339,6 +3728,7 @@ export interface components {
          *       "heads": {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42
          *       },
+         *       "unknown": {},
          *       "vers": {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47
          *       }
@@ -3349,6 +3739,7 @@ export interface components {
             heads: {
                 [key: string]: number;
             };
+            /** @description The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only for the first `sync` or `resume` of a session. */
             unknown: {
                 [key: string]: number;
             };
@@ -3358,16 +3749,22 @@ export interface components {
             };
         };
         /**
-         * @description Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue from this position.
+         * @description Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one.
          * @example {
          *       "head_seq": 9042,
          *       "ver": 9977
          *     }
+         * @example {
+         *       "head_seq": 40,
+         *       "reason": "ahead",
+         *       "ver": 44
+         *     }
          */
         SyncResetPayload: {
-            reason?: string | null;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
+            /** @description `ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing. */
+            reason?: string;
             /** @description The `ver` of the latest change. */
             ver: number;
         };
@@ -3414,7 +3811,7 @@ export interface components {
          *     - `token_expired`: The token has expired.
          *     - `forbidden`: The user's role or token does not permit the operation.
          *     - `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.
-         *     - `blocked`: The other user of the direct conversation has blocked the caller.
+         *     - `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.
          *     - `not_found`: The resource does not exist in the user's tenant.
          *     - `bad_request`: The request is well formed but invalid.
          *     - `rate_limited`: A rate limit was exceeded.
@@ -3483,27 +3880,21 @@ export interface components {
             thread?: number;
         };
         /**
-         * @description Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored.
+         * @description Payload of `message.edit`.
          * @example {
          *       "body": "The lamp is lit again.",
          *       "seq": 42
          *     }
          */
         EditPayload: {
-            /** @description Attached files. In a send, each must be ready and readable by the sender. */
-            attachments?: components["schemas"]["AttachmentPayload"][];
             /** @description The new text, 1 to 16384 bytes of UTF-8. */
             body: string;
-            /** @description Ids of the mentioned users. */
+            /** @description The new list of mentioned users. If omitted, the list is unchanged. */
             mentions?: string[];
-            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
-            /** @description The `seq` of the message that this one replies to. */
-            reply_to?: number;
             /** @description The `seq` of the message. */
             seq: number;
-            /** @description The `seq` of the thread's root message. */
-            thread?: number;
         };
         /**
          * @description Payload of `message.delete`.
@@ -3650,6 +4041,12 @@ export interface components {
     };
     parameters: {
         ConversationId: components["schemas"]["ConversationId"];
+        /** @description The `next` value from the previous page. */
+        UserCursor: string;
+        UserLimit: number;
+        /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
+        UserId: string;
+        InviteId: string;
         /** @example inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6 */
         InviteCode: string;
         /** @description The `seq` of the message. */
@@ -3659,14 +4056,17 @@ export interface components {
         AtLeastVer: number;
         /** @description An idempotency key. Retries with the same key are deduplicated. */
         ClientMsgId: string;
-        /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
+        /**
+         * @description One emoji, or the `:name:` of one of the tenant's custom reactions.
+         * @example 👍
+         */
         Emoji: string;
-        /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
-        UserId: string;
         /** @description The device id, used if the token has none. */
         Device: string;
         /** @description The presence of this device. Defaults to `online`. */
         Presence: "online" | "away" | "dnd" | "invisible";
+        /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+        Watch: string;
     };
     requestBodies: never;
     headers: never;
@@ -3682,14 +4082,22 @@ export type ConversationKind = components['schemas']['ConversationKind'];
 export type GroupPayload = components['schemas']['GroupPayload'];
 export type ConversationId = components['schemas']['ConversationId'];
 export type Durability = components['schemas']['Durability'];
+export type HistoryVisibility = components['schemas']['HistoryVisibility'];
 export type JoinPolicy = components['schemas']['JoinPolicy'];
 export type MemberPayload = components['schemas']['MemberPayload'];
 export type Role = components['schemas']['Role'];
 export type PostPolicy = components['schemas']['PostPolicy'];
 export type CreateGroup = components['schemas']['CreateGroup'];
 export type ChangeSettings = components['schemas']['ChangeSettings'];
+export type BansResponse = components['schemas']['BansResponse'];
+export type BanEntry = components['schemas']['BanEntry'];
+export type RestrictionKind = components['schemas']['RestrictionKind'];
+export type PutBan = components['schemas']['PutBan'];
+export type InvitesResponse = components['schemas']['InvitesResponse'];
+export type InviteEntry = components['schemas']['InviteEntry'];
 export type CreateInvite = components['schemas']['CreateInvite'];
 export type InviteResponse = components['schemas']['InviteResponse'];
+export type InvitePreview = components['schemas']['InvitePreview'];
 export type HistoryResponse = components['schemas']['HistoryResponse'];
 export type MessagePayload = components['schemas']['MessagePayload'];
 export type AttachmentPayload = components['schemas']['AttachmentPayload'];
@@ -3699,22 +4107,32 @@ export type ChangeMembers = components['schemas']['ChangeMembers'];
 export type ReceiptsResponse = components['schemas']['ReceiptsResponse'];
 export type ReceiptsEntry = components['schemas']['ReceiptsEntry'];
 export type DeviceReceipt = components['schemas']['DeviceReceipt'];
+export type PostReceipt = components['schemas']['PostReceipt'];
+export type ReceiptKind = components['schemas']['ReceiptKind'];
+export type PostTyping = components['schemas']['PostTyping'];
+export type TypingState = components['schemas']['TypingState'];
 export type EditMessage = components['schemas']['EditMessage'];
 export type AckPayload = components['schemas']['AckPayload'];
+export type ReactorsResponse = components['schemas']['ReactorsResponse'];
 export type PostMessage = components['schemas']['PostMessage'];
 export type InboxResponse = components['schemas']['InboxResponse'];
 export type InboxEntry = components['schemas']['InboxEntry'];
 export type LastEntry = components['schemas']['LastEntry'];
 export type ConversationSettingsPayload = components['schemas']['ConversationSettingsPayload'];
 export type Notify = components['schemas']['Notify'];
+export type UnreadResponse = components['schemas']['UnreadResponse'];
 export type PatchConversationSettings = components['schemas']['PatchConversationSettings'];
 export type MePayload = components['schemas']['MePayload'];
 export type UserSettingsPayload = components['schemas']['UserSettingsPayload'];
 export type PushPreview = components['schemas']['PushPreview'];
+export type ShowPresence = components['schemas']['ShowPresence'];
 export type PatchMe = components['schemas']['PatchMe'];
 export type PatchUserSettings = components['schemas']['PatchUserSettings'];
 export type UserPayload = components['schemas']['UserPayload'];
 export type UsersResponse = components['schemas']['UsersResponse'];
+export type PresenceResponse = components['schemas']['PresenceResponse'];
+export type PresencePayload = components['schemas']['PresencePayload'];
+export type PresenceState = components['schemas']['PresenceState'];
 export type BlocksResponse = components['schemas']['BlocksResponse'];
 export type PollResponse = components['schemas']['PollResponse'];
 export type LimitsResponse = components['schemas']['LimitsResponse'];
@@ -3776,11 +4194,7 @@ export type UpdatedPayload = components['schemas']['UpdatedPayload'];
 export type AddedPayload = components['schemas']['AddedPayload'];
 export type BlockedPayload = components['schemas']['BlockedPayload'];
 export type TypingPayload = components['schemas']['TypingPayload'];
-export type TypingState = components['schemas']['TypingState'];
 export type ReceiptPayload = components['schemas']['ReceiptPayload'];
-export type ReceiptKind = components['schemas']['ReceiptKind'];
-export type PresencePayload = components['schemas']['PresencePayload'];
-export type PresenceState = components['schemas']['PresenceState'];
 export type BehindPayload = components['schemas']['BehindPayload'];
 export type SyncDonePayload = components['schemas']['SyncDonePayload'];
 export type SyncResetPayload = components['schemas']['SyncResetPayload'];
@@ -3803,15 +4217,19 @@ export type ResumePayload = components['schemas']['ResumePayload'];
 export type RenewTokenPayload = components['schemas']['RenewTokenPayload'];
 export type ResponseAck = components['responses']['Ack'];
 export type ParameterConversationId = components['parameters']['ConversationId'];
+export type ParameterUserCursor = components['parameters']['UserCursor'];
+export type ParameterUserLimit = components['parameters']['UserLimit'];
+export type ParameterUserId = components['parameters']['UserId'];
+export type ParameterInviteId = components['parameters']['InviteId'];
 export type ParameterInviteCode = components['parameters']['InviteCode'];
 export type ParameterSeq = components['parameters']['Seq'];
 export type ParameterLimit = components['parameters']['Limit'];
 export type ParameterAtLeastVer = components['parameters']['AtLeastVer'];
 export type ParameterClientMsgId = components['parameters']['ClientMsgId'];
 export type ParameterEmoji = components['parameters']['Emoji'];
-export type ParameterUserId = components['parameters']['UserId'];
 export type ParameterDevice = components['parameters']['Device'];
 export type ParameterPresence = components['parameters']['Presence'];
+export type ParameterWatch = components['parameters']['Watch'];
 export type $defs = Record<string, never>;
 export interface operations {
     createStreamToken: {
@@ -3840,7 +4258,10 @@ export interface operations {
     };
     openStream: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description 1 announces that the first frame will be `resume` or `sync`. The edge holds back live events until it has responded to that frame. */
+                resume?: number;
+            };
             header?: {
                 /** @example hearth.v1, hearth.token.eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl */
                 "Sec-WebSocket-Protocol"?: string;
@@ -3987,6 +4408,102 @@ export interface operations {
             };
         };
     };
+    listBans: {
+        parameters: {
+            query?: {
+                /** @description The `next` value from the previous page. */
+                cursor?: components["parameters"]["UserCursor"];
+                limit?: components["parameters"]["UserLimit"];
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of bans and mutes. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BansResponse"];
+                };
+            };
+        };
+    };
+    ban: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
+                user: components["parameters"]["UserId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutBan"];
+            };
+        };
+        responses: {
+            /** @description The restriction is in force. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    liftBan: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
+                user: components["parameters"]["UserId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The user is not restricted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    listInvites: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The links, without their codes. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InvitesResponse"];
+                };
+            };
+        };
+    };
     createInvite: {
         parameters: {
             query?: never;
@@ -4030,6 +4547,50 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    revokeListedInvite: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                invite_id: components["parameters"]["InviteId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The invite link was revoked. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    previewInvite: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @example inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6 */
+                code: components["parameters"]["InviteCode"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The preview. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InvitePreview"];
+                };
             };
         };
     };
@@ -4214,6 +4775,10 @@ export interface operations {
     readHistory: {
         parameters: {
             query?: {
+                /** @description Returns the page that is centred on this `seq`. */
+                around?: number;
+                /** @description Returns the page that is centred on the first message at or after this time, in Unix milliseconds. */
+                at_ms?: number;
                 /** @description Returns the page that ends before this `seq`. */
                 before?: number;
                 /** @description Returns the page that starts after this `seq`. */
@@ -4266,6 +4831,54 @@ export interface operations {
             };
         };
     };
+    sendReceipt: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostReceipt"];
+            };
+        };
+        responses: {
+            /** @description Accepted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    sendTyping: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostTyping"];
+            };
+        };
+        responses: {
+            /** @description Accepted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     deleteMessage: {
         parameters: {
             query?: {
@@ -4305,6 +4918,39 @@ export interface operations {
             200: components["responses"]["Ack"];
         };
     };
+    listReactors: {
+        parameters: {
+            query?: {
+                /** @description The `next` value from the previous page. */
+                cursor?: components["parameters"]["UserCursor"];
+                limit?: components["parameters"]["UserLimit"];
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `seq` of the message. */
+                seq: components["parameters"]["Seq"];
+                /**
+                 * @description One emoji, or the `:name:` of one of the tenant's custom reactions.
+                 * @example 👍
+                 */
+                emoji: components["parameters"]["Emoji"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of users. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReactorsResponse"];
+                };
+            };
+        };
+    };
     react: {
         parameters: {
             query?: {
@@ -4316,7 +4962,10 @@ export interface operations {
                 id: components["parameters"]["ConversationId"];
                 /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
-                /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
+                /**
+                 * @description One emoji, or the `:name:` of one of the tenant's custom reactions.
+                 * @example 👍
+                 */
                 emoji: components["parameters"]["Emoji"];
             };
             cookie?: never;
@@ -4329,6 +4978,10 @@ export interface operations {
     takeReactionBack: {
         parameters: {
             query?: {
+                /** @description The user whose reaction to remove. */
+                user_id?: string;
+                /** @description Whether to remove this reaction for all users. Cannot be combined with `user_id`. */
+                all?: boolean;
                 /** @description An idempotency key. Retries with the same key are deduplicated. */
                 client_msg_id?: components["parameters"]["ClientMsgId"];
             };
@@ -4337,7 +4990,10 @@ export interface operations {
                 id: components["parameters"]["ConversationId"];
                 /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
-                /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
+                /**
+                 * @description One emoji, or the `:name:` of one of the tenant's custom reactions.
+                 * @example 👍
+                 */
                 emoji: components["parameters"]["Emoji"];
             };
             cookie?: never;
@@ -4400,6 +5056,26 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["InboxResponse"];
+                };
+            };
+        };
+    };
+    readUnread: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The totals. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UnreadResponse"];
                 };
             };
         };
@@ -4522,6 +5198,29 @@ export interface operations {
             };
         };
     };
+    readPresence: {
+        parameters: {
+            query: {
+                /** @description Up to 200 comma-separated user ids. */
+                ids: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The presence of each user. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PresenceResponse"];
+                };
+            };
+        };
+    };
     readBlocks: {
         parameters: {
             query?: never;
@@ -4591,6 +5290,8 @@ export interface operations {
                 device_id?: components["parameters"]["Device"];
                 /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
+                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+                watch?: components["parameters"]["Watch"];
             };
             header?: {
                 /** @description The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge. */
@@ -4619,6 +5320,8 @@ export interface operations {
                 device_id?: components["parameters"]["Device"];
                 /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
+                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+                watch?: components["parameters"]["Watch"];
                 /** @description The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned. */
                 cursor?: string;
                 /** @description Maximum time to wait for the first event, in milliseconds. */
