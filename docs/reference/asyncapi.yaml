@@ -616,7 +616,7 @@ components:
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
+        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
     LeftPayload:
       type: "object"
       description: "Payload of `conversation.left`."

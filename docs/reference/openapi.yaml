@@ -2440,7 +2440,7 @@ components:
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
     HistoryResponse:
       type: "object"
       description: "A page of messages."
