@@ -102,11 +102,14 @@ impl Admission {
             return Err(refused.retry_after_ms(1_000).alternatives(alternatives));
         }
         let session = request.get::<OpensSession>().copied();
-        if let Some(permits) = request.get::<Arc<RequestPermits>>() {
-            permits.admit_user(actor, &self.rates.limits(&actor.tenant), session)?;
-        }
         let kind = if session.is_some() { RequestKind::Connect } else { RequestKind::Request };
-        Ok(self.rates.acquire(actor, kind)?)
+        let check_rate = || self.rates.acquire(actor, kind);
+        let Some(permits) = request.get::<Arc<RequestPermits>>() else {
+            return Ok(check_rate()?);
+        };
+        let limits = self.rates.limits(&actor.tenant);
+        let limits = if actor.user.is_bot() { limits.for_bots() } else { limits };
+        Ok(permits.admit_user(actor, &limits, session, check_rate)?)
     }
 
     /// Returns the maximum number of sessions of a user.

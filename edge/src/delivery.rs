@@ -250,6 +250,7 @@ impl Interest {
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
             (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
             entry.last_revision_ver = 0;
+            self.recently_shown.forget(&conversation);
         }
         if !decisions.is_empty() {
             apply_decisions(conversation, self.streams, decisions, effects);

@@ -2,13 +2,18 @@
 //! subscribes to this core's announcements.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mesh::Channel;
+use tokio::time::timeout;
 use wire::command::{Actor, Query, Refusal};
 use wire::stream::{FromOwner, ToOwner, ToReplica};
 use wire::{ConversationId, ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate, stream};
+
+/// Edges abandon a replica read after this long, so it is cancelled to free its permits.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves the channel until the edge closes it, one request at a time.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
@@ -18,7 +23,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
         let reply = match ToReplica::from_bytes(&bytes) {
             Ok(ToReplica::Read { rid, reader, conversation, query, as_of }) => {
                 let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
-                    Ok(()) => intake.replica.serve(reader, conversation, query, as_of).await,
+                    Ok(()) => timeout(
+                        READ_TIMEOUT,
+                        intake.replica.serve(reader, conversation, query, as_of),
+                    )
+                    .await
+                    .unwrap_or_else(|_| Err(timed_out())),
                     Err(refusal) => Err(refusal),
                 };
                 stream::reply(rid, outcome)
@@ -26,7 +36,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             Ok(ToReplica::ReadLatest { rid, reader, conversation, shard, query, at_least_ver }) => {
                 let place = (conversation, shard);
                 let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
-                    Ok(()) => intake.replica.serve_latest(reader, place, query, at_least_ver).await,
+                    Ok(()) => timeout(
+                        READ_TIMEOUT,
+                        intake.replica.serve_latest(reader, place, query, at_least_ver),
+                    )
+                    .await
+                    .unwrap_or_else(|_| Err(timed_out())),
                     Err(refusal) => Err(refusal),
                 };
                 stream::reply(rid, outcome)
@@ -54,6 +69,10 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             return;
         }
     }
+}
+
+fn timed_out() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "this region's replica did not respond in time")
 }
 
 /// Applies the same authorization as an owner, and also rejects zones whose data

@@ -61,6 +61,10 @@ pub(crate) struct Replica {
     verified: Mutex<LruCache<ConversationId, ChangeRange>>,
     /// One permit per request that is being served. Other requests wait.
     permits: Turns,
+    /// Inbox reads wait for announced rows and read from other regions. They have their own
+    /// permits, so that history reads do not queue behind them.
+    inbox_permits: Turns,
+    inbox_read_permits: Arc<Semaphore>,
 }
 
 impl Replica {
@@ -77,7 +81,18 @@ impl Replica {
         let (verified, permits) =
             (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Turns::new(concurrency));
         let (readers, streams) = (Readers::new(), Mutex::new(StreamCache::new()));
-        Self { pages, followers, heads, readers, streams, wall_clock, verified, permits }
+        Self {
+            pages,
+            followers,
+            heads,
+            readers,
+            streams,
+            wall_clock,
+            verified,
+            permits,
+            inbox_permits: Turns::new(concurrency),
+            inbox_read_permits: Arc::new(Semaphore::new(concurrency)),
+        }
     }
 
     /// Serves a query as of the last announced change. Returns an error if that cannot be done
@@ -122,7 +137,14 @@ impl Replica {
         as_of: AsOf,
     ) -> Outcome {
         let (tenant, user) = holder(Some(&reader));
-        let _permit = self.permits.acquire(tenant, user).await;
+        let inbox_pages;
+        let (permits, pages) = if matches!(query, Query::Recent { .. }) {
+            inbox_pages = Pages { read_permits: self.inbox_read_permits.clone(), ..pages.clone() };
+            (&self.inbox_permits, &inbox_pages)
+        } else {
+            (&self.permits, pages)
+        };
+        let _permit = permits.acquire(tenant, user).await;
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, expected))) => {
                 let answer = pages.read(read).await?;

@@ -10,8 +10,10 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
 use std::time::Duration;
 
+use futures_util::task::AtomicWaker;
 use governor::Quota;
 use limits::{Capacity, Exhausted, Pool, PoolPermit, Usage};
 use parking_lot::Mutex;
@@ -101,6 +103,10 @@ pub(crate) struct RequestPermits {
     held: Mutex<Held>,
     is_responding: AtomicBool,
     evicted: Notify,
+    /// Whether the request was evicted during its response on a shared connection.
+    is_aborted: AtomicBool,
+    /// Woken when `is_aborted` is set.
+    responder: AtomicWaker,
     _open: OpenRequest,
 }
 
@@ -127,19 +133,24 @@ impl RequestPermits {
             held: Mutex::new(Held { tenant: None, holder, slot: None, body: None }),
             is_responding: AtomicBool::new(false),
             evicted: Notify::new(),
+            is_aborted: AtomicBool::new(false),
+            responder: AtomicWaker::new(),
             _open: connection.begin_request(),
         })
     }
 
-    /// Charges the request and its connection to a user.
+    /// Charges the request and its connection to a user. `check_rate` runs before a slot is taken,
+    /// so that a request over the rate limit evicts nobody.
     ///
     /// # Errors
-    /// `rate_limited` if the user holds too many slots, and `overloaded` if none is free.
+    /// The error of `check_rate`, `rate_limited` if the user holds too many slots, and `overloaded`
+    /// if none is free.
     pub(crate) fn admit_user(
         self: &Arc<Self>,
         actor: &Actor,
         limits: &TenantLimits,
         session: Option<OpensSession>,
+        check_rate: impl FnOnce() -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let (requests_max, sessions_max) =
             (limits.open_requests_per_user as usize, limits.sessions_per_user as usize);
@@ -152,6 +163,7 @@ impl RequestPermits {
         }
         let mut held = self.held.lock();
         (held.tenant, held.holder) = (Some(actor.tenant.clone()), Holder::User(actor.user.clone()));
+        check_rate()?;
         match session {
             None => self
                 .acquire_slot(&mut held, &self.pools.requests, requests_max)
@@ -210,9 +222,25 @@ impl RequestPermits {
             let Some(request) = request.upgrade() else { return };
             request.evicted.notify_one();
             if request.is_responding.load(Ordering::SeqCst) {
-                request.connection.close();
+                request.abort_response();
             }
         });
+    }
+
+    /// Ends a response that has begun. A shared connection stays open for its other users.
+    fn abort_response(&self) {
+        if self.is_shared {
+            self.is_aborted.store(true, Ordering::SeqCst);
+            self.responder.wake();
+        } else {
+            self.connection.close();
+        }
+    }
+
+    /// Returns whether the response body must fail. If not, `waker` is woken when it must.
+    pub(crate) fn is_response_aborted(&self, waker: &Waker) -> bool {
+        self.responder.register(waker);
+        self.is_aborted.load(Ordering::SeqCst)
     }
 
     /// Resolves with the error to send if the request is evicted before it has a response.
@@ -232,7 +260,7 @@ impl RequestPermits {
         self.pools.rejections.check_key(&client).is_err().then_some(RETRY)
     }
 
-    /// Releases the body. From now on, an eviction closes the connection.
+    /// Releases the body. From now on, an eviction aborts the response.
     pub(crate) fn begin_response(&self) {
         let mut held = self.held.lock();
         held.body = None;
@@ -253,6 +281,9 @@ fn refusal(bound: Exhausted, kind: &'static str, resource: &str) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+    use futures_util::task::noop_waker_ref;
+
     use super::*;
     use crate::admission::connections::Connections;
 
@@ -264,7 +295,7 @@ mod tests {
             let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new(user).unwrap());
             let request = RequestPermits::begin(&pools, &connection, [127, 0, 0, 1].into(), false);
             let actor = Actor { tenant, user, device: None };
-            request.admit_user(&actor, &TenantLimits::default(), None).unwrap();
+            request.admit_user(&actor, &TenantLimits::default(), None, || Ok(())).unwrap();
             let delay = request.reject();
             assert_eq!(pools.requests.usage().held, 0);
             delay
@@ -272,5 +303,30 @@ mod tests {
         assert!((0..100).all(|_| reject("mallory").is_none()));
         assert!((0..10_000).any(|_| reject("mallory").is_some()));
         assert_eq!(reject("ann"), None);
+    }
+
+    #[tokio::test]
+    async fn a_request_over_the_rate_limit_takes_no_slot() {
+        let pools = RequestPools::new(&Limits::default());
+        let connection = Connections::new(1).acquire().await;
+        let request = RequestPermits::begin(&pools, &connection, [127, 0, 0, 1].into(), false);
+        let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("ann").unwrap());
+        let actor = Actor { tenant, user, device: None };
+        let check_rate = || Err(Refusal::new(ErrorCode::RateLimited, "too many requests"));
+        assert!(request.admit_user(&actor, &TenantLimits::default(), None, check_rate).is_err());
+        assert_eq!(pools.requests.usage().held, 0);
+    }
+
+    #[tokio::test]
+    async fn aborting_a_response_closes_only_an_unshared_connection() {
+        let pools = RequestPools::new(&Limits::default());
+        for is_shared in [false, true] {
+            let connection = Connections::new(1).acquire().await;
+            let request =
+                RequestPermits::begin(&pools, &connection, [127, 0, 0, 1].into(), is_shared);
+            request.abort_response();
+            assert_eq!(request.is_response_aborted(noop_waker_ref()), is_shared);
+            assert_eq!(connection.evicted().now_or_never().is_none(), is_shared);
+        }
     }
 }

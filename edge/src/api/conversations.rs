@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Deserialize;
+use tokio::sync::oneshot;
 use wire::change::{HistoryVisibility, Setting};
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
@@ -24,6 +25,9 @@ use crate::shared::Shared;
 
 /// Timeout for counting a user's conversations before a new one is created.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The delays before each retry of a new group's history setting.
+const SETTING_RETRIES: [Duration; 3] =
+    [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(2)];
 const VIEW: Query = Query::View { members_after: None };
 
 pub(super) fn group_payload(
@@ -94,13 +98,41 @@ pub(crate) async fn create_group(
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members };
-    let mut answer = shared.route.command(id, user.actor.clone(), command).await;
-    // Until the setting is committed the group has only its initial members, who see everything.
-    if answer.is_ok() && history_visibility == Some(HistoryVisibility::Joined) {
-        let settings = vec![Setting::HistoryVisibility(HistoryVisibility::Joined)];
-        answer = shared.route.command(id, user.actor, UserCommand::ChangeSettings(settings)).await;
-    }
+    let answer = if history_visibility == Some(HistoryVisibility::Joined) {
+        // The task outlives the request, so that a disconnect cannot leave the history visible.
+        let (reply, replied) = oneshot::channel();
+        let (task_shared, actor) = (shared.clone(), user.actor);
+        shared.env.tasks.spawn("create-group", async move {
+            let answer = create_with_hidden_history(&task_shared, id, actor, command).await;
+            // The client may have disconnected.
+            let _ = reply.send(answer);
+        });
+        replied.await.unwrap_or_else(|_| Err(internal()))
+    } else {
+        shared.route.command(id, user.actor, command).await
+    };
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
+}
+
+/// Creates a group and then sets its history visibility to `joined`. Until the setting is committed
+/// the group has only its initial members, who see everything.
+async fn create_with_hidden_history(
+    shared: &Shared,
+    id: ConversationId,
+    actor: Actor,
+    create: UserCommand,
+) -> Result<Answer, Refusal> {
+    shared.route.command(id, actor.clone(), create).await?;
+    let settings = vec![Setting::HistoryVisibility(HistoryVisibility::Joined)];
+    let hide = UserCommand::ChangeSettings(settings);
+    for delay in SETTING_RETRIES {
+        match shared.route.command(id, actor.clone(), hide.clone()).await {
+            Err(refusal) if refusal.code.is_retryable() => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(delay).await;
+    }
+    shared.route.command(id, actor, hide).await
 }
 
 /// Checks that a conversation of this kind can be created.

@@ -5,16 +5,17 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use conversation::delivery::ChangePosition;
-use wire::ConversationId;
 use wire::command::{Actor, InboxItem};
 use wire::stream::AsOf;
+use wire::{ConversationId, Durability};
 
 use super::Interest;
 use super::recipient::Recipient;
 use crate::client::Session;
 
-/// How long a shown version is remembered. By then a replica has either received its announcement
-/// or stopped serving.
+/// How long a shown version of a single-region conversation is remembered, since it can be lost
+/// with its region. By then a replica has either received its announcement or stopped serving.
+/// Multi-region versions are kept until newer entries displace them.
 const SHOWN_FOR: Duration = Duration::from_secs(3);
 /// Maximum number of conversations per shard in each of the two generations.
 const SHOWN_MAX: usize = 4_096;
@@ -30,7 +31,14 @@ pub(super) struct RecentlyShown {
 impl RecentlyShown {
     fn get(&self, conversation: &ConversationId) -> u64 {
         let shown = self.recent.get(conversation).or_else(|| self.older.get(conversation));
-        shown.filter(|(_, at)| at.elapsed() < SHOWN_FOR).map_or(0, |(ver, _)| *ver)
+        let is_durable = conversation.shard.durability == Durability::MultiRegion;
+        shown.filter(|(_, at)| is_durable || at.elapsed() < SHOWN_FOR).map_or(0, |(ver, _)| *ver)
+    }
+
+    /// Forgets a version whose change has been lost.
+    pub(super) fn forget(&mut self, conversation: &ConversationId) {
+        self.recent.remove(conversation);
+        self.older.remove(conversation);
     }
 
     pub(super) fn record(&mut self, conversation: &ConversationId, ver: u64) {

@@ -119,6 +119,7 @@ impl Watches for Interest {
             match self.conversations.get(&conversation) {
                 Some(entry) if entry.watched.is_unused() => {
                     if now.duration_since(since) >= linger {
+                        self.recently_shown.record(&conversation, entry.shown_ver);
                         self.leave_relay(&conversation);
                         // Only an established watch needs an unwatch. This keeps the queue short
                         // while no stream is open.

@@ -48,11 +48,12 @@ pub(super) struct RequestService {
 /// chunk is.
 pub(super) struct ResponseBody {
     body: Body,
+    open: Arc<RequestPermits>,
     tracking: Tracking,
 }
 
 enum Tracking {
-    Whole(#[expect(dead_code, reason = "held, not read")] Arc<RequestPermits>),
+    Whole,
     Chunked {
         in_flight: Arc<ResponseInFlight>,
         /// The unsent part of the body's current frame.
@@ -63,18 +64,18 @@ enum Tracking {
 impl ResponseBody {
     fn new(body: Body, open: Arc<RequestPermits>, unsent: Option<Arc<UnsentResponses>>) -> Self {
         let tracking = match unsent {
-            None => Tracking::Whole(open),
+            None => Tracking::Whole,
             Some(unsent) => Tracking::Chunked {
-                in_flight: ResponseInFlight::new(unsent, open),
+                in_flight: ResponseInFlight::new(unsent, open.clone()),
                 rest: Bytes::new(),
             },
         };
-        Self { body, tracking }
+        Self { body, open, tracking }
     }
 
     fn unsent_len(&self) -> usize {
         match &self.tracking {
-            Tracking::Whole(_) => 0,
+            Tracking::Whole => 0,
             Tracking::Chunked { rest, .. } => rest.len(),
         }
     }
@@ -139,7 +140,11 @@ impl HttpBody for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let Self { body, tracking } = &mut *self;
+        let Self { body, open, tracking } = &mut *self;
+        if open.is_response_aborted(cx.waker()) {
+            // With HTTP/2 this resets only the request's own stream.
+            return Poll::Ready(Some(Err(axum::Error::new("the request was evicted"))));
+        }
         loop {
             if let Tracking::Chunked { in_flight, rest } = tracking
                 && !rest.is_empty()
@@ -153,7 +158,7 @@ impl HttpBody for ResponseBody {
             };
             match (data, &mut *tracking) {
                 (Ok(data), Tracking::Chunked { rest, .. }) => *rest = data,
-                (Ok(data), Tracking::Whole(_)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
+                (Ok(data), Tracking::Whole) => return Poll::Ready(Some(Ok(Frame::data(data)))),
                 (Err(frame), _) => return Poll::Ready(Some(Ok(frame))),
             }
         }

@@ -59,7 +59,23 @@ impl TenantLimits {
             sends_per_second: self.bot_sends_per_second,
             sends_burst: self.bot_sends_burst,
             requests_per_minute: self.bot_requests_per_minute,
+            // A bot may send its whole burst concurrently.
+            open_requests_per_user: self
+                .open_requests_per_user
+                .max(u32::from(self.bot_sends_burst)),
             ..self.clone()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TenantLimits;
+
+    #[test]
+    fn a_bot_may_have_its_whole_burst_open() {
+        assert_eq!(TenantLimits::default().for_bots().open_requests_per_user, 150);
+        let raised = TenantLimits { open_requests_per_user: 500, ..TenantLimits::default() };
+        assert_eq!(raised.for_bots().open_requests_per_user, 500);
     }
 }
