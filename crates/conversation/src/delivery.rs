@@ -169,6 +169,9 @@ pub enum RejoinOutcome {
 /// The subscribers' outboxes. Pushing an event never blocks, and reports whether there was room.
 pub trait Outboxes<S, E> {
     fn push(&mut self, to: &S, event: &E) -> Pushed;
+
+    /// Reports an event that is not pushed because it precedes the subscriber's position.
+    fn skip(&mut self, _to: &S, _event: &E) {}
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

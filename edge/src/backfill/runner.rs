@@ -340,7 +340,9 @@ impl Runner {
         }
         // The wait above found space for an event of any size, so bypass the bound.
         let mut effects = Effects::new(Bound { events: usize::MAX, bytes: usize::MAX });
-        if !(advances && job.progress.has_change(event.ver(), event.seqs())) {
+        if advances && job.progress.has_change(event.ver(), event.seqs()) {
+            event.track_history_access(&self.session);
+        } else {
             let pushed = event.send(&self.session, &mut effects);
             debug_assert_eq!(pushed, Pushed::Queued);
         }
@@ -372,8 +374,14 @@ impl Runner {
         let mut effects = self.backfills.dispatcher.effects();
         let Some(job) = self.jobs.get_mut(&conversation) else { return true };
         let (session, progress) = (&self.session, &mut job.progress);
-        let rejoined = (self.backfills.route)
-            .interest(&conversation, |i| i.rejoin(session, &conversation, progress, &mut effects));
+        let rejoined = self.backfills.route.interest(&conversation, |interest| {
+            let rejoined = interest.rejoin(session, &conversation, progress, &mut effects);
+            // This happens under the feed's lock, so that no live event is queued in between.
+            if matches!(rejoined, RejoinOutcome::Live { .. }) {
+                session.outbox.hold_again(&conversation);
+            }
+            rejoined
+        });
         self.backfills.dispatcher.apply(effects);
         match rejoined {
             RejoinOutcome::Live { head } => {

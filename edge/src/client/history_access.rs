@@ -45,10 +45,15 @@ impl HistoryAccess {
         }
     }
 
-    /// Returns the first message that the user may see, as far as this edge knows.
-    pub(crate) fn first_seq(&self, conversation: &ConversationId) -> u64 {
-        let known = self.0.lock().get(conversation).copied();
-        known.and_then(|it| Some(it.visibility?.first_seq(it.joined_seq))).unwrap_or(1)
+    /// Returns the first message that the change `ver` may reveal to the user. While the visibility
+    /// is unknown, the changes since the join reveal no earlier message.
+    pub(crate) fn first_seq(&self, conversation: &ConversationId, ver: u64) -> u64 {
+        let Some(known) = self.0.lock().get(conversation).copied() else { return 1 };
+        match known.visibility {
+            Some(visibility) => visibility.first_seq(known.joined_seq),
+            None if ver > known.ver => known.joined_seq,
+            None => 1,
+        }
     }
 
     /// Returns the user's access unless the whole history is known to be visible. Earlier messages
@@ -56,5 +61,55 @@ impl HistoryAccess {
     pub(crate) fn restriction(&self, conversation: &ConversationId) -> Option<Access> {
         let known = self.0.lock().get(conversation).copied();
         known.filter(|known| known.visibility != Some(HistoryVisibility::All))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
+
+    use super::*;
+
+    fn group() -> ConversationId {
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] }
+    }
+
+    #[test]
+    fn a_member_from_the_start_is_not_restricted() {
+        let (known, id) = (HistoryAccess::default(), group());
+        known.record(
+            id,
+            Access { joined_seq: 1, visibility: Some(HistoryVisibility::Joined), ver: 1 },
+        );
+        assert_eq!(known.first_seq(&id, 2), 1);
+        assert!(known.restriction(&id).is_none());
+    }
+
+    #[test]
+    fn an_unknown_visibility_hides_earlier_messages_from_the_join_onwards() {
+        let (known, id) = (HistoryAccess::default(), group());
+        known.record(id, Access { joined_seq: 4, visibility: None, ver: 6 });
+        assert_eq!((known.first_seq(&id, 6), known.first_seq(&id, 7)), (1, 4));
+        assert!(known.restriction(&id).is_some());
+        known
+            .record(id, Access { joined_seq: 4, visibility: Some(HistoryVisibility::All), ver: 7 });
+        assert_eq!(known.first_seq(&id, 8), 1);
+        assert!(known.restriction(&id).is_none());
+    }
+
+    #[test]
+    fn older_information_does_not_replace_newer() {
+        let (known, id) = (HistoryAccess::default(), group());
+        known.record(
+            id,
+            Access { joined_seq: 4, visibility: Some(HistoryVisibility::Joined), ver: 9 },
+        );
+        known.record(id, Access { joined_seq: 2, visibility: None, ver: 9 });
+        known.set_visibility(&id, HistoryVisibility::All, 8);
+        assert_eq!(known.first_seq(&id, 10), 4);
+        known.set_visibility(&id, HistoryVisibility::All, 10);
+        assert_eq!(known.first_seq(&id, 11), 1);
     }
 }

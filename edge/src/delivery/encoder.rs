@@ -181,8 +181,9 @@ impl EncodedEvent {
         }
     }
 
-    /// Records what this change reveals about the history that the session's user can see.
-    fn track_history_access(&self, session: &Session) {
+    /// Records what this change reveals about the history that the session's user can see. This
+    /// is also needed for a change that is skipped because the client claims to have it.
+    pub(crate) fn track_history_access(&self, session: &Session) {
         let (Delivery { change, view }, known) = (&self.delivery, &session.history_access);
         if let Event::Joined(joined) = &change.event {
             let (joined_seq, ver) = (joined.joined_seq, joined.at_ver.saturating_sub(1));
@@ -206,9 +207,11 @@ impl EncodedEvent {
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
         if matches!(change.event, Event::Revised(_) | Event::Reacted(_) | Event::Pinned(_)) {
-            let first_seq = session.history_access.first_seq(&change.conversation);
+            let first_seq = session.history_access.first_seq(&change.conversation, change.ver);
             if let Some(replacement) = visibility::replacement(change, first_seq) {
-                return Some(self.event("conversation.updated", UpdatedPayload::new(&replacement)));
+                let hidden =
+                    || self.event("conversation.updated", UpdatedPayload::new(&replacement));
+                return Some(self.encode_without_view(&replacement).unwrap_or_else(hidden));
             }
         }
         self.frame_for(&session.actor.user)
@@ -269,7 +272,7 @@ impl EncodedEvent {
     /// Returns `None` if the event needs a view and the owner did not send one.
     fn encode(&self, viewpoint: Viewpoint) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
-        if let Some(encoded) = self.encode_without_view() {
+        if let Some(encoded) = self.encode_without_view(change) {
             return Some(encoded);
         }
         let Some(view) = view else {
@@ -298,8 +301,7 @@ impl EncodedEvent {
 
     /// Encodes the events that are the same for every user and need no view: messages and their
     /// amendments, settings, and entries of a user's own stream.
-    fn encode_without_view(&self) -> Option<Encoded> {
-        let change = &self.delivery.change;
+    fn encode_without_view(&self, change: &Change) -> Option<Encoded> {
         Some(match &change.event {
             Event::Message(message) => {
                 self.event("message.new", MessagePayload::new(change, message))

@@ -85,4 +85,8 @@ impl Outboxes<Recipient, EncodedEvent> for Effects {
     fn push(&mut self, to: &Recipient, event: &EncodedEvent) -> Pushed {
         event.send(&to.session, self)
     }
+
+    fn skip(&mut self, to: &Recipient, event: &EncodedEvent) {
+        event.track_history_access(&to.session);
+    }
 }

@@ -112,6 +112,13 @@ impl Lanes {
         }
     }
 
+    /// Reverses [`Self::admit`] for future changes. Those already queued keep their place.
+    pub(super) fn hold_again(&mut self, conversation: &ConversationId) {
+        if let Some(held) = &mut self.held {
+            held.named.remove(conversation);
+        }
+    }
+
     /// Stops holding back events.
     pub(super) fn release(&mut self) {
         self.messages.extend(self.held.take().into_iter().flat_map(|held| held.events));
@@ -238,6 +245,25 @@ mod tests {
 
     fn drain(lanes: &mut Lanes) -> Vec<u8> {
         std::iter::from_fn(|| lanes.pop()).map(|event| event.frame.websocket()[0]).collect()
+    }
+
+    #[test]
+    fn a_conversation_that_is_held_again_sends_only_its_backfill_before_the_response() {
+        use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
+
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        let id = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
+        let change = |n| Queued { conversation: Some(id), seq: 0, frame: Encoded::dummy(n, 1) };
+        let mut lanes = Lanes::default();
+        lanes.hold();
+        lanes.admit(std::iter::once(id));
+        assert_eq!(lanes.push(Lane::Messages, change(1), BOUND), Pushed::Queued);
+        lanes.hold_again(&id);
+        assert_eq!(lanes.push(Lane::Messages, change(3), BOUND), Pushed::Queued);
+        assert_eq!(lanes.push(Lane::Messages, event(2, 1), BOUND), Pushed::Queued);
+        lanes.release();
+        assert_eq!(drain(&mut lanes), [1, 2, 3]);
     }
 
     #[test]

@@ -39,6 +39,12 @@ impl Outbox {
         std::mem::take(&mut state.awaits_sync)
     }
 
+    /// Makes the further events of a named conversation wait for the response to an announced
+    /// `sync`, if that is still outstanding.
+    pub(crate) fn hold_again(&self, conversation: &ConversationId) {
+        self.state.lock().events.hold_again(conversation);
+    }
+
     /// Returns whether any events wait for the response to an announced `sync`.
     pub(crate) fn is_holding(&self) -> bool {
         self.state.lock().events.is_holding()

@@ -361,7 +361,10 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
                     continue;
                 }
                 State::Gone => continue,
-                State::After(from) if ver <= from => continue,
+                State::After(from) if ver <= from => {
+                    outboxes.skip(&subscriber.client, &event);
+                    continue;
+                }
                 State::After(_) => (subscriber.state, subscriber.ahead) = (State::Live, None),
                 State::Live => {}
             }

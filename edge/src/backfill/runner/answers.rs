@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conversation::delivery::ChangePosition;
+use conversation::delivery::{ChangePosition, Progress};
 use wire::client::event::SyncResetPayload;
 use wire::command::Refusal;
 use wire::{ConversationId, ConversationKind, ErrorCode};
@@ -43,7 +43,17 @@ impl Runner {
                     .route
                     .interest(&conversation, |i| i.remove(&self.session, &conversation, u64::MAX));
             }
-            Step::Changes => self.paused.push(conversation),
+            Step::Changes => {
+                // The owner no longer filters pages for a removed user. Skip to the changes that
+                // this edge can filter itself, which include the removal.
+                if refusal.code == ErrorCode::NotAMember
+                    && let Some(access) = self.session.history_access.restriction(&conversation)
+                    && job.needs_filtering(access)
+                {
+                    job.progress = Progress::from(ChangePosition { ver: access.ver, seq: 0 });
+                }
+                self.paused.push(conversation);
+            }
         }
         self.send_error(&conversation, &syncs, refusal);
         syncs.iter().for_each(|number| self.finish_sync(*number));

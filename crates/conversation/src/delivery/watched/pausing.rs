@@ -87,8 +87,9 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             if is_lost {
                 return RejoinOutcome::Missing;
             }
-            let is_known = progress.has_change(event.ver(), event.seqs());
-            if !is_known && outboxes.push(&subscriber.client, event) == Pushed::Full {
+            if progress.has_change(event.ver(), event.seqs()) {
+                outboxes.skip(&subscriber.client, event);
+            } else if outboxes.push(&subscriber.client, event) == Pushed::Full {
                 return RejoinOutcome::Missing;
             }
             let seq = event.seqs().map_or(position.seq, |seqs| seqs.after);

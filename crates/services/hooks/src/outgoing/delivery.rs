@@ -14,7 +14,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use wire::change::Change;
+use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
@@ -134,11 +134,19 @@ impl Mailbox {
         !state.is_closed
     }
 
+    /// Returns the original text of a message or revision. `recorded` has been filtered for the
+    /// subscriber and the original has not, so whatever the owner removed must stay removed.
     fn original(&self, recorded: &Change) -> Option<Box<Change>> {
         let mut state = self.state.lock();
         state.originals.retain(|ver, _| *ver >= recorded.ver);
-        let (original, _) = state.originals.remove(&recorded.ver)?;
-        (original.epoch == recorded.epoch).then_some(original)
+        let (mut original, _) = state.originals.remove(&recorded.ver)?;
+        if let (Event::Revised(revised), Event::Revised(filtered)) =
+            (&mut original.event, &recorded.event)
+        {
+            revised.pins.clone_from(&filtered.pins);
+        }
+        let has_text = matches!(recorded.event, Event::Message(_) | Event::Revised(_));
+        (has_text && original.epoch == recorded.epoch).then_some(original)
     }
 
     fn set_retrying(&self, is_retrying: bool) {
