@@ -41,6 +41,23 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
     all.set_status(307).await;
     let redirected = ann.request_ok("POST", &test, Value::Null).await;
     assert_eq!(redirected, json!({"delivered": false, "status": 307, "error": "status"}));
+    edits_of_hidden_messages_are_not_posted(mesh, receiver).await;
+}
+
+async fn edits_of_hidden_messages_are_not_posted(mesh: &Mesh, receiver: &Receiver) {
+    let [ann, bob] = ["ann", "bob"].map(|name| User::new(mesh, "demo", name, &[]));
+    let group = ann.group(&[]).await;
+    let path = format!("/v1/groups/{group}");
+    ann.request_ok("PATCH", &path, json!({"history_visibility": "joined"})).await;
+    ann.send(&group, "secret").await;
+    ann.request_ok("POST", &format!("{path}/members"), json!({"add": ["bob"]})).await;
+    let subscriber =
+        receiver.subscribe_to(&bob, Some(&group), &["message.new", "message.edited"]).await;
+    let message = format!("/v1/conversations/{group}/messages/1");
+    ann.request_ok("PATCH", &message, json!({"client_msg_id": "hidden", "body": "a new secret"}))
+        .await;
+    ann.send(&group, "welcome").await;
+    assert_eq!(subscriber.bodies(1).await, ["welcome"]);
 }
 
 pub(super) async fn subscribers_receive_only_authorized_events(mesh: &Mesh, receiver: &Receiver) {
