@@ -247,7 +247,7 @@ components:
           - $ref: "#/components/schemas/Envelope"
           - properties:
               type: { const: presence }
-              payload: { $ref: "#/components/schemas/PresencePayload" }
+              payload: { $ref: "./openapi.yaml#/components/schemas/PresencePayload" }
     behind:
       name: behind
       summary: The session fell behind. The messages in this range follow from history, in order and as fast as the client reads them.

@@ -126,7 +126,8 @@ async fn random_commands(seed: u64, bursts: usize) {
         let finish = |children: Vec<(&String, std::process::Child)>| {
             for (command, child) in children {
                 let stderr = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
-                let is_fault = stderr.contains("already in use") || stderr.contains("panicked");
+                let faults = ["already in use", "panicked", "invalid value"];
+                let is_fault = faults.iter().any(|fault| stderr.contains(fault));
                 assert!(!is_fault, "{command}: {stderr}");
             }
         };

@@ -70,11 +70,7 @@ impl Control {
     ///
     /// # Errors
     /// Same as [`Control::change_region`].
-    pub async fn change_node(
-        &self,
-        node: &wire::NodeId,
-        verb: &str,
-    ) -> anyhow::Result<RegionStatus> {
+    pub async fn change_node(&self, node: &str, verb: &str) -> anyhow::Result<RegionStatus> {
         self.call(Method::POST, &format!("/v1/nodes/{node}/{verb}")).await
     }
 

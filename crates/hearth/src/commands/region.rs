@@ -103,7 +103,8 @@ pub(crate) enum NodeCommand {
 #[derive(Args, Debug)]
 pub(crate) struct Node {
     /// Node ID, as shown by `hearth region status`
-    node: NodeId,
+    #[arg(value_parser = node_name)]
+    node: String,
     #[command(flatten)]
     common: Common,
 }
@@ -128,6 +129,15 @@ pub(crate) struct LinkEnds {
     b: String,
     #[command(flatten)]
     common: Common,
+}
+
+/// Accepts `r1/core/2` and `eu-west/core/2`. Only the mesh can resolve the region.
+fn node_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.split_once('/').is_some_and(|(region, rest)| {
+        region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+            && format!("r1/{rest}").parse::<NodeId>().is_ok()
+    });
+    is_valid.then(|| text.to_owned()).ok_or("expected REGION/ROLE/NAME, such as eu-west/core/2")
 }
 
 /// Runs `hearth region`.

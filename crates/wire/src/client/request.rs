@@ -21,8 +21,8 @@ const DEPTH_MAX: usize = 32;
 
 /// Number of characters kept at the start and at the end of a long parser error. The end lists the
 /// expected fields.
-const ERROR_HEAD_CHARS: usize = 80;
-const ERROR_TAIL_CHARS: usize = 160;
+const ERROR_HEAD_CHARS: usize = 60;
+const ERROR_TAIL_CHARS: usize = 140;
 
 /// A validated client frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
