@@ -18,8 +18,9 @@ pub struct DuplicateField(String);
 /// # Errors
 /// Returns a repeated name.
 pub fn check_unique_fields(text: &[u8]) -> Result<(), DuplicateField> {
-    // The names in all open objects, and the index at which those of each object start.
-    let (mut names, mut starts) = (Vec::new(), Vec::new());
+    // The names in all open objects, and the index at which those of each object start. The
+    // capacity fits a typical frame.
+    let (mut names, mut starts) = (Vec::with_capacity(16), Vec::new());
     // While the value of `meta` is skipped, the depth of the object that contains it.
     let mut meta_depth: Option<usize> = None;
     let (mut rest, mut last_string) = (text, &text[..0]);
