@@ -8,6 +8,7 @@
 //! | [`KeyedSemaphore`] | limits concurrent use per key |
 //! | [`ByteRateLimiter`] | delays work to a byte rate per key |
 //! | [`ExpiringMap`] | bounded per-key state that is swept periodically |
+//! | [`TenantMap`] | the same, with a share per tenant |
 //! | [`fair_queue`] | deficit round robin over tenants and their users |
 //! | [`overload`] | selects the kinds of work to shed from the measured queueing delay |
 //!
@@ -22,9 +23,11 @@ mod fair_semaphore;
 pub mod overload;
 mod pool;
 mod semaphore;
+mod tenant_map;
 
 pub use byte_rate::ByteRateLimiter;
 pub use expiring_map::ExpiringMap;
 pub use fair_semaphore::{FairPermit, FairSemaphore};
-pub use pool::{Capacity, Exhausted, Pool, PoolPermit, Usage};
+pub use pool::{Capacity, Exhausted, Pool, PoolPermit, Usage, leaves_room};
 pub use semaphore::{KeyedSemaphore, Permit};
+pub use tenant_map::TenantMap;

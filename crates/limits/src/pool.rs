@@ -25,7 +25,13 @@ use std::sync::atomic::Ordering;
 use event_listener::Event;
 use parking_lot::Mutex;
 
-use ledger::{Ledger, Ticket, WhenFull};
+use ledger::{HELD_PER_FREE, Ledger, Ticket, WhenFull};
+
+/// Returns whether a holder of `held` units may grow while `free` units remain. This is the threshold
+/// of a [reserving](Pool::reserving) pool, for resources that cannot afford a permit per item.
+pub const fn leaves_room(held: usize, free: usize) -> bool {
+    held < free.saturating_mul(HELD_PER_FREE)
+}
 
 /// The bounds of a [`Pool`], in its units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

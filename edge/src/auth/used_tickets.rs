@@ -4,21 +4,21 @@
 use std::collections::BTreeSet;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
-use limits::ExpiringMap;
+use limits::TenantMap;
 use wire::{TenantId, UserId};
 
 /// Maximum number of used tickets stored per user. Beyond it the oldest is dropped, and all tickets
 /// of that age or older are rejected.
 const TICKETS_PER_USER: usize = 64;
-/// Maximum number of tracked users. Beyond it, the tickets of other users are rejected, and their
-/// clients fall back to `sync`.
+/// Maximum number of tracked users. Beyond a tenant's share, the tickets of its other users are
+/// rejected, and their clients fall back to `sync`.
 const USERS_MAX: usize = 1_000_000;
 
-pub(crate) struct UsedTickets(ExpiringMap<(TenantId, UserId), Used>);
+pub(crate) struct UsedTickets(TenantMap<TenantId, UserId, Used>);
 
 impl Default for UsedTickets {
     fn default() -> Self {
-        Self(ExpiringMap::new(USERS_MAX))
+        Self(TenantMap::new(USERS_MAX))
     }
 }
 

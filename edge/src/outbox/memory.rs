@@ -1,16 +1,22 @@
-//! The memory budget of all outboxes of an edge, shared fairly among users.
+//! The memory budget of all outboxes of an edge, shared fairly among tenants and their users.
 //!
 //! A user may hold one sixteenth of the free memory. Shares therefore shrink as the budget fills,
 //! and the sessions of the heaviest users fall `behind` first (Choudhury and Hahne, "Dynamic queue
 //! length thresholds for shared-memory packet switches", 1998). An event that is queued for many
 //! sessions counts once against the budget, and once against the user of each session.
+//!
+//! A tenant [leaves room](limits::leaves_room) for the others by the same method. Queueing an event
+//! only updates atomic counters.
 
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use limits::overload::Work;
+use parking_lot::Mutex;
+use wire::TenantId;
 use wire::command::Actor;
 
 use super::Queued;
@@ -27,13 +33,16 @@ pub(crate) struct Memory {
     max: usize,
     used: AtomicUsize,
     users: Box<[AtomicUsize]>,
+    /// Has one counter for each configured tenant that has had a session.
+    tenants: Mutex<HashMap<TenantId, Arc<AtomicUsize>>>,
     /// Determines which lanes are dropped regardless of memory.
     shedding: Arc<Shedding>,
 }
 
-/// Charges a session's queued events to its user.
+/// Charges a session's queued events to its user and tenant.
 pub(crate) struct Account {
     memory: Arc<Memory>,
+    tenant: Arc<AtomicUsize>,
     user: u16,
 }
 
@@ -48,13 +57,20 @@ impl Memory {
     /// Creates a budget of `max` bytes.
     pub(crate) fn new(max: usize, shedding: Arc<Shedding>) -> Arc<Self> {
         let users = (0..COUNTERS).map(|_| AtomicUsize::new(0)).collect();
-        Arc::new(Self { max, used: AtomicUsize::new(0), users, shedding })
+        Arc::new(Self {
+            max,
+            used: AtomicUsize::new(0),
+            users,
+            tenants: Mutex::default(),
+            shedding,
+        })
     }
 
     pub(crate) fn account(self: &Arc<Self>, actor: &Actor) -> Account {
         let mut hasher = DefaultHasher::new();
         (&actor.tenant, &actor.user).hash(&mut hasher);
-        Account { memory: self.clone(), user: hasher.finish() as u16 }
+        let tenant = self.tenants.lock().entry(actor.tenant.clone()).or_default().clone();
+        Account { memory: self.clone(), tenant, user: hasher.finish() as u16 }
     }
 
     /// Wraps an encoded event, which is counted until the last outbox drops it.
@@ -92,10 +108,13 @@ impl Account {
         }
     }
 
-    /// Returns whether the user is below their share.
+    /// Returns whether the user and the tenant are below their shares.
     pub(super) fn has_room(&self) -> bool {
-        let free = self.memory.max.saturating_sub(self.memory.used());
-        self.user().load(Ordering::Relaxed) < free / SHARES
+        let used = self.memory.used();
+        let free = self.memory.max.saturating_sub(used);
+        // The counter includes an event once per session, so a large channel can exceed the total.
+        let tenant = self.tenant.load(Ordering::Relaxed).min(used);
+        self.user().load(Ordering::Relaxed) < free / SHARES && limits::leaves_room(tenant, free)
     }
 
     /// Records a change in an outbox's contents.
@@ -110,7 +129,9 @@ impl Account {
         self.memory
             .used
             .fetch_add(overhead(after).wrapping_sub(overhead(before)), Ordering::Relaxed);
-        self.user().fetch_add(total(after).wrapping_sub(total(before)), Ordering::Relaxed);
+        for counter in [self.user(), &*self.tenant] {
+            counter.fetch_add(total(after).wrapping_sub(total(before)), Ordering::Relaxed);
+        }
     }
 
     fn user(&self) -> &AtomicUsize {
@@ -122,7 +143,7 @@ impl Account {
 impl Account {
     /// Creates the account of the only user of a new budget.
     pub(crate) fn standalone(max: usize) -> Self {
-        let (tenant, user) = (wire::TenantId::new("t").unwrap(), wire::UserId::new("ann").unwrap());
+        let (tenant, user) = (TenantId::new("t").unwrap(), wire::UserId::new("ann").unwrap());
         Memory::new(max, Arc::default()).account(&Actor { tenant, user, device: None })
     }
 
@@ -139,8 +160,7 @@ mod tests {
     fn a_user_share_shrinks_as_the_budget_fills() {
         let memory = Memory::new(160_000, Arc::default());
         let account = |user: &str| {
-            let (tenant, user) =
-                (wire::TenantId::new("t").unwrap(), wire::UserId::new(user).unwrap());
+            let (tenant, user) = (TenantId::new("t").unwrap(), wire::UserId::new(user).unwrap());
             memory.account(&Actor { tenant, user, device: None })
         };
         let (ann, bob) = (account("ann"), account("bob"));
@@ -158,5 +178,22 @@ mod tests {
         assert!(ann.has_room());
         ann.update(loaded, empty);
         assert_eq!((memory.used(), ann.user().load(Ordering::Relaxed)), (0, 0));
+    }
+
+    #[test]
+    fn the_users_of_one_tenant_leave_room_for_other_tenants() {
+        let memory = Memory::new(90_000, Arc::default());
+        let account = |tenant: &str, n: usize| {
+            let user = wire::UserId::new(format!("u{n}")).unwrap();
+            memory.account(&Actor { tenant: TenantId::new(tenant).unwrap(), user, device: None })
+        };
+        let queue = |account: Account| {
+            account.update(Load { events: 0, bytes: 0 }, Load { events: 0, bytes: 1_000 });
+            memory.track(vec![0; 1_000])
+        };
+        let slow = (0..200).map(|n| account("slow", n));
+        let events: Vec<_> = slow.filter(Account::has_room).map(queue).collect();
+        assert_eq!(events.len(), 80);
+        assert!(account("other", 0).has_room());
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::{Capacity, Exhausted, Usage};
 
 /// In a reserving pool, a holder may grow to this multiple of what it leaves for the others.
-const HELD_PER_FREE: usize = 8;
+pub(super) const HELD_PER_FREE: usize = 8;
 
 #[derive(Clone, Copy)]
 pub(super) enum WhenFull {

@@ -66,7 +66,7 @@ pub(crate) async fn stream(
             .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(SUBPROTOCOL));
     }
     if let Some(number) = claims.token_id
-        && !shared.auth.spent_tokens.spend(number, claims.exp_ms)
+        && !shared.auth.spent_tokens.spend(&claims.tenant, number, claims.exp_ms)
     {
         let detail = "this stream token has already been used; request a new one";
         return Refused::new(ErrorCode::Unauthenticated, detail).into_response();
