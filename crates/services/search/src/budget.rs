@@ -6,7 +6,9 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use limits::ExpiringMap;
+use limits::{Exhausted, TenantMap};
+use parking_lot::Mutex;
+use service::pools;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
@@ -16,25 +18,30 @@ const TIME_PER_UNIT: Duration = Duration::from_millis(10);
 /// A full bucket holds the budget of this period.
 const PERIOD: Duration = Duration::from_secs(60);
 const USERS_MAX: usize = 65_536;
+/// How often full buckets are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Budgets {
     /// The time in which one unit is refilled.
     refill: Duration,
     /// When each user's bucket is full again.
-    full_at: ExpiringMap<(TenantId, UserId), Instant>,
+    full_at: TenantMap<TenantId, UserId, Instant>,
+    swept_at: Mutex<Instant>,
 }
 
 impl Budgets {
     pub(crate) fn new(cost_per_minute: NonZeroU32) -> Self {
-        Self { refill: PERIOD / cost_per_minute.get(), full_at: ExpiringMap::new(USERS_MAX) }
+        Self {
+            refill: PERIOD / cost_per_minute.get(),
+            full_at: TenantMap::new(USERS_MAX),
+            swept_at: Mutex::new(Instant::now()),
+        }
     }
 
     /// Charges the estimated cost, or returns `rate_limited` and charges nothing. A full bucket
-    /// admits a search of any cost.
+    /// admits a search of any cost. Returns `overloaded` if the tenant has no room for a bucket.
     pub(crate) fn admit(&self, actor: &Actor, cost: u32, now: Instant) -> Result<(), Refusal> {
-        if self.full_at.len() >= USERS_MAX {
-            self.full_at.evict(|full_at| *full_at <= now);
-        }
+        self.sweep(now);
         let price = self.refill * cost;
         let charge = |full_at: &mut Instant| {
             let debt = full_at.saturating_duration_since(now);
@@ -44,7 +51,8 @@ impl Budgets {
             }
             wait
         };
-        let wait = self.full_at.update(key(actor), || now, charge).unwrap_or_default();
+        let wait = self.full_at.update(key(actor), || now, charge);
+        let wait = wait.ok_or_else(|| pools::rejected("searchers", Exhausted::Tenant))?;
         if wait.is_zero() {
             return Ok(());
         }
@@ -52,6 +60,14 @@ impl Budgets {
         let message = "too many searches, or too expensive ones; use fewer prefixes";
         let retry_after_ms = u64::try_from(wait.as_millis() + 1).ok();
         Err(Refusal { retry_after_ms, ..Refusal::new(ErrorCode::RateLimited, message) })
+    }
+
+    fn sweep(&self, now: Instant) {
+        let mut swept_at = self.swept_at.lock();
+        if now >= *swept_at + SWEEP_INTERVAL {
+            *swept_at = now;
+            self.full_at.evict(|full_at| *full_at <= now);
+        }
     }
 
     /// Charges the part of a search's time in the index that its estimated cost did not cover.
@@ -86,5 +102,19 @@ mod tests {
         budgets.admit(&bob, 1, now).unwrap();
         budgets.settle(&bob, 1, Duration::from_secs(5), now);
         assert_eq!(admitted(&bob, 1, now), 100);
+    }
+
+    #[test]
+    fn a_full_table_rejects_only_new_users_of_the_tenant_that_filled_it() {
+        let budgets = Budgets { full_at: TenantMap::new(90), ..Budgets::new(NonZeroU32::MIN) };
+        let admit = |tenant: &str, n: usize, at| {
+            let user = UserId::new(format!("u{n}")).unwrap();
+            let actor = Actor { tenant: TenantId::new(tenant).unwrap(), user, device: None };
+            budgets.admit(&actor, 1, at).map_err(|refusal| refusal.code)
+        };
+        let now = Instant::now();
+        assert_eq!((0..100).filter(|n| admit("busy", *n, now).is_ok()).count(), 80);
+        assert_eq!(admit("busy", 100, now), Err(ErrorCode::Overloaded));
+        assert_eq!([admit("other", 0, now), admit("busy", 100, now + PERIOD)], [Ok(()); 2]);
     }
 }
