@@ -20,6 +20,12 @@ pub trait Handler: Send + Sync + 'static {
     /// # Errors
     /// The returned error is sent to the client.
     async fn call(&self, call: Call) -> Result<Reply, Refusal>;
+
+    /// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of this service
+    /// may use. All services together must leave a quarter of them for the shards.
+    fn channels_max(&self) -> usize {
+        80
+    }
 }
 
 pub struct Call {

@@ -20,6 +20,7 @@ use wire::{ConversationId, ErrorCode, NodeId, Position, ShardId, TenantId, UserI
 use crate::cache::Cache;
 use crate::call::Reply;
 use crate::egress::Egress;
+use crate::known_urls::KnownUrls;
 use crate::owners::{Owners, REQUEST_TIMEOUT, unavailable};
 use crate::table::Table;
 
@@ -52,6 +53,8 @@ pub struct ServiceContext {
     pub dir: PathBuf,
     /// Base directory for relative paths in the configuration.
     pub config_dir: PathBuf,
+    /// A service records the secret URLs that it issues here.
+    pub known_urls: Arc<KnownUrls>,
     pub(crate) mesh: Mesh,
     owners: Arc<Owners>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
@@ -65,7 +68,20 @@ impl ServiceContext {
         let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
         let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
         let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
-        Self { world, node, store, net, tasks, egress, dir, config_dir, mesh, owners, tenants }
+        Self {
+            world,
+            node,
+            store,
+            net,
+            tasks,
+            egress,
+            dir,
+            config_dir,
+            known_urls: Arc::default(),
+            mesh,
+            owners,
+            tenants,
+        }
     }
 
     /// Sends a command to the conversation's owner. The command may still be committed if the

@@ -11,6 +11,7 @@
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
+//! | [`known_urls`] | separates calls to valid secret URLs from possible guesses |
 //! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
 //! | `worker` | runs consumers outside the cores, with one lease per shard |
@@ -23,6 +24,7 @@ pub mod call;
 pub mod context;
 pub mod egress;
 pub mod journal;
+pub mod known_urls;
 mod owners;
 pub mod pools;
 pub mod server;

@@ -14,10 +14,11 @@ use topology::{ServeDecision, World};
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::stream::CallFrame;
-use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId};
+use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, UserId};
 
 use crate::call::{Call, Handler, Reply};
 use crate::context::ServiceContext;
+use crate::known_urls::KnownUrls;
 use crate::pools::{self, Capacity, Pool, PoolPermit};
 
 /// The concurrent calls of one operation on a node. Calls cannot be evicted, because a handler runs
@@ -26,7 +27,19 @@ const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
 /// When there are this many pools, the unused ones are removed.
 const POOLS_MAX: usize = 256;
 
-type Slot = PoolPermit<TenantId, String>;
+type Slot = PoolPermit<TenantId, Client>;
+
+/// The holder of a slot within a tenant.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Client {
+    User(UserId),
+    /// A [known](KnownUrls) secret URL.
+    Url(String),
+    /// All other URLs together, because they may be guesses.
+    UnknownUrls,
+    /// A node's own calls, which clients must not be able to block.
+    Node,
+}
 
 /// The channel of a call, used first by the request body and then by the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
@@ -40,10 +53,12 @@ struct Server {
 /// The calls in progress. Each operation has its own pool, so that a slow one delays no other.
 /// Each service also has a pool for each peer, which is its share of that link's channels.
 #[derive(Default)]
-struct Slots(Mutex<HashMap<String, Pool<TenantId, String>>>);
+struct Slots(Mutex<HashMap<String, Pool<TenantId, Client>>>);
 
 /// Serves calls until the context's tasks are stopped.
 pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
+    let channels: usize = handlers.values().map(|handler| handler.channels_max()).sum();
+    debug_assert!(channels <= mesh::CHANNELS_PER_LINK as usize / 4 * 3, "shards need channels too");
     let server = Arc::new(Server { context: context.clone(), handlers, slots: Slots::default() });
     context.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.context.mesh.accept_call().await {
@@ -86,27 +101,38 @@ impl Server {
         let handler = handler.ok_or_else(|| {
             Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
         })?;
-        let _slot = self.slots.acquire(peer, head)?;
+        let (client, secret) = (Client::of(head, &self.context.known_urls), secret(head).cloned());
+        let _slot = self.slots.acquire(peer, head, &client, handler.channels_max())?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
+        if let Some(secret) = secret.filter(|_| reply.is_ok()) {
+            self.context.known_urls.insert(&secret);
+        }
         send_reply(reply?, channel).await
     }
 }
 
 impl Slots {
-    fn acquire(&self, peer: &NodeId, head: &CallHead) -> Result<Vec<Slot>, Refusal> {
-        let CallHead { tenant, service, operation, caller, path, public_url, .. } = head;
+    fn acquire(
+        &self,
+        peer: &NodeId,
+        head: &CallHead,
+        client: &Client,
+        channels_max: usize,
+    ) -> Result<Vec<Slot>, Refusal> {
+        let CallHead { tenant, service, operation, .. } = head;
         let mut needed = vec![(format!("{service}/{operation}"), CALLS)];
-        // Without a token, the secret in the path identifies the client. A call without a public URL
-        // is a node's own, which clients must not be able to block.
-        let secret = path.first().filter(|_| !public_url.is_empty()).cloned();
-        let client = caller.as_ref().map(|it| it.actor.user.to_string()).or(secret);
-        if client.is_some() {
-            needed.push((format!("{service} for {peer}"), Capacity::new(channels_max(service))));
+        if *client != Client::Node {
+            needed.push((format!("{service} for {peer}"), Capacity::new(channels_max)));
         }
-        let bound = if client.is_some() { CALLS.per_user } else { CALLS.total };
-        let (client, mut all) = (client.unwrap_or_default(), self.0.lock());
+        let bound = match client {
+            Client::User(_) | Client::Url(_) => CALLS.per_user,
+            // This includes the first use of valid URLs that another node has issued.
+            Client::UnknownUrls => channels_max * 2 / 5,
+            Client::Node => CALLS.total,
+        };
+        let mut all = self.0.lock();
         if all.len() >= POOLS_MAX {
             all.retain(|_, pool| pool.usage().held > 0);
         }
@@ -120,14 +146,21 @@ impl Slots {
     }
 }
 
-/// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of a service may
-/// use. All services together leave a quarter of them for the shards.
-fn channels_max(service: &str) -> usize {
-    match service {
-        "media" => 320,
-        "hooks" => 208,
-        _ => 80,
+impl Client {
+    fn of(head: &CallHead, known_urls: &KnownUrls) -> Self {
+        match (&head.caller, secret(head)) {
+            (Some(caller), _) => Self::User(caller.actor.user.clone()),
+            (None, Some(secret)) if known_urls.contains(secret) => Self::Url(secret.clone()),
+            (None, Some(_)) => Self::UnknownUrls,
+            (None, None) => Self::Node,
+        }
     }
+}
+
+/// Returns the secret in the path of a client's call without a token. A call without a public URL
+/// is a node's own.
+fn secret(head: &CallHead) -> Option<&String> {
+    head.path.first().filter(|_| head.caller.is_none() && !head.public_url.is_empty())
 }
 
 fn check_zone(
@@ -187,11 +220,12 @@ async fn send_reply(reply: Reply, channel: &SharedChannel) -> Result<(), Refusal
 
 #[cfg(test)]
 mod tests {
-    use wire::UserId;
     use wire::command::Actor;
     use wire::service::Caller;
 
     use super::*;
+
+    const CHANNELS: usize = 320;
 
     #[test]
     fn a_pinned_tenants_call_is_accepted_only_if_both_nodes_are_in_its_zone() {
@@ -213,7 +247,10 @@ mod tests {
     }
 
     fn acquire(slots: &Slots, edge: usize, head: &CallHead) -> Result<Vec<Slot>, Refusal> {
-        slots.acquire(&format!("r1/edge/{edge}").parse().unwrap(), head)
+        let known_urls = KnownUrls::default();
+        known_urls.insert("valid");
+        let peer = format!("r1/edge/{edge}").parse().unwrap();
+        slots.acquire(&peer, head, &Client::of(head, &known_urls), CHANNELS)
     }
 
     fn fill(slots: &Slots, edge: usize, head: &CallHead) -> Vec<Vec<Slot>> {
@@ -236,15 +273,31 @@ mod tests {
     #[test]
     fn clients_leave_channels_of_a_link_for_other_services_shards_and_nodes() {
         let (slots, mut held) = (Slots::default(), Vec::new());
-        for service in ["media", "hooks", "search", "push", "moderation"] {
+        for service in ["media", "hooks"] {
             assert!(acquire(&slots, 1, &head(service, "a", 0, 0)).is_ok());
             for n in 0..999 {
                 held.extend(fill(&slots, 1, &head(service, ["a", "b", "c"][n % 3], n, n)));
             }
         }
-        assert_eq!(held.len(), mesh::CHANNELS_PER_LINK as usize / 4 * 3);
+        assert_eq!(held.len(), 2 * CHANNELS);
         assert!(acquire(&slots, 2, &head("hooks", "a", 0, 999)).is_ok());
         let own = CallHead::new("hooks", "check_bot", TenantId::new("t0").unwrap());
         assert!(acquire(&slots, 1, &CallHead { path: vec!["bot:1".into()], ..own }).is_ok());
+    }
+
+    #[test]
+    fn guessed_urls_leave_room_for_valid_urls_and_users() {
+        let (slots, user) = (Slots::default(), head("hooks", "post", 0, 0));
+        let post = |secret: String| CallHead {
+            caller: None,
+            path: vec![secret],
+            public_url: "https://chat.example".into(),
+            ..user.clone()
+        };
+        let guesses: Vec<_> =
+            (0..999).flat_map(|n| fill(&slots, 1, &post(n.to_string()))).collect();
+        assert_eq!(guesses.len(), 128);
+        assert_eq!(fill(&slots, 1, &post("valid".into())).len(), CALLS.per_user);
+        assert_eq!(fill(&slots, 1, &user).len(), CALLS.per_user);
     }
 }

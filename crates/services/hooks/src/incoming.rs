@@ -125,6 +125,7 @@ impl Incoming {
         self.table(&actor.tenant, conversation).update(&conversation.to_string(), add).await?;
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
         audit(&self.context, &actor, "hook.create", detail).await;
+        self.context.known_urls.insert(&secret);
         let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
         Ok(Reply::json(201, &HookView { url, ..hook.view() }))
     }

@@ -80,6 +80,11 @@ struct Hooks {
 
 #[async_trait]
 impl Handler for Hooks {
+    /// Subscription tests hold their channels while they wait for the receiver.
+    fn channels_max(&self) -> usize {
+        208
+    }
+
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         match call.operation() {
             "create_hook" => self.incoming.create(call).await,

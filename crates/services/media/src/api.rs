@@ -20,6 +20,11 @@ pub(crate) struct Api(pub(crate) Arc<Shared>);
 
 #[async_trait]
 impl Handler for Api {
+    /// A proxied transfer holds its channel until it ends.
+    fn channels_max(&self) -> usize {
+        320
+    }
+
     async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
         let shared = &self.0;
         let file = |call: &Call| shared.file(&call.head.tenant, call.path(0)?);

@@ -108,6 +108,7 @@ impl<'a> Links<'a> {
             let ticket =
                 Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
             let ticket = locator(tenant, self.file.storage_region(), &ticket.sign(&record.key));
+            shared.context.known_urls.insert(&ticket);
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };
         shared.context.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
