@@ -12,6 +12,7 @@
 pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
+pub(crate) mod own_writes;
 mod reads;
 pub(crate) mod receipts;
 pub(crate) mod recipient;

@@ -107,13 +107,13 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             Read::Changes { conversation, after_ver, limit, head_ver, view }
         }
         Query::Inbox { after, limit } => return plan_inbox(entry, actor, after, limit),
-        Query::Recent { after, limit } => {
+        Query::Recent { after, limit, read: receipts } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
             let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
             let inbox = entry.conversation.inbox().clone();
             let search = Search::new(inbox, after, limit);
             let (stream, blocked) = (conversation, entry.conversation.person().blocked());
-            Read::Recent(Box::new(Recent { stream, actor, blocked, search, now_ms }))
+            Read::Recent(Box::new(Recent { stream, actor, blocked, receipts, search, now_ms }))
         }
         Query::ConversationCount => {
             let count = entry.conversation.inbox().count();

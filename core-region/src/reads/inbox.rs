@@ -23,6 +23,8 @@ pub(crate) struct Recent {
     pub(crate) actor: Actor,
     /// The users whom the actor has blocked, ordered by id.
     pub(crate) blocked: Vec<UserId>,
+    /// The `seq` of the actor's read receipts that may not be stored yet.
+    pub(crate) receipts: Vec<(ConversationId, u64)>,
     pub(crate) search: Search,
     /// The time of the request, in milliseconds since the Unix epoch.
     pub(crate) now_ms: u64,
@@ -38,7 +40,7 @@ struct ReadLines {
 
 impl Pages {
     pub(super) async fn recent(&self, recent: Recent) -> Result<Answer, StoreError> {
-        let Recent { stream, actor, blocked, mut search, now_ms } = recent;
+        let Recent { stream, actor, blocked, receipts, mut search, now_ms } = recent;
         let mut read = ReadLines::default();
         loop {
             let wanted = search.heads_to_read();
@@ -57,6 +59,11 @@ impl Pages {
                     None => 0,
                 };
                 search.record_head(id, last, active_ms, now_ms);
+            }
+        }
+        for (id, seq) in receipts {
+            if let Some(line) = read.lines.get_mut(&id) {
+                line.read_seq = line.read_seq.max(seq.min(line.head_seq()));
             }
         }
         let (mut lines, next) = search.page(now_ms);

@@ -198,7 +198,7 @@ impl Replica {
                 let read = Read::Changes { conversation, after_ver, limit, head_ver, view: None };
                 is_complete.then_some((read, ExpectedContent::Changes { after_ver }))
             }
-            Query::Recent { after, limit } => {
+            Query::Recent { after, limit, read: receipts } => {
                 let Some(stream) = self.rebuild_stream(conversation, as_of).await? else {
                     return Ok(None);
                 };
@@ -206,8 +206,14 @@ impl Replica {
                 let search = Search::new(stream.inbox().clone(), after, limit);
                 let now_ms = self.wall_clock.unix_ms();
                 let blocked = stream.person().blocked();
-                let recent =
-                    Recent { stream: conversation, actor: reader, blocked, search, now_ms };
+                let recent = Recent {
+                    stream: conversation,
+                    actor: reader,
+                    blocked,
+                    receipts,
+                    search,
+                    now_ms,
+                };
                 Some((Read::Recent(Box::new(recent)), ExpectedContent::Others))
             }
             Query::View { .. }

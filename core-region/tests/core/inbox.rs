@@ -23,7 +23,8 @@ type Page = (Vec<InboxItem>, Option<InboxCursor>);
 
 async fn recent(edge: &Edge, actor: &Actor, after: Option<InboxCursor>, limit: u16) -> Page {
     let stream = edge.world.user_stream_id(&actor.tenant, &actor.user).unwrap();
-    match edge.query(actor, stream, Query::Recent { after, limit }).await.unwrap() {
+    match edge.query(actor, stream, Query::Recent { after, limit, read: Vec::new() }).await.unwrap()
+    {
         Answer::Recent { lines, next } => (lines, next),
         other => panic!("{other:?}"),
     }

@@ -168,7 +168,7 @@ async fn every_region_serves_history_and_inbox_without_a_quorum() {
     }
     let bob = actor("demo", "bob");
     let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
-    let inbox = (stream, Query::Recent { after: None, limit: 50 });
+    let inbox = (stream, Query::Recent { after: None, limit: 50, read: Vec::new() });
     for region in 1..=3 {
         assert_eq!(head_in(&edge, region, &bob, id).await, Some(1));
         assert_eq!(head_in(&edge, region, &actor("demo", "eve"), id).await, None);
@@ -231,7 +231,8 @@ async fn an_inbox_page_reads_each_line_once() {
     settle().await;
     calls.lock().unwrap().clear();
     let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
-    let page = edge.query(&bob, stream, Query::Recent { after: None, limit: 50 }).await;
+    let page =
+        edge.query(&bob, stream, Query::Recent { after: None, limit: 50, read: Vec::new() }).await;
     assert!(matches!(page, Ok(Answer::Recent { lines, .. }) if lines.len() == 50));
     assert_eq!(*calls.lock().unwrap(), BTreeMap::from([("line", 50)]));
 }

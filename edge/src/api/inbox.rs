@@ -38,10 +38,11 @@ pub(crate) async fn inbox(
     let user_stream =
         user_stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     let read = |query| shared.dispatcher.read_inbox(user_stream, user.actor.clone(), query);
+    let recent = |after| shared.dispatcher.read_recent(user_stream, &user.actor, after, limit);
     let answer = match cursor {
         Some(Cursor::Id(after)) => read(Query::Inbox { after: Some(after), limit }).await,
-        Some(Cursor::Position(after)) => read(Query::Recent { after: Some(after), limit }).await,
-        None => match read(Query::Recent { after: None, limit }).await {
+        Some(Cursor::Position(after)) => recent(Some(after)).await,
+        None => match recent(None).await {
             // Older owners only support ordering by ID.
             Err(refusal) if refusal.code == ErrorCode::UnknownType => {
                 read(Query::Inbox { after: None, limit }).await

@@ -19,6 +19,7 @@ use super::around::{Centre, History};
 use super::page;
 use crate::admission::rates::RequestKind;
 use crate::attachments;
+use crate::delivery::own_writes::Write;
 use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation};
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -119,10 +120,10 @@ pub(crate) async fn send(
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
     attachments::resolve(&shared.env, &user.actor, id, &mut draft).await?;
-    let Answer::Ack(ack) = shared.route.command(id, user.actor, UserCommand::Send(draft)).await?
-    else {
-        return Err(internal().into());
-    };
+    let answer = shared.route.command(id, user.actor.clone(), UserCommand::Send(draft)).await?;
+    let Answer::Ack(ack) = answer else { return Err(internal().into()) };
+    let write = Write::Sent { seq: ack.seq, ts_ms: ack.ts_ms };
+    shared.dispatcher.own_writes.record(&user.actor, id, write);
     let status = if ack.duplicate { StatusCode::OK } else { StatusCode::CREATED };
     Ok((
         status,
@@ -246,8 +247,15 @@ async fn change_message(
     let seq = extract::seq(seq)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let command = command(seq);
-    let Answer::Ack(ack) = shared.route.command(id, user.actor, command).await? else {
+    let is_revision = matches!(
+        command,
+        UserCommand::Amend { amendment: Amendment::Edit(_) | Amendment::Delete, .. }
+    );
+    let Answer::Ack(ack) = shared.route.command(id, user.actor.clone(), command).await? else {
         return Err(internal().into());
     };
+    if is_revision {
+        shared.dispatcher.own_writes.record(&user.actor, id, Write::Revised { ver: ack.ver });
+    }
     Ok(JsonResponse(AckPayload::new(&ack, None, id.shard.durability)))
 }

@@ -45,6 +45,16 @@ pub(crate) async fn receipts(
     let Answer::Receipts { mut members, mut read_count } = answer else {
         return Err(internal().into());
     };
+    // The caller's latest receipt may not be stored yet.
+    let recent = shared.dispatcher.own_writes.of(actor);
+    if let Some((_, read)) = recent.receipts().find(|(conversation, _)| *conversation == id)
+        && let Some(own) = members.iter_mut().find(|member| member.user_id == actor.user)
+    {
+        let is_new_reader = own.read_seq < seq && seq <= Some(read);
+        read_count = read_count.map(|count| count + u32::from(is_new_reader));
+        own.read_seq = own.read_seq.max(Some(read));
+        own.delivered_seq = own.delivered_seq.max(read);
+    }
     // A user who hides their read receipts cannot see those of others.
     let sees_others = person.private.is_some_and(|private| private.settings.read_receipts);
     let others = members.iter_mut().filter(|it| it.user_id != actor.user && it.read_seq.is_some());

@@ -15,6 +15,7 @@ use wire::{ConversationId, ErrorCode};
 use super::people;
 use crate::admission::rates::RequestKind;
 use crate::client::receipts::{self, Marks};
+use crate::delivery::own_writes::Write;
 use crate::delivery::receipts::clear_mark;
 use crate::extract::{Json, PathParam, User};
 use crate::problem::{Refused, internal};
@@ -38,7 +39,11 @@ pub(crate) async fn receipt(
     };
     let (head_seq, private) = tokio::try_join!(read_head(&shared, actor, id), settings)?;
     let is_shared = private.as_ref().is_some_and(|private| private.settings.read_receipts);
-    for signal in receipts::signals(kind, seq.min(head_seq), is_shared) {
+    let seq = seq.min(head_seq);
+    if kind == ReceiptKind::Read {
+        shared.dispatcher.own_writes.record(actor, id, Write::Read { seq });
+    }
+    for signal in receipts::signals(kind, seq, is_shared) {
         shared.route.receipt((None, actor), id, signal);
     }
     if private.is_some_and(|private| Marks(private.marked_unread).take(id)) {

@@ -7,7 +7,7 @@ use axum::extract::State;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
 use wire::client::read_state::UnreadResponse;
-use wire::command::{Answer, Query};
+use wire::command::Answer;
 use wire::limits::INBOX_PAGE_MAX;
 
 use super::people;
@@ -26,8 +26,7 @@ pub(crate) async fn unread(
     let stream = people::own_stream(&shared, &actor)?;
     let (mut totals, mut after, now_ms) = (UnreadResponse::default(), None, unix_ms());
     loop {
-        let query = Query::Recent { after, limit: INBOX_PAGE_MAX };
-        let answer = shared.dispatcher.read_inbox(stream, actor.clone(), query).await?;
+        let answer = shared.dispatcher.read_recent(stream, &actor, after, INBOX_PAGE_MAX).await?;
         let Answer::Recent { lines, next } = answer else { return Err(internal().into()) };
         for item in lines.iter().filter(|item| !item.settings.is_muted(now_ms)) {
             totals.unread += item.unread();

@@ -12,6 +12,7 @@ use wire::{ConversationId, UserId};
 use super::Interest;
 use super::effects::{Backfill, Effects, Hole};
 use super::encoder::EventEncoder;
+use super::own_writes::OwnWrites;
 use super::recipient::AttachGuard;
 use crate::admission::shedding::Shedding;
 use crate::client::Session;
@@ -42,6 +43,7 @@ pub(crate) struct Dispatcher {
     pub(crate) encoder: EventEncoder,
     /// The memory budget of all outboxes.
     pub(crate) outboxes: Arc<Memory>,
+    pub(crate) own_writes: OwnWrites,
     bound: Bound,
     observer: OnceLock<Weak<dyn Observer>>,
 }
@@ -61,6 +63,7 @@ impl Dispatcher {
                 route,
                 encoder,
                 outboxes,
+                own_writes: OwnWrites::default(),
                 bound: Bound::new(&env.limits),
                 observer: OnceLock::new(),
             }

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
+use wire::command::{Actor, Answer, InboxCursor, InboxItem, Query, Refusal};
 use wire::stream::ToReplica;
 use wire::version::Feature;
 use wire::{ConversationId, Durability, NodeId};
@@ -28,6 +28,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const STALE_TRIES: usize = 12;
 
 const STALE_PAUSE: Duration = Duration::from_millis(250);
+
+/// The first pause before an inbox that lacks the user's own change is read again. It then doubles.
+const OWN_WRITE_PAUSE: Duration = Duration::from_millis(20);
 
 impl Dispatcher {
     /// Runs a user's query at a replica or at the home. The response is at least as new as
@@ -74,6 +77,28 @@ impl Dispatcher {
             tokio::time::sleep(STALE_PAUSE).await;
         }
         Err(unavailable())
+    }
+
+    /// Reads a page of the inbox in order of activity, including the user's [own
+    /// writes](super::own_writes).
+    pub(crate) async fn read_recent(
+        &self,
+        user_stream: ConversationId,
+        actor: &Actor,
+        after: Option<InboxCursor>,
+        limit: u16,
+    ) -> Result<Answer, Refusal> {
+        let (expected, mut pause) = (self.own_writes.of(actor), OWN_WRITE_PAUSE);
+        loop {
+            let query = Query::Recent { after, limit, read: expected.receipts().collect() };
+            let answer = self.read_inbox(user_stream, actor.clone(), query).await?;
+            let Answer::Recent { lines, next } = &answer else { return Ok(answer) };
+            if expected.is_met_by(lines, after.is_none(), next.is_none()) {
+                return Ok(answer);
+            }
+            tokio::time::sleep(pause).await;
+            pause = RESPONSE_TIMEOUT.min(pause * 2);
+        }
     }
 
     /// Like [`Self::read`], for a page of the user's inbox. The page contains the heads of other

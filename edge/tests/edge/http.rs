@@ -147,7 +147,10 @@ async fn the_inbox_is_paged_by_most_recent_activity() {
     }
     assert!(seen.len() == 5, "{seen:?}");
     let queries = harness.owner.homes().queries.clone();
-    assert!(matches!(queries[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{queries:?}");
+    assert!(
+        matches!(queries[..], [.., Query::Recent { after: Some(_), limit: 2, .. }]),
+        "{queries:?}"
+    );
     // Conversations active in the same millisecond are ordered by ID.
     assert!(seen.is_sorted_by(|a, b| a > b), "{seen:?}");
     assert!(created.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");

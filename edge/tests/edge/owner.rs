@@ -364,7 +364,7 @@ impl Homes {
         if self.refuse_settings && matches!(query, Query::Person { .. }) {
             return Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
         }
-        if let Query::Recent { after, limit } = query {
+        if let Query::Recent { after, limit, .. } = query {
             return Ok(self.recent(id, after, usize::from(limit)));
         }
         let home = self.home(id);

@@ -103,7 +103,7 @@ impl Recipient {
 
     /// Returns the most recently active conversations. Only these count towards the badge.
     pub(crate) async fn inbox(&self) -> Result<Vec<InboxItem>, Refusal> {
-        let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX };
+        let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX, read: Vec::new() };
         let answer = self.query_user_stream(&self.actor.user, query).await?;
         if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(decode_error()) }
     }

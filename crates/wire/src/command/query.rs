@@ -47,6 +47,8 @@ pub enum Query {
         after: Option<InboxCursor>,
         /// Maximum number of results.
         limit: u16,
+        /// The `seq` of the actor's recent read receipts, which may not be stored yet.
+        read: Vec<(ConversationId, u64)>,
     },
     /// The number of conversations that the actor is in. Sent to the actor's user stream.
     ConversationCount,
@@ -152,7 +154,7 @@ kinds! {
     2 => Changes { after_ver, limit },
     3 => View { members_after },
     4 => Inbox { after, limit },
-    16 => Recent { after, limit },
+    16 => Recent { after, limit; read },
     17 => ConversationCount,
     100 => Receipts { seq },
     110 => Thread { root, before, after, limit },

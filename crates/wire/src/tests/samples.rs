@@ -406,7 +406,14 @@ pub(super) fn queries() -> Vec<(&'static str, Query)> {
         ("view", Query::View { members_after: Some(user("bob")) }),
         ("inbox", Query::Inbox { after: Some(conversation()), limit: 20 }),
         ("unknown", Query::Unknown(unknown())),
-        ("recent", Query::Recent { after: Some(inbox_cursor()), limit: 20 }),
+        (
+            "recent",
+            Query::Recent {
+                after: Some(inbox_cursor()),
+                limit: 20,
+                read: vec![(conversation(), 12)],
+            },
+        ),
         ("conversation-count", Query::ConversationCount),
         ("receipts", Query::Receipts { seq: Some(7) }),
         ("thread", Query::Thread { root: 2, before: None, after: Some(3), limit: 20 }),
