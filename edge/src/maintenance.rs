@@ -42,6 +42,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         }
         shared.route.tick(shared.env.limits.linger);
         shared.presences.tick();
+        shared.sessions.end_expired_parked();
+        shared.dispatcher.own_writes.evict_expired();
         shared.admission.evict_expired();
         if evicted_at.elapsed() >= EVICTION_INTERVAL {
             evicted_at = Instant::now();

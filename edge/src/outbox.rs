@@ -11,6 +11,7 @@ pub(crate) mod frame;
 pub(crate) mod lanes;
 pub(crate) mod memory;
 mod opening;
+mod parked;
 pub(crate) mod sent;
 
 use std::collections::VecDeque;
@@ -48,6 +49,8 @@ struct State {
     /// Whether the client can send frames and has not synced yet.
     awaits_sync: bool,
     sent_early: SentEarly,
+    /// Whether the session is [parked] between two long polls.
+    is_parked: bool,
     closed: bool,
     close: Option<Close>,
     /// The backfill task, while it waits for space or for settling to end.
@@ -139,6 +142,9 @@ impl Outbox {
         let mut state = self.state.lock();
         if state.closed {
             return Pushed::Closed;
+        }
+        if state.is_parked && parked::RECOVERABLE.contains(&lane) {
+            return Pushed::Queued;
         }
         let change = event.conversation.zip(id).filter(|_| lane == Lane::Messages);
         if change.is_some_and(|(conversation, id)| state.sent_early.skips(&conversation, id)) {

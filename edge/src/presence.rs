@@ -173,7 +173,7 @@ impl Presences {
     pub(crate) fn add_direct_peer(&self, session: &Arc<Session>, user: UserId) {
         let now_ms = self.now_ms();
         let mut state = self.state.lock();
-        if session.outbox.is_closed() {
+        if session.outbox.is_parked() || session.outbox.is_closed() {
             return;
         }
         if let Some(user) = state.watchers.add_direct_peer(session, user, now_ms) {

@@ -8,6 +8,7 @@
 //! last queued position.
 
 pub(crate) mod devices;
+mod parked;
 pub(crate) mod peers;
 pub(crate) mod requests;
 mod resume;
@@ -52,6 +53,7 @@ pub(crate) struct Sessions {
     presences: Arc<Presences>,
     pub(crate) backfills: Arc<Backfills>,
     pub(crate) registry: Arc<Registry>,
+    parked: parked::Parked,
     next_number: AtomicU64,
 }
 
@@ -85,6 +87,7 @@ impl Sessions {
             presences: presences.clone(),
             backfills: Backfills::new(env, admission, region, dispatcher),
             registry,
+            parked: parked::Parked::default(),
             next_number: AtomicU64::new(0),
         });
         dispatcher.set_observer(Arc::<Self>::downgrade(&sessions));
@@ -160,12 +163,22 @@ impl Sessions {
 
     /// Ends a session and releases everything it holds.
     pub(crate) fn end(&self, session: &Session) {
+        self.detach(session);
+        self.release(session);
+    }
+
+    /// Releases a session's permits and its presence. The outbox must have ended or be parked,
+    /// because other tasks may add presence watches until then.
+    fn release(&self, session: &Session) {
         self.registry.remove(session);
         session.release_permit();
         self.region.note_ended(session);
-        session.outbox.end();
-        // End the outbox first: while it is open, other tasks may still add presence watches.
         self.presences.end(session);
+    }
+
+    /// Stops all delivery to a session.
+    fn detach(&self, session: &Session) {
+        session.outbox.end();
         session.backfill.end();
         for conversation in session.take_attached() {
             self.route.interest(&conversation, |interest| interest.detach(&conversation));

@@ -170,6 +170,13 @@ impl Lanes {
         self.record_removal(event)
     }
 
+    /// Drops all events of a lane.
+    pub(super) fn clear(&mut self, lane: Lane) {
+        for event in std::mem::take(self.queue(lane)) {
+            self.record_removal(Some(event));
+        }
+    }
+
     fn record_removal(&mut self, event: Option<Queued>) -> Option<Queued> {
         if let Some(event) = &event {
             self.events -= 1;

@@ -56,21 +56,26 @@ struct Reader {
     excluded: BTreeSet<ConversationId>,
 }
 
-/// Ends the session on drop.
+/// Ends the session on drop, unless it was parked.
 struct OpenSession {
     shared: Arc<Shared>,
     session: Arc<Session>,
+    is_parked: bool,
 }
 
 impl Drop for OpenSession {
     fn drop(&mut self) {
-        self.shared.sessions.end(&self.session);
+        if !self.is_parked {
+            self.shared.sessions.end(&self.session);
+        }
     }
 }
 
 /// The next item to send to the client.
 enum Next {
     Ping,
+    /// The missed events have been returned. The client is not notified.
+    CaughtUp,
     Event {
         /// The event type.
         kind: String,
@@ -114,7 +119,8 @@ impl Reader {
     ) -> Result<Self, Refused> {
         let claims = bind_device(claims, device)?;
         let starting = shared.sessions.admit(&actor_of(&claims)).await?;
-        let open = OpenSession { session: shared.sessions.create(claims, &starting), shared };
+        let session = shared.sessions.create(claims, &starting);
+        let open = OpenSession { shared, session, is_parked: false };
         let started_ms = unix_ms();
         let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
         let recorded = progress.clone();
@@ -204,8 +210,8 @@ impl Reader {
     }
 
     /// Returns the cursor after the events sent so far.
-    fn cursor(&self) -> String {
-        cursor::encode(&self.open.session.actor, &self.tracker.cursor(), unix_ms())
+    fn cursor(&self, poll: cursor::PollState) -> String {
+        cursor::encode(&self.open.session.actor, &self.tracker.cursor(), poll, unix_ms())
     }
 
     /// Returns the next item, or `None` when the session has ended.
@@ -270,7 +276,7 @@ impl Reader {
             if self.excluded.is_empty() {
                 self.tracker.caught_up();
             }
-            return None;
+            return Some(Next::CaughtUp);
         }
         if self.tracker.is_full() {
             self.open.session.outbox.close(RECONNECT);

@@ -6,6 +6,7 @@
 use conversation::delivery::cursor::Cursor;
 use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
 use wire::command::Actor;
 use wire::{ErrorCode, codec};
 
@@ -14,9 +15,20 @@ use crate::problem::Refused;
 const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 const DIGEST_BYTES: usize = 8;
 
-pub(super) fn encode(actor: &Actor, cursor: &Cursor, now_ms: u64) -> String {
+pub(super) type Digest = [u8; DIGEST_BYTES];
+
+/// What a long poll passes on to the next one besides its position.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PollState {
+    /// The ID of the parked session that collects signals in between.
+    pub(super) parked: Option<u64>,
+    /// The digest of the watched users' states, as the client has received them.
+    pub(super) presence: Option<Digest>,
+}
+
+pub(super) fn encode(actor: &Actor, cursor: &Cursor, poll: PollState, now_ms: u64) -> String {
     let mut fields = Vec::new();
-    codec::write(&(now_ms, cursor), &mut fields);
+    codec::write(&(now_ms, cursor, poll), &mut fields);
     let mut bytes = digest(actor, &fields).to_vec();
     bytes.extend_from_slice(&fields);
     BASE64URL_NOPAD.encode(&bytes)
@@ -24,18 +36,23 @@ pub(super) fn encode(actor: &Actor, cursor: &Cursor, now_ms: u64) -> String {
 
 /// # Errors
 /// `cursor_expired`, or `bad_request` if the text is not a cursor of this user.
-pub(super) fn decode(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Refused> {
+pub(super) fn decode(
+    actor: &Actor,
+    text: &str,
+    now_ms: u64,
+) -> Result<(Cursor, PollState), Refused> {
     let invalid = || Refused::bad_request("the cursor is invalid or belongs to another user");
     let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| invalid())?;
     let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(invalid)?;
     if claimed != digest(actor, fields) {
         return Err(invalid());
     }
-    let (issued_ms, cursor): (u64, Cursor) = codec::read(fields).map_err(|_| invalid())?;
+    let (issued_ms, cursor, poll): (u64, Cursor, PollState) =
+        codec::read(fields).map_err(|_| invalid())?;
     if now_ms.saturating_sub(issued_ms) >= LIFETIME_MS {
         return Err(expired("the cursor is older than a day"));
     }
-    Ok(cursor)
+    Ok((cursor, poll))
 }
 
 /// Returns the error that makes a client reload its inbox and continue without a cursor.
@@ -46,7 +63,7 @@ pub(super) fn expired(reason: &str) -> Refused {
     )
 }
 
-fn digest(actor: &Actor, fields: &[u8]) -> [u8; DIGEST_BYTES] {
+pub(super) fn digest(actor: &Actor, fields: &[u8]) -> Digest {
     let mut context = Context::new(&SHA256);
     for part in [actor.tenant.as_str().as_bytes(), &[0], actor.user.as_str().as_bytes(), &[0]] {
         context.update(part);
@@ -75,10 +92,12 @@ mod tests {
     fn a_cursor_is_valid_for_one_day_and_one_user() {
         let (ann, bob) = (actor("ann"), actor("bob"));
         let cursor = Tracker::begin(NOW_MS, std::iter::empty(), None).cursor();
-        let text = encode(&ann, &cursor, NOW_MS);
+        let poll = PollState { parked: Some(7), presence: None };
+        let text = encode(&ann, &cursor, poll, NOW_MS);
         let day = LIFETIME_MS;
-        assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), cursor);
-        let code = |read: Result<Cursor, Refused>| read.err().map(|refused| refused.code);
+        assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), (cursor, poll));
+        let code =
+            |read: Result<(Cursor, PollState), Refused>| read.err().map(|refused| refused.code);
         assert_eq!(code(decode(&ann, &text, NOW_MS + day)), Some(ErrorCode::CursorExpired));
         assert_eq!(code(decode(&bob, &text, NOW_MS)), Some(ErrorCode::BadRequest));
         for wrong in ["", "x", "not base64!", &text[1..], &text[..text.len() - 2]] {

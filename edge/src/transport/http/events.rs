@@ -43,15 +43,19 @@ pub(crate) async fn events(
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let from =
         last.map(|last| cursor::decode(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
-    let reader =
-        Reader::begin(shared, user.claims, (device_id, presence), from.transpose()?).await?;
+    let from = from.transpose()?.map(|(cursor, _)| cursor);
+    let reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
     reader.watch(watch)?;
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
     let events = stream::unfold(reader, move |mut reader| {
         let retry = retry.take();
         async move {
-            let next = std::future::poll_fn(|cx| reader.poll_next(cx)).await?;
-            let event = encode(next, &reader);
+            let event = loop {
+                let next = std::future::poll_fn(|cx| reader.poll_next(cx)).await?;
+                if let Some(event) = encode(next, &reader) {
+                    break event;
+                }
+            };
             let event = retry.into_iter().fold(event, Event::retry);
             Some((Ok::<_, Infallible>(event), reader))
         }
@@ -63,14 +67,16 @@ pub(crate) async fn events(
     Ok(response)
 }
 
-fn encode(next: Next, reader: &Reader) -> Event {
+fn encode(next: Next, reader: &Reader) -> Option<Event> {
     match next {
-        Next::Ping => Event::default().comment("still here"),
+        Next::Ping => Some(Event::default().comment("still here")),
+        Next::CaughtUp => None,
         Next::Event { kind, json } => {
             // A carriage return can only be whitespace in a message's `meta`, and would end the SSE
             // line.
             let json = if json.contains('\r') { json.replace('\r', " ") } else { json };
-            Event::default().id(reader.cursor()).event(kind).data(json)
+            let id = reader.cursor(cursor::PollState::default());
+            Some(Event::default().id(id).event(kind).data(json))
         }
     }
 }

@@ -15,8 +15,11 @@ use tokio::time::{Instant, timeout_at};
 use wire::client::event::{self, Event, PresenceState};
 use wire::client::http::PollResponse;
 use wire::client::request::PresenceChoice;
+use wire::codec;
+use wire::command::Actor;
 
-use super::{Next, Reader, cursor, watch_list};
+use super::cursor::{self, Digest, PollState};
+use super::{Next, Reader, watch_list};
 use crate::extract::UserQuery;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -42,19 +45,40 @@ pub(crate) struct PollParams {
     watch: Option<String>,
 }
 
-/// The last state sent for each user in `watch`, or `None` before the first.
-struct WatchedStates(BTreeMap<String, Option<PresenceState>>);
+/// The presence of the users in `watch`.
+struct WatchedStates {
+    actor: Actor,
+    /// The last state sent for each user, or `None` before the first.
+    states: BTreeMap<String, Option<PresenceState>>,
+    /// The digest of the states that the client had after its previous poll.
+    previous: Option<Digest>,
+}
 
 impl WatchedStates {
-    /// Records a `presence` event, and returns whether a state has changed during this poll.
+    /// Records a `presence` event, and returns whether a state has changed during this poll or
+    /// since the previous one.
     fn record(&mut self, json: &str) -> bool {
         let Ok((_, Event::Presence(presence))) = event::parse(json) else { return false };
-        let before = self.0.get_mut(&presence.user_id).and_then(|it| it.replace(presence.state));
-        before.is_some_and(|before| before != presence.state)
+        let Some(state) = self.states.get_mut(&presence.user_id) else { return false };
+        match state.replace(presence.state) {
+            Some(before) => before != presence.state,
+            None => self.previous.is_some() && self.is_complete() && self.digest() != self.previous,
+        }
     }
 
     fn is_complete(&self) -> bool {
-        self.0.values().all(Option::is_some)
+        self.states.values().all(Option::is_some)
+    }
+
+    /// Returns the digest of the states that the client has after this poll.
+    fn digest(&self) -> Option<Digest> {
+        let has_sent_none = self.states.values().all(Option::is_none);
+        if self.states.is_empty() || (has_sent_none && self.previous.is_some()) {
+            return self.previous;
+        }
+        let mut fields = Vec::new();
+        codec::write(&self.states, &mut fields);
+        Some(cursor::digest(&self.actor, &fields))
     }
 }
 
@@ -70,39 +94,60 @@ pub(crate) async fn poll(
     }
     let watch = watch_list(watch.as_deref())?;
     let from = cursor.map(|cursor| cursor::decode(&user.actor, &cursor, unix_ms())).transpose()?;
+    let (from, previous) = from.unzip();
+    let PollState { mut parked, presence: previous } = previous.unwrap_or_default();
     let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
-    let states = WatchedStates(watch.iter().map(|user| (user.to_string(), None)).collect());
+    let states = watch.iter().map(|user| (user.to_string(), None)).collect();
+    let mut states = WatchedStates { actor: user.actor, states, previous };
     reader.watch(watch)?;
-    let events = collect_events(&mut reader, states, Duration::from_millis(wait_ms)).await;
-    let response = PollResponse { events, cursor: reader.cursor() };
+    let wait = Duration::from_millis(wait_ms);
+    let events = collect_events(&mut reader, &mut states, &mut parked, wait).await;
+    // Until a poll has caught up, the earlier parked session keeps collecting.
+    if parked.is_none() && !reader.is_behind {
+        reader.open.is_parked = true;
+        parked = Some(reader.open.shared.sessions.park(&reader.open.session));
+    }
+    let cursor = reader.cursor(PollState { parked, presence: states.digest() });
+    let response = PollResponse { events, cursor };
     Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(response)))
 }
 
 async fn collect_events(
     reader: &mut Reader,
-    mut states: WatchedStates,
+    states: &mut WatchedStates,
+    parked: &mut Option<u64>,
     wait: Duration,
 ) -> Vec<Box<RawValue>> {
-    let (mut events, mut bytes) = (Vec::new(), 0);
+    let (mut events, mut missed, mut bytes) = (Vec::<String>::new(), Vec::new(), 0);
     let (mut presence_events, mut deadline) = (Vec::new(), Instant::now() + wait);
     let catch_up_deadline = Instant::now() + CATCH_UP_WAIT;
     while events.len() < EVENTS_MAX && bytes < BYTES_MAX {
+        // A session receives no signals while it catches up, so the parked one is needed until then.
+        if let Some(id) = parked.take_if(|_| !reader.is_behind) {
+            missed = missed_events(reader, id);
+            // While both sessions were attached, they received identical frames.
+            events.retain(|json| !missed.contains(json));
+            events.extend_from_slice(&missed);
+            if !missed.is_empty() {
+                deadline = Instant::now() + BATCH_WINDOW;
+            }
+        }
         let next = timeout_at(deadline, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
         match next {
-            // Every new session gets a presence snapshot, which does not end the poll.
+            // Every new session gets a presence snapshot, which ends the poll only if it differs.
             Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
                 if states.record(&json) {
                     deadline = deadline.min(Instant::now() + BATCH_WINDOW);
                 }
-                presence_events.extend(RawValue::from_string(json).ok());
+                presence_events.push(json);
             }
-            Ok(Some(Next::Event { kind, json })) if kind != "hello" => {
+            Ok(Some(Next::Event { kind, json })) if kind != "hello" && !missed.contains(&json) => {
                 bytes += json.len();
-                events.extend(RawValue::from_string(json).ok());
+                events.push(json);
                 deadline = Instant::now() + BATCH_WINDOW;
             }
-            // Skip `hello`, which every poll would repeat, and pings.
-            Ok(Some(Next::Event { .. } | Next::Ping)) => {}
+            // Skip `hello`, which every poll would repeat, duplicates and pings.
+            Ok(Some(Next::Event { .. } | Next::Ping | Next::CaughtUp)) => {}
             // Keep waiting for missed events and for the snapshot, even past `wait_ms`.
             Err(_)
                 if (reader.is_behind || !states.is_complete())
@@ -115,5 +160,15 @@ async fn collect_events(
         }
     }
     events.extend(presence_events);
-    events
+    events.into_iter().filter_map(|json| RawValue::from_string(json).ok()).collect()
+}
+
+/// Returns the events that a parked session has collected since the previous poll.
+fn missed_events(reader: &mut Reader, parked: u64) -> Vec<String> {
+    let frames = reader.open.shared.sessions.unpark(&reader.open.session.actor, parked);
+    let json = |frame| match reader.process_frame(frame)? {
+        Next::Event { json, .. } => Some(json),
+        Next::Ping | Next::CaughtUp => None,
+    };
+    frames.iter().filter_map(json).collect()
 }
