@@ -54,6 +54,7 @@ pub(crate) struct Sessions {
     pub(crate) backfills: Arc<Backfills>,
     pub(crate) registry: Arc<Registry>,
     parked: parked::Parked,
+    removals: devices::Removals,
     next_number: AtomicU64,
 }
 
@@ -88,6 +89,7 @@ impl Sessions {
             backfills: Backfills::new(env, admission, region, dispatcher),
             registry,
             parked: parked::Parked::default(),
+            removals: devices::Removals::default(),
             next_number: AtomicU64::new(0),
         });
         dispatcher.set_observer(Arc::<Self>::downgrade(&sessions));

@@ -1,14 +1,21 @@
 //! Ends the sessions of a removed device. Each region lists only its own sessions, so the edge that
-//! receives the request passes it to every live edge that serves the user's zone.
+//! receives the request passes it to every live edge that serves the user's zone. It remembers
+//! the removal, in memory, for edges that are cut off at the time.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use limits::{Capacity, Pool};
 use region_cache::{Unavailable, UserKey};
+use tasks::clock::unix_ms;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
 use topology::ServeDecision;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
-use wire::{DeviceId, ErrorCode, NodeId, NodeRole};
+use wire::{DeviceId, ErrorCode, NodeId, NodeRole, TenantId, UserId};
 
 use super::Sessions;
 use crate::client::DEVICE_REMOVED;
@@ -17,22 +24,93 @@ use crate::client::DEVICE_REMOVED;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_MS: u64 = 2_000;
 
+/// How long a removal is passed on to edges that become reachable. No session lasts longer.
+const RETENTION: Duration = Duration::from_secs(24 * 3_600);
+const RETAINED: Capacity = Capacity::new(4_096).per_user(64);
+/// Limits the burst of requests when an edge returns.
+const CONCURRENT_RETRIES: usize = 16;
+
+/// Bounds the removals that this edge remembers.
+pub(super) struct Removals {
+    retained: Pool<TenantId, UserId>,
+    retries: Semaphore,
+}
+
+impl Default for Removals {
+    fn default() -> Self {
+        Self { retained: Pool::evicting(RETAINED), retries: Semaphore::new(CONCURRENT_RETRIES) }
+    }
+}
+
+struct Removal {
+    user: UserKey,
+    device: DeviceId,
+    /// `None` during the first attempt, which ends all sessions of the device.
+    since: Option<Instant>,
+    confirmed: BTreeSet<NodeId>,
+}
+
+impl Removal {
+    /// Sends the removal to the live edges that have not confirmed it. Returns whether all now have.
+    async fn send(&mut self, sessions: &Sessions) -> bool {
+        let mut edges = other_edges(sessions, &self.user);
+        edges.retain(|edge| !self.confirmed.contains(edge));
+        let request = |edge| timeout(RESPONSE_TIMEOUT, request_removal(sessions, edge, self));
+        let responses = join_all(edges.iter().map(request)).await;
+        for (edge, response) in edges.iter().zip(responses) {
+            if response == Ok(Some(())) {
+                self.confirmed.insert(edge.clone());
+            }
+        }
+        edges.iter().all(|edge| self.confirmed.contains(edge))
+    }
+
+    /// Sends the removal to further edges as they become reachable.
+    async fn keep_sending(mut self, sessions: Arc<Sessions>) {
+        let mut membership = sessions.env.mesh.membership();
+        loop {
+            let permit = sessions.removals.retries.acquire().await;
+            let is_confirmed = self.send(&sessions).await;
+            drop(permit);
+            if !is_confirmed {
+                tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
+            } else if membership.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Keeps sending in the background, until the removal expires or is evicted.
+    fn retain(self, sessions: &Arc<Sessions>) {
+        let UserKey { tenant, user } = self.user.clone();
+        let Ok(permit) = sessions.removals.retained.try_acquire(tenant, user, 1) else { return };
+        let sending = timeout(RETENTION, self.keep_sending(sessions.clone()));
+        sessions.env.tasks.spawn_until_stop("device removal", async move {
+            tokio::select! {
+                biased;
+                () = permit.evicted() => {}
+                _ = sending => {}
+            }
+        });
+    }
+}
+
 /// Removes a device in all regions.
 ///
 /// # Errors
 /// `overloaded` if a live edge did not confirm. The others have removed the device, and retrying is
 /// safe.
 pub(crate) async fn remove(
-    sessions: &Sessions,
+    sessions: &Arc<Sessions>,
     user: &UserKey,
     device: &DeviceId,
 ) -> Result<(), Refusal> {
-    let others = other_edges(sessions, user);
-    let requests = others.iter().map(|edge| {
-        tokio::time::timeout(RESPONSE_TIMEOUT, request_removal(sessions, edge, user, device))
-    });
-    let (here, elsewhere) = join(remove_here(sessions, user, device), join_all(requests)).await;
-    let is_confirmed = elsewhere.iter().all(|confirmed| matches!(confirmed, Ok(Some(()))));
+    let confirmed = BTreeSet::new();
+    let mut removal =
+        Removal { user: user.clone(), device: device.clone(), since: None, confirmed };
+    let (here, is_confirmed) =
+        join(remove_here(sessions, user, device, None), removal.send(sessions)).await;
+    Removal { since: Some(Instant::now()), ..removal }.retain(sessions);
     here.and(if is_confirmed { Ok(()) } else { Err(incomplete()) })
 }
 
@@ -42,12 +120,13 @@ pub(super) async fn serve(
     peer: &NodeId,
     user: &UserKey,
     device: &DeviceId,
+    age_ms: Option<u64>,
 ) -> Result<(), Refusal> {
     if !serves(sessions, peer, user) {
         let message = "only an edge that serves the user may remove a device";
         return Err(Refusal::new(ErrorCode::Forbidden, message));
     }
-    remove_here(sessions, user, device).await
+    remove_here(sessions, user, device, age_ms).await
 }
 
 fn serves(sessions: &Sessions, node: &NodeId, user: &UserKey) -> bool {
@@ -64,17 +143,13 @@ fn other_edges(sessions: &Sessions, user: &UserKey) -> Vec<NodeId> {
 }
 
 /// Returns `None` unless the edge has removed the device or is too old to do so.
-async fn request_removal(
-    sessions: &Sessions,
-    edge: &NodeId,
-    UserKey { tenant, user }: &UserKey,
-    device: &DeviceId,
-) -> Option<()> {
+async fn request_removal(sessions: &Sessions, edge: &NodeId, removal: &Removal) -> Option<()> {
     let channel = sessions.env.mesh.open(edge, Purpose::Control).await.ok()?;
     let (mut sender, mut receiver) = channel.split();
-    let (tenant, user, device) = (tenant.clone(), user.clone(), device.clone());
+    let (UserKey { tenant, user }, device) = (removal.user.clone(), removal.device.clone());
+    let age_ms = removal.since.and_then(|since| since.elapsed().as_millis().try_into().ok());
     sender
-        .send(NodeRequest::RemoveDevice { rid: 1, tenant, user, device }.to_bytes())
+        .send(NodeRequest::RemoveDevice { rid: 1, tenant, user, device, age_ms }.to_bytes())
         .await
         .ok()?;
     let reply = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
@@ -83,21 +158,25 @@ async fn request_removal(
 }
 
 /// Removes a device from this region's list, and ends the sessions that the region knows of.
+/// With `age_ms`, a device that has connected again since keeps its new sessions and stays listed.
 async fn remove_here(
     sessions: &Sessions,
     user: &UserKey,
     device: &DeviceId,
+    age_ms: Option<u64>,
 ) -> Result<(), Refusal> {
+    let removed_ms = age_ms.map_or(u64::MAX, |age_ms| unix_ms().saturating_sub(age_ms));
     let region = &sessions.region;
     let state = region.state(&user.tenant).ok_or_else(incomplete)?;
     // Publish new sessions first, so that they are found too.
     region.flush().await;
     let removed = async {
-        state.remove_device(user, device).await?;
-        for session in state.sessions(user).await? {
-            if session.device.as_ref() != Some(device) {
-                continue;
-            }
+        let mut open = state.sessions(user).await?;
+        open.retain(|session| session.device.as_ref() == Some(device));
+        if open.iter().all(|session| session.since_ms <= removed_ms) {
+            state.remove_device(user, device).await?;
+        }
+        for session in open.into_iter().filter(|session| session.since_ms <= removed_ms) {
             if !region.is_local(&session) {
                 // This also reaches an edge that the mesh does not.
                 state.end_session(&session.run, session.number).await?;

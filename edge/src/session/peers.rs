@@ -66,9 +66,9 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                     Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
                 }
             }
-            Ok(NodeRequest::RemoveDevice { rid, tenant, user, device }) => {
+            Ok(NodeRequest::RemoveDevice { rid, tenant, user, device, age_ms }) => {
                 let user = UserKey { tenant, user };
-                let result = devices::serve(&sessions, &peer, &user, &device);
+                let result = devices::serve(&sessions, &peer, &user, &device, age_ms);
                 NodeReply::Done { rid, result: result.await }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {

@@ -43,6 +43,9 @@ pub enum NodeRequest {
         user: UserId,
         /// The device.
         device: DeviceId,
+        /// For a delayed request, the milliseconds since the removal. Sessions that began after
+        /// the removal are kept.
+        age_ms: Option<u64>,
     },
     /// A request from a newer node.
     Unknown(Unknown),
@@ -81,7 +84,7 @@ kinds! {
     NodeRequest:
     32 => Handover { rid, shard },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
-    132 => RemoveDevice { rid, tenant, user, device },
+    132 => RemoveDevice { rid, tenant, user, device; age_ms },
 }
 
 kinds! {
