@@ -174,3 +174,15 @@ async fn an_interrupted_pipe_reports_which_lines_were_sent() {
     chat.stderr.take().unwrap().read_to_string(&mut error_text).unwrap();
     assert!(error_text.contains("lines 1 to 2 were sent"), "{error_text}");
 }
+
+#[test]
+fn an_unknown_conversation_is_reported_once() {
+    let mesh = Mesh::up_with(&["--no-services"]);
+    for mode in [None, Some("--plain")] {
+        let mut chat = mesh.command(&["chat", "--user", "ann", "nowhere"]);
+        let output = chat.args(mode).stdin(Stdio::null()).output().unwrap();
+        let count = |text: &[u8]| String::from_utf8_lossy(text).matches("is not one of").count();
+        assert_eq!((count(&output.stdout), count(&output.stderr)), (0, 1), "{output:?}");
+        assert!(!output.status.success());
+    }
+}

@@ -66,6 +66,9 @@ pub(super) struct Controller {
     progress: (watch::Sender<String>, watch::Receiver<String>),
     /// Error messages of the operations that failed.
     failures: Vec<String>,
+    /// Whether the client exits on a failure. The failure is then reported by
+    /// [`Self::check_failures`] alone, and not as a status line too.
+    pub(super) exits_on_failure: bool,
 }
 
 /// Whether the client should keep running.
@@ -100,6 +103,7 @@ impl Controller {
             hits: Vec::new(),
             progress: watch::channel(String::new()),
             failures: Vec::new(),
+            exits_on_failure: false,
         };
         controller.opening += 1;
         controller.spawn_request(|http| async move {
@@ -200,7 +204,9 @@ impl Controller {
 
     fn fail(&mut self, reason: String) {
         let reason = sanitize(&reason);
-        self.model.show_status(reason.clone());
+        if !self.exits_on_failure {
+            self.model.show_status(reason.clone());
+        }
         self.failures.push(reason);
     }
 

@@ -23,7 +23,13 @@ const SENDING_MAX: usize = 256;
 /// Fails if any requested operation failed.
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     let mut stdin = BufReader::new(tokio::io::stdin()).lines();
+    // Input must not be run unless the requested conversation has opened.
+    controller.exits_on_failure = true;
     loop {
+        if controller.exits_on_failure && controller.check_failures().is_err() {
+            break;
+        }
+        controller.exits_on_failure &= controller.is_opening();
         print_output(&mut controller)?;
         controller.mark_read();
         let flow = tokio::select! {

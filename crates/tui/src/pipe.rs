@@ -32,6 +32,7 @@ const LAST_ACK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     // SIGHUP is not handled, because a handler would override `nohup`.
     let mut interrupts = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
+    controller.exits_on_failure = true;
     let mut pipe = Pipe::new();
     let sent = tokio::select! {
         sent = pipe.send(&mut controller, &mut events) => sent,

@@ -84,7 +84,7 @@ impl Model {
     pub(super) fn uncount_message(&mut self, id: ConversationId, seq: u64) {
         let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
         let was_counted = room.messages.get(&seq).is_none_or(|shown| {
-            !shown.amendments.is_deleted() && counts(&self.me, &self.blocked, &shown.sender)
+            !shown.amendments.is_deleted() && counts(&self.me, &self.blocked, &shown.sender_id)
         });
         if was_counted && seq > room.read_state.own {
             room.unread = room.unread.saturating_sub(1);
@@ -110,7 +110,7 @@ impl Room {
         if seq > self.read_state.own {
             self.read_state.own = seq;
             let later = self.messages.range(seq + 1..).map(|(_, shown)| shown);
-            let later = later.filter(|it| !it.amendments.is_deleted() && counts(&it.sender));
+            let later = later.filter(|it| !it.amendments.is_deleted() && counts(&it.sender_id));
             self.unread = self.unread.min(later.count() as u64);
         }
     }

@@ -243,3 +243,20 @@ fn the_messages_of_a_blocked_user_are_folded_until_they_are_unblocked() {
     model.set_blocked("bob", false);
     assert_eq!(texts(&model), ["before", "after", "other"]);
 }
+
+#[test]
+fn a_blocked_sender_is_recognised_by_id_and_not_by_display_name() {
+    let mut model = model();
+    model.set_blocked("eve", true);
+    for (seq, sender) in [(1, "cid"), (2, "cid"), (3, "eve")] {
+        let message =
+            MessagePayload { bot: true, ..message(seq, sender, &format!("m{seq}"), "hi") };
+        model.add_message(id(2), &message, true);
+    }
+    let receipt = json!({"user_id": "ann", "kind": "read", "seq": 1});
+    model.on_receipt(id(2), &serde_json::from_value(receipt).unwrap());
+    assert_eq!(model.rooms[1].unread, 1);
+    let deletion = json!({"seq": 3, "ver": 9, "epoch": 1, "sender": "eve", "ts_ms": 0});
+    model.on_delete(id(2), &serde_json::from_value(deletion).unwrap());
+    assert_eq!(model.rooms[1].unread, 1);
+}
