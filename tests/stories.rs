@@ -39,6 +39,8 @@ mod faults;
 mod garbage;
 #[path = "stories/groups.rs"]
 mod groups;
+#[path = "stories/http_clients.rs"]
+mod http_clients;
 #[path = "stories/identity.rs"]
 mod identity;
 #[path = "stories/life.rs"]
@@ -83,6 +85,8 @@ mod storm;
 mod tls;
 #[path = "stories/tokens.rs"]
 mod tokens;
+#[path = "stories/user.rs"]
+mod user;
 
 use hearth_stories::http;
 use serde_json::{Value, json};

@@ -71,6 +71,26 @@ pub async fn request(
     Ok(HttpResponse { status: head.status.as_u16(), content_type, body })
 }
 
+/// Like [`request`], with a token and a JSON body. `null` stands for no body.
+///
+/// # Errors
+/// See [`request`].
+pub async fn try_call(
+    method: &str,
+    base: &str,
+    path: &str,
+    token: &str,
+    body: &Value,
+) -> Result<HttpResponse, String> {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    request(method, base, path, Some(token), body).await
+}
+
+/// Like [`try_call`], but panics if there is no response.
+pub async fn call(method: &str, base: &str, path: &str, token: &str, body: Value) -> HttpResponse {
+    try_call(method, base, path, token, &body).await.expect("the server responds")
+}
+
 /// Sends a `GET` request. Panics if there is no response.
 pub async fn get(base: &str, path: &str, token: &str) -> HttpResponse {
     request("GET", base, path, Some(token), "").await.expect("the server responds")

@@ -1,16 +1,11 @@
 //! Tests of group settings, pins and invites, and of reading threads and changes.
 
-use hearth_stories::http::{self, HttpResponse};
+use hearth_stories::http::{self, HttpResponse, call};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use crate::{group, text};
-
-async fn request(method: &str, edge: &str, path: &str, token: &str, body: Value) -> HttpResponse {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    http::request(method, edge, path, Some(token), body).await.expect("the server responds")
-}
 
 async fn send_message(
     edge: &str,
@@ -39,11 +34,11 @@ async fn group_settings_pins_and_invites_reach_all_members_and_survive_a_region_
     }
 
     // Name, topic and policies. The event contains only the fields that changed.
-    let refused = request("PATCH", &far, &group_path, &bob, json!({"name": "coffee"})).await;
+    let refused = call("PATCH", &far, &group_path, &bob, json!({"name": "coffee"})).await;
     assert_eq!((refused.status, refused.code()), (403, "forbidden"));
     let patch =
         json!({"name": "Tee", "topic": "green", "post_policy": "admins", "join_policy": "invite"});
-    let changed = request("PATCH", &near, &group_path, &ann, patch).await;
+    let changed = call("PATCH", &near, &group_path, &ann, patch).await;
     assert_eq!((changed.status, &changed.body["topic"]), (200, &json!("green")));
     let event = bob_socket.next_of("conversation.updated").await["payload"].clone();
     let expected_event = json!({"ver": 4, "epoch": event["epoch"], "by": "ann", "name": "Tee", "topic": "green",
@@ -57,23 +52,23 @@ async fn group_settings_pins_and_invites_reach_all_members_and_survive_a_region_
     // Pins.
     for seq in [2, 1] {
         assert_eq!(
-            request("PUT", &near, &format!("{pins}/{seq}"), &ann, Value::Null).await.status,
+            call("PUT", &near, &format!("{pins}/{seq}"), &ann, Value::Null).await.status,
             200
         );
     }
     assert_eq!(bob_socket.next_of("conversation.updated").await["payload"]["pins"], json!([2]));
     assert_eq!(bob_socket.next_of("conversation.updated").await["payload"]["pins"], json!([2, 1]));
     let message = format!("/v1/conversations/{id}/messages/2");
-    assert_eq!(request("DELETE", &near, &message, &ann, Value::Null).await.status, 200);
+    assert_eq!(call("DELETE", &near, &message, &ann, Value::Null).await.status, 200);
     assert_eq!(bob_socket.next_of("message.deleted").await["payload"]["pins"], json!([1]));
 
     // An invite with two uses. One user joins before the region is lost, and one after.
     let invites = format!("{group_path}/invites");
-    let created = request("POST", &near, &invites, &ann, json!({"max_uses": 2})).await;
+    let created = call("POST", &near, &invites, &ann, json!({"max_uses": 2})).await;
     assert_eq!(created.status, 201, "{}", created.body);
     let join = format!("/v1/invites/{}", text(&created.body["code"]));
     assert!(text(&created.body["url"]).ends_with(&join));
-    let joined = request("POST", &far, &join, &cid, Value::Null).await;
+    let joined = call("POST", &far, &join, &cid, Value::Null).await;
     assert_eq!((joined.status, &joined.body["member_count"]), (200, &json!(3)));
     mesh.run_ok(&["region", "kill", &regions[0]]);
     let group_view = http::get(&far, &group_path, &bob).await.body;
@@ -81,18 +76,18 @@ async fn group_settings_pins_and_invites_reach_all_members_and_survive_a_region_
     let actual =
         ["name", "topic", "post_policy", "pins", "member_count"].map(|key| &group_view[key]);
     assert_eq!(json!(actual), expected);
-    assert_eq!(request("POST", &far, &join, &dan, Value::Null).await.status, 200);
+    assert_eq!(call("POST", &far, &join, &dan, Value::Null).await.status, 200);
     assert_eq!(
-        request("POST", &far, &join, &dan, Value::Null).await.status,
+        call("POST", &far, &join, &dan, Value::Null).await.status,
         200,
         "joining again does not consume a use"
     );
-    let refused = request("POST", &far, &join, &eve, Value::Null).await;
+    let refused = call("POST", &far, &join, &eve, Value::Null).await;
     assert_eq!((refused.status, refused.code()), (410, "invite_used_up"));
 
     // When the owner leaves, another member becomes the owner.
     assert_eq!(
-        request("POST", &far, &format!("{group_path}/leave"), &ann, Value::Null).await.status,
+        call("POST", &far, &format!("{group_path}/leave"), &ann, Value::Null).await.status,
         204
     );
     let after_leave = http::get(&far, &group_path, &bob).await.body;
@@ -108,11 +103,10 @@ async fn an_invite_code_works_only_for_its_tenant_and_until_it_is_revoked() {
     let edge = mesh.edge(&mesh.regions()[0]);
     let [ann, bob] = ["ann", "bob"].map(|user| mesh.token(user));
     let id = group(&edge, &ann, "tea", &[]).await;
-    let created =
-        request("POST", &edge, &format!("/v1/groups/{id}/invites"), &ann, Value::Null).await;
+    let created = call("POST", &edge, &format!("/v1/groups/{id}/invites"), &ann, Value::Null).await;
     let code = text(&created.body["code"]);
     let join = async |code: &str, token: &str| {
-        request("POST", &edge, &format!("/v1/invites/{code}"), token, Value::Null).await
+        call("POST", &edge, &format!("/v1/invites/{code}"), token, Value::Null).await
     };
     let wrong = join(&format!("{}aaaa", &code[..code.len() - 4]), &bob).await;
     assert_eq!((wrong.status, wrong.code()), (404, "not_found"));
@@ -124,7 +118,7 @@ async fn an_invite_code_works_only_for_its_tenant_and_until_it_is_revoked() {
         assert_eq!((refused.status, &refused.body), (404, &wrong.body));
     }
     assert_eq!(
-        request("DELETE", &edge, &format!("/v1/invites/{code}"), &ann, Value::Null).await.status,
+        call("DELETE", &edge, &format!("/v1/invites/{code}"), &ann, Value::Null).await.status,
         204
     );
     assert_eq!(join(&code, &bob).await.body, wrong.body, "revoked");

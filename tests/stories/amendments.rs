@@ -165,8 +165,7 @@ async fn changes_and_thread_replies_work_over_http() {
 
     let message = format!("/v1/conversations/{conversation}/messages/1");
     let call = async |method: &str, path: &str, token: &str, body: Value| {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        http::request(method, &edge, path, Some(token), body).await.unwrap()
+        http::call(method, &edge, path, token, body).await
     };
     let edit = json!({"client_msg_id": "e-1", "body": "y"});
     let edited = call("PATCH", &message, &ann, edit.clone()).await;

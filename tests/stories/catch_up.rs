@@ -11,6 +11,7 @@ use hearth_stories::socket::{Received, Socket};
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
+use crate::user::User;
 use crate::{group, text};
 
 /// Longer than an edge holds events for a client that has not announced a `resume`.
@@ -31,16 +32,8 @@ impl Room {
 
     /// Sends a request as the owner. `{id}` in the path stands for the group.
     pub(crate) async fn call(&self, method: &str, path: &str, body: Value) -> Value {
-        let path = path.replace("{id}", &self.id);
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let response = eventually(&path, || async {
-            let response =
-                http::request(method, &self.edge, &path, Some(&self.owner), body.clone());
-            response.await.ok().filter(|response| !matches!(response.status, 429 | 503))
-        })
-        .await;
-        assert!(response.status < 300, "{method} {path}: {}", response.body);
-        response.body
+        let owner = User { edge: self.edge.clone(), token: self.owner.clone() };
+        owner.ok(method, &path.replace("{id}", &self.id), body).await
     }
 
     pub(crate) async fn send(&self, mut message: Value) -> Value {

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, http};
+use hearth_stories::{HANG_TIMEOUT, eventually, http};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::catch_up::{Room, run_cases};
 use crate::text;
+use crate::user::User;
 
 const HISTORY: &str = "/v1/conversations/{id}/messages";
 
@@ -144,6 +145,32 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
     }
     pad.send(json!({"type": "ping"})).await.unwrap();
     pad.next_of("pong").await;
+}
+
+#[tokio::test]
+async fn a_device_removal_reaches_a_cut_off_edge_later_and_spares_newer_sessions() {
+    let mesh = Mesh::up_with(&["--no-services"]);
+    let (ann, far) = (User::new(&mesh, 0, "ann"), mesh.edge(&mesh.regions()[2]));
+    let connect = async || {
+        let stream = http::post(&far, "/v1/ws/token", &ann.token, json!({"device_id": "phone-1"}));
+        Socket::session(&far, &text(&stream.await.body["token"])).await
+    };
+    let set_links = |verb| {
+        let regions = mesh.regions();
+        for other in &regions[..2] {
+            mesh.run_ok(&["link", verb, &regions[2], other]);
+        }
+    };
+    let mut old = connect().await;
+    set_links("cut");
+    ann.ok("DELETE", "/v1/devices/phone-1", Value::Null).await;
+    // The removal is dated by its age, which is accurate only to the time that it is in transit.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let mut new = connect().await;
+    set_links("heal");
+    assert_eq!(tokio::time::timeout(HANG_TIMEOUT, old.until_closed()).await, Ok(Some(4003)));
+    new.send(json!({"type": "ping"})).await.unwrap();
+    new.next_of("pong").await;
 }
 
 #[tokio::test]

@@ -1,17 +1,12 @@
 //! Tests of profiles, blocks and per-user conversation settings.
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, HttpResponse};
+use hearth_stories::http::{self, call};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use crate::{group, text};
-
-async fn call(method: &str, edge: &str, path: &str, token: &str, body: Value) -> HttpResponse {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    http::request(method, edge, path, Some(token), body).await.unwrap()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user() {

@@ -1,55 +1,31 @@
 //! Tests of who sees a user's presence and profile changes, on every transport.
 
 use hearth_stories::events::Events;
+use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
+use crate::user::User;
 use crate::{group, make_group};
 
-/// A user at one edge.
-struct User {
-    edge: String,
-    token: String,
-}
-
 impl User {
-    fn new(mesh: &Mesh, region: usize, name: &str) -> Self {
-        Self { edge: mesh.edge(&mesh.regions()[region]), token: mesh.token(name) }
-    }
-
     async fn connect(&self) -> Socket {
         Socket::session(&self.edge, &self.token).await
     }
 
-    async fn call(&self, method: &str, path: &str, body: &Value) -> http::HttpResponse {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        eventually("a response that is not shed", || async {
-            let request = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            Some(request.await.unwrap()).filter(|response| response.status != 503)
-        })
-        .await
-    }
-
-    async fn call_ok(&self, method: &str, path: &str, body: &Value) -> Value {
-        let response = self.call(method, path, body).await;
-        assert!(response.status < 300, "{path}: {}", response.body);
-        response.body
-    }
-
     async fn show_presence(&self, audience: &str) {
         let patch = json!({"settings": {"show_presence": audience}});
-        let me = self.call_ok("PATCH", "/v1/users/me", &patch).await;
+        let me = self.ok("PATCH", "/v1/users/me", patch).await;
         assert_eq!(me["settings"]["show_presence"], audience);
     }
 
     async fn change_members(&self, group: &str, change: &Value) {
-        self.call_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
+        self.ok("POST", &format!("/v1/groups/{group}/members"), change.clone()).await;
     }
 
     async fn look_up(&self, user: &str) -> Value {
-        let found = self.call_ok("GET", &format!("/v1/presence?ids={user}"), &Value::Null).await;
+        let found = self.get(&format!("/v1/presence?ids={user}")).await;
         found["presence"][0].clone()
     }
 
@@ -109,9 +85,9 @@ async fn a_watch_follows_memberships(mesh: &Mesh) {
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
     ann.change_members(&tea, &json!({"add": ["bob"]})).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
-    ann.call_ok("POST", &format!("/v1/groups/{tea}/leave"), &Value::Null).await;
+    ann.ok("POST", &format!("/v1/groups/{tea}/leave"), Value::Null).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
-    ann.call_ok("POST", "/v1/conversations", &json!({"kind": "direct", "user_id": "bob"})).await;
+    ann.ok("POST", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
     bob.wait_until_sees("ann", "online").await;
     ann.show_presence("nobody").await;
@@ -130,15 +106,15 @@ async fn a_watch_follows_the_setting(mesh: &Mesh) {
         assert_eq!(next_presence(&mut watcher).await, presence("cid", state), "{audience}");
         assert_eq!(eve.look_up("cid").await, presence("cid", state), "{audience}");
     }
-    cid.call_ok("PUT", "/v1/blocks/eve", &Value::Null).await;
+    cid.ok("PUT", "/v1/blocks/eve", Value::Null).await;
     assert_eq!(next_presence(&mut watcher).await, presence("cid", "offline"));
     assert_eq!(eve.look_up("cid").await, presence("cid", "offline"));
 
     let unknown = json!({"settings": {"show_presence": "friends"}});
-    assert_eq!(cid.call("PATCH", "/v1/users/me", &unknown).await.code(), "bad_request");
+    assert_eq!(cid.request("PATCH", "/v1/users/me", unknown).await.code(), "bad_request");
     let many = vec!["u"; 201].join(",");
     for path in ["presence?ids", "poll?watch", "events?watch"] {
-        let refused = eve.call("GET", &format!("/v1/{path}={many}"), &Value::Null).await;
+        let refused = eve.request("GET", &format!("/v1/{path}={many}"), Value::Null).await;
         assert_eq!(refused.code(), "too_large", "{path}");
     }
 }
@@ -162,7 +138,7 @@ async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
     // No edge follows the stream of dan, so the hubs do not learn of this.
     fay.change_members(&tea, &json!({"remove": ["dan"]})).await;
     eventually("dan's stream to record the removal", || async {
-        let inbox = dan.call_ok("GET", "/v1/inbox", &Value::Null).await;
+        let inbox = dan.get("/v1/inbox").await;
         (inbox["conversations"] == json!([])).then_some(())
     })
     .await;
@@ -177,10 +153,10 @@ async fn http_transports_watch_too(mesh: &Mesh) {
     assert_eq!(next_event(&mut events, "presence").await, presence("gus", "offline"));
     let mut socket = gus.connect().await;
     assert_eq!(next_event(&mut events, "presence").await, presence("gus", "online"));
-    gus.call_ok("PATCH", "/v1/users/me", &json!({"status_text": "here"})).await;
+    gus.ok("PATCH", "/v1/users/me", json!({"status_text": "here"})).await;
     assert_eq!(next_event(&mut events, "user.updated").await["status_text"], "here");
 
-    let polled = hal.call_ok("GET", "/v1/poll?wait_ms=0&watch=gus,nobody", &Value::Null).await;
+    let polled = hal.get("/v1/poll?wait_ms=0&watch=gus,nobody").await;
     let snapshot: Vec<_> =
         polled["events"].as_array().unwrap().iter().map(|it| &it["payload"]).collect();
     assert!(snapshot.contains(&&presence("gus", "online")), "{polled}");
@@ -196,7 +172,7 @@ async fn http_transports_watch_too(mesh: &Mesh) {
             assert_eq!(next_event(&mut events, "presence").await, presence("gus", state));
         }
     };
-    let poll = hal.call_ok("GET", "/v1/poll?wait_ms=30000&watch=gus", &Value::Null);
+    let poll = hal.get("/v1/poll?wait_ms=30000&watch=gus");
     tokio::select! {
         polled = poll => assert!((2..=3).contains(&polled["events"].as_array().unwrap().len()), "{polled}"),
         () = changing => {}
@@ -212,7 +188,7 @@ async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
         watchers.push(watcher);
     }
     let mut rename = async |name: &str| {
-        ida.call_ok("PATCH", "/v1/users/me", &json!({"display_name": name})).await;
+        ida.ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
         let expected = json!({
             "user_id": "ida", "display_name": name, "avatar_media_id": null, "status_text": null,
         });
@@ -263,9 +239,9 @@ async fn a_name_must_have_a_visible_character() {
             ("POST", "/v1/bots".to_owned(), json!({"name": name})),
         ] {
             let expected = if is_valid { "" } else { "bad_request" };
-            assert_eq!(ann.call(method, &path, &body).await.code(), expected, "{path} {name:?}");
+            assert_eq!(ann.request(method, &path, body).await.code(), expected, "{path} {name:?}");
         }
     }
-    let cleared = ann.call_ok("PATCH", "/v1/users/me", &json!({"display_name": ""})).await;
+    let cleared = ann.ok("PATCH", "/v1/users/me", json!({"display_name": ""})).await;
     assert_eq!(cleared["display_name"], Value::Null);
 }

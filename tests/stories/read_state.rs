@@ -54,8 +54,7 @@ impl Member {
     async fn call(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let base = format!("/v1/conversations/{}/", self.id);
         let path = format!("{}{path}", if path.starts_with('/') { "" } else { &base });
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        http::request(method, &self.edge, &path, Some(&self.token), body).await.unwrap()
+        http::call(method, &self.edge, &path, &self.token, body).await
     }
 
     async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
@@ -172,7 +171,7 @@ async fn signals_over_http_need_no_session(mesh: &Mesh) {
     }
     bob.expect_counts([1, 1, 0, 0]).await;
 
-    // Signals are not stored, so only a poll that is already waiting receives one.
+    // A poll that is already waiting receives signals too.
     let cursor = text(&ann.get("/v1/poll?wait_ms=0").await["cursor"]);
     eventually("a poll returns the typing signal", || async {
         let typing = async {

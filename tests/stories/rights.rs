@@ -9,18 +9,11 @@ mod reactions;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
-use hearth_stories::eventually;
-use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
 use crate::text;
-
-/// A user at an edge.
-struct User {
-    edge: String,
-    token: String,
-}
+use crate::user::User;
 
 /// Returns users who are spread over the mesh's regions.
 fn users<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [User; N] {
@@ -29,30 +22,10 @@ fn users<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [User; N] {
 }
 
 impl User {
-    /// Sends a request, and retries while the mesh is overloaded or failing over.
-    async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        eventually(path, || async {
-            let response = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            response.await.ok().filter(|response| ![429, 503].contains(&response.status))
-        })
-        .await
-    }
-
-    async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
-        let response = self.request(method, path, body).await;
-        assert!(response.status < 300, "{method} {path}: {response:?}");
-        response.body
-    }
-
     /// Returns the error code of a request, or `ok`.
     async fn code(&self, method: &str, path: &str, body: Value) -> String {
         let response = self.request(method, path, body).await;
         if response.status < 300 { "ok".to_owned() } else { response.code().to_owned() }
-    }
-
-    async fn get(&self, path: &str) -> Value {
-        self.ok("GET", path, Value::Null).await
     }
 
     async fn create(&self, kind: &str, members: &[&str]) -> String {

@@ -30,8 +30,7 @@ impl Caller {
 
     /// Returns the final response, or `None` if the request is retryable or stays unanswered.
     async fn attempt(&self, (method, path, body): &Request) -> Option<HttpResponse> {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let response = http::request(method, &self.edge, path, Some(&self.token), body);
+        let response = http::try_call(method, &self.edge, path, &self.token, body);
         let response = tokio::time::timeout(PATIENCE, response).await.ok()?.ok()?;
         (![429, 503].contains(&response.status)).then_some(response)
     }
