@@ -76,6 +76,7 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     let reaction = format!("{base}/messages/1/reactions/%F0%9F%91%8D");
     assert_eq!(loud.send(&group).await, "ok");
     loud.ok("PUT", &reaction, NONE).await;
+    let earlier_link = loud.invite(&group).await;
 
     let mute = format!("/v1/groups/{group}/bans/loud");
     owner.ok("PUT", &mute, json!({"kind": "mute"})).await;
@@ -86,8 +87,11 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
         loud.code("PUT", &reaction, NONE).await,
         loud.code("PUT", &format!("{base}/pins/1"), NONE).await,
         loud.code("DELETE", &mute, NONE).await,
+        loud.code("POST", &format!("/v1/groups/{group}/invites"), NONE).await,
+        loud.code("PATCH", &format!("/v1/groups/{group}"), json!({"topic": "louder"})).await,
     ];
-    assert_eq!(codes, ["forbidden"; 5]);
+    assert_eq!(codes, ["forbidden"; 7]);
+    assert_eq!(quiet.code("GET", &earlier_link, NONE).await, "not_found");
     assert_eq!(post().await, 403);
     loud.get(&format!("{base}/messages")).await;
     loud.ok("DELETE", &reaction, NONE).await;

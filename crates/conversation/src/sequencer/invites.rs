@@ -88,7 +88,9 @@ impl Conversation {
         ttl_ms: u64,
     ) -> Result<Decision, Refusal> {
         let is_admin = self.role_in_group(actor)? >= Role::Admin;
-        if !self.may_invite(&actor.user) {
+        let now_ms = self.ts_ms(context);
+        self.check_not_muted(&actor.user, now_ms)?;
+        if !self.may_invite(&actor.user, now_ms) {
             return Err(forbidden("only admins and owners can create invite links to this group"));
         }
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
@@ -100,7 +102,6 @@ impl Conversation {
             let message = "max_uses must be at least 1, and ttl_s between 1 and one year";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
-        let now_ms = self.ts_ms(context);
         let is_own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, now_ms);
         if !is_admin && self.invites.0.values().filter(is_own).count() >= INVITES_PER_MEMBER {
             let message =
@@ -158,10 +159,11 @@ impl Conversation {
         )
     }
 
-    fn may_invite(&self, user: &UserId) -> bool {
-        self.members.get(user).is_some_and(|member| {
-            member.role >= Role::Admin || self.settings.join_policy() == JoinPolicy::Link
-        })
+    fn may_invite(&self, user: &UserId, now_ms: u64) -> bool {
+        self.restrictions.in_force(user, now_ms).is_none()
+            && self.members.get(user).is_some_and(|member| {
+                member.role >= Role::Admin || self.settings.join_policy() == JoinPolicy::Link
+            })
     }
 
     /// Returns the invite with this key if the actor can join with it or is already a member.
@@ -173,7 +175,8 @@ impl Conversation {
     ) -> Result<&Invite, Refusal> {
         self.facts_for(&actor.tenant).map_err(|_| no_invite())?;
         let invite = self.invites.find(key).filter(|invite| !invite.revoked);
-        let invite = invite.filter(|invite| self.may_invite(&invite.by)).ok_or_else(no_invite)?;
+        let invite =
+            invite.filter(|invite| self.may_invite(&invite.by, now_ms)).ok_or_else(no_invite)?;
         // This also covers a retry of the invite's last permitted use.
         if self.members.contains_key(&actor.user) {
             return Ok(invite);
@@ -240,7 +243,8 @@ impl Conversation {
             return Err(forbidden("only admins and owners can list invite links"));
         }
         let now_ms = now_ms.max(self.last_ts_ms);
-        let is_open = |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by);
+        let is_open =
+            |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by, now_ms);
         let mut invites: Vec<Invite> = self.invites.0.values().filter(is_open).cloned().collect();
         invites.sort_by_key(|invite| invite.created_ver);
         Ok(Answer::Invites(invites))

@@ -195,6 +195,7 @@ impl Conversation {
             let message = "only admins and owners can change group settings";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
+        self.check_not_muted(&actor.user, context.now_ms)?;
         if requested.is_empty() {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
