@@ -2,7 +2,7 @@
 
 use super::Feature;
 use crate::change::HistoryVisibility;
-use crate::command::{Command, MeshCommand, Query, UserCommand};
+use crate::command::{Amendment, Command, MeshCommand, Query, UserCommand};
 use crate::stream::{FromOwner, NodeRequest, ToOwner};
 
 impl UserCommand {
@@ -18,6 +18,12 @@ impl UserCommand {
             | Self::ChangeMembers { .. } => None,
             // An older owner rejects it, and registration is retried with the user's next session.
             Self::Register => None,
+            // An older owner would clear the fields that the edit omits.
+            Self::Amend { amendment: Amendment::Edit(edit), .. }
+                if edit.keeps_mentions || edit.keeps_meta =>
+            {
+                Some(Feature::Safety)
+            }
             Self::Amend { .. } => Some(Feature::Amendments),
             Self::Restrict { .. } | Self::RemoveReactions { .. } => Some(Feature::Safety),
             Self::ChangeSettings(settings) if HistoryVisibility::find(settings).is_some() => {
@@ -29,8 +35,11 @@ impl UserCommand {
             | Self::Invite { .. }
             | Self::Join { .. }
             | Self::RevokeInvites { .. } => Some(Feature::Groups),
-            // An older owner would ignore the setting.
+            // An older owner would ignore these settings.
             Self::ChangeProfile(change) if change.show_presence.is_some() => Some(Feature::Safety),
+            Self::Configure { change, .. } if change.marked_unread.is_some() => {
+                Some(Feature::Safety)
+            }
             Self::ChangeProfile(_) | Self::Block { .. } | Self::Configure { .. } => {
                 Some(Feature::People)
             }
@@ -132,5 +141,32 @@ impl NodeRequest {
             Self::EndSession { .. } => None,
             Self::RemoveDevice { .. } => Some(Feature::Safety),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ClientMsgId;
+    use crate::command::{Draft, Edit};
+    use crate::person::ConversationSettingsChange;
+
+    #[test]
+    fn fields_that_an_older_owner_would_ignore_need_the_safety_feature() {
+        let edit = |(keeps_mentions, keeps_meta)| {
+            let client_msg_id = ClientMsgId::new("e").unwrap();
+            let draft = Draft::text(client_msg_id.clone(), "x");
+            let amendment = Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta });
+            UserCommand::Amend { client_msg_id, seq: 1, amendment }.needs().unwrap()
+        };
+        let needed = [(false, false), (true, false), (false, true)].map(edit);
+        assert_eq!(needed, [Feature::Amendments, Feature::Safety, Feature::Safety]);
+
+        let configure = |marked_unread| {
+            let conversation = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
+            let change = ConversationSettingsChange { marked_unread, ..Default::default() };
+            UserCommand::Configure { conversation, change }.needs().unwrap()
+        };
+        assert_eq!([None, Some(true)].map(configure), [Feature::People, Feature::Safety]);
     }
 }
