@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::LogFrame;
-use conversation::shard::Lease;
+use conversation::shard::{Fork, Lease};
 use mesh::Mesh;
 use store::{Store, StoreError};
 use tasks::{Tasks, clock};
@@ -36,7 +36,7 @@ const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for all shards to change owner. It covers failure detection, lease expiry and the
 /// takeovers.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a failback retries a store read.
+/// How long a failover or failback retries a store read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum replication lag per shard, in frames, at which a failback proceeds. With this lag, the
 /// region can serve the shard soon after the failback.
@@ -228,11 +228,18 @@ impl Failover {
                 return Err(FailoverError::WouldLose { region, shards: estimates });
             }
         };
-        let owners = settled?;
-        for (shard, owner) in estimates.iter_mut().zip(owners) {
-            shard.owner = owner;
+        let mut is_lossless = planned;
+        for (estimate, lease) in estimates.iter_mut().zip(settled?) {
+            // The region may have failed before that was detected. A shard that was not handed over
+            // has a fork until its stranded changes are recovered.
+            if planned && let Some(fork) = lease.forks.iter().find(|fork| fork.from == region) {
+                let read = || self.estimate_after(estimate.shard, &lease, fork);
+                *estimate = retry_within(READ_TIMEOUT, read).await?;
+                is_lossless = false;
+            }
+            estimate.owner = lease.owner;
         }
-        Ok(FailoverReport { zones, planned, shards: estimates })
+        Ok(FailoverReport { zones, planned: is_lossless, shards: estimates })
     }
 
     /// Resolves when the region has no live core.
@@ -329,20 +336,20 @@ impl Failover {
     }
 
     /// Waits until the latest term of every shard is in a region that matches `is_target`. Returns
-    /// the owners.
+    /// the leases.
     async fn wait_for_owners(
         &self,
         shards: &[ShardId],
         is_target: impl Fn(RegionId) -> bool,
-    ) -> Result<Vec<Option<NodeId>>, FailoverError> {
+    ) -> Result<Vec<Lease>, FailoverError> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let mut owners = Vec::with_capacity(shards.len());
+            let mut leases = Vec::with_capacity(shards.len());
             let mut waiting = Vec::new();
             for shard in shards {
                 let lease = self.store.lease(*shard).await;
                 let served = lease.is_ok_and(|lease| {
-                    owners.push(lease.owner.clone());
+                    leases.push(lease.clone());
                     lease.sealed && lease.acting.is_some_and(|acting| is_target(acting.region))
                 });
                 if !served {
@@ -350,7 +357,7 @@ impl Failover {
                 }
             }
             if waiting.is_empty() {
-                return Ok(owners);
+                return Ok(leases);
             }
             if Instant::now() >= deadline {
                 return Err(FailoverError::Unsettled { waiting });
@@ -387,9 +394,28 @@ impl Failover {
             shard,
             owner: lease.owner,
             frames_missing_min: committed.0.saturating_sub(end.0),
-            window_ms: since_ms.map(|since| clock::unix_ms().saturating_sub(since)),
+            window_ms: since_ms.map(window_ms),
             since_ms,
         })
+    }
+
+    /// Estimates the data loss of a takeover that has already happened. The new term has replaced
+    /// the committed mark, so only the time window is known.
+    async fn estimate_after(
+        &self,
+        shard: ShardId,
+        lease: &Lease,
+        fork: &Fork,
+    ) -> Result<ShardLossEstimate, StoreError> {
+        let successor = lease.acting.map_or(self.node.region, |acting| acting.region);
+        let store = self.store.at(successor);
+        let last_slot = Slot(fork.start.0.saturating_sub(1));
+        let rows = store.read_log(shard, last_slot, ROWS_PER_READ).await?;
+        let last = rows.iter().find(|row| row.at.slot < fork.start && lease.starts.owns(row.at));
+        let last_ts_ms = last.and_then(|row| LogFrame::from_row(row).ok()).map(|it| it.ts_ms);
+        let since_ms = last_ts_ms.max(store.fresh_as_of(shard, successor).await?);
+        let (owner, window_ms) = (lease.owner.clone(), since_ms.map(window_ms));
+        Ok(ShardLossEstimate { shard, owner, frames_missing_min: 0, window_ms, since_ms })
     }
 
     fn is_alive(&self, region: RegionId) -> bool {
@@ -401,6 +427,12 @@ impl Failover {
         let view = membership.borrow();
         LiveNodes::new(view.nodes.keys().cloned())
     }
+}
+
+/// Returns the length of a window of possible loss. It is never 0, even with clock skew, because
+/// that would mean that nothing is missing.
+fn window_ms(since_ms: u64) -> u64 {
+    clock::unix_ms().saturating_sub(since_ms).max(1)
 }
 
 /// Returns the end of the contiguous run of replicated rows that starts at `from`, and the
