@@ -4,6 +4,7 @@
 //!
 //! The owner task has already authorized the read and set its upper bound.
 
+pub(crate) mod changes;
 pub(crate) mod inbox;
 mod later;
 pub(crate) mod reactors;
@@ -17,7 +18,7 @@ use limits::{Capacity, Pool};
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
 use wire::change::Recorded;
-use wire::command::{Answer, Delivery, InboxItem, MessageAnnotations, Refusal, View};
+use wire::command::{Answer, InboxItem, MessageAnnotations, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
 use wire::{ConversationId, ErrorCode, Slot, TenantId, UserId, codec};
 
@@ -60,7 +61,7 @@ pub(crate) enum Read {
         after_ver: u64,
         limit: u16,
         head_ver: u64,
-        /// The view to attach to membership changes.
+        /// The view to attach to membership changes. It also provides the current settings.
         view: Option<Box<View>>,
     },
     /// Adds heads and read cursors to inbox lines.
@@ -257,30 +258,6 @@ impl Pages {
         let (mut messages, mut notes) = tokio::try_join!(messages, notes)?;
         let truncated = truncate(page.bounds.forwards, &mut messages, &mut notes);
         Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || truncated, notes })
-    }
-
-    async fn changes(
-        &self,
-        conversation: ConversationId,
-        after_ver: u64,
-        limit: u16,
-        head_ver: u64,
-        view: Option<Box<View>>,
-    ) -> Result<Answer, StoreError> {
-        let limit = usize::from(limit.clamp(1, HISTORY_PAGE_MAX));
-        let mut changes = Vec::new();
-        let page =
-            retry_within(READ_TIMEOUT, || self.store.changes(conversation, after_ver, limit))
-                .await?;
-        for change in page {
-            let view = change.event.view_needed().then(|| view.clone()).flatten();
-            if change.ver > head_ver {
-                break;
-            }
-            changes.push(Delivery { change, view });
-        }
-        changes.truncate(count_fitting(changes.iter().map(codec::size)));
-        Ok(Answer::Changes { changes, head_ver })
     }
 }
 

@@ -123,6 +123,8 @@ async fn a_client_that_catches_up_gets_each_current_change_once() {
         &mesh,
         a_new_member_gets_no_replaced_text,
         a_cursor_gets_no_replaced_text,
+        reactions_to_a_deleted_message_are_hidden,
+        a_former_topic_is_shown_as_the_current_one,
         an_announced_resume_precedes_all_live_events,
         held_events_that_overflow_do_not_block_the_response,
         a_late_resume_repeats_nothing,
@@ -171,6 +173,58 @@ async fn a_cursor_gets_no_replaced_text(mesh: &Mesh) {
         frames.push(events.next().await.unwrap());
     }
     assert_hidden(&frames);
+}
+
+/// Runs `change`, and returns what a member then receives by `sync`, `changes`, SSE and poll.
+async fn catch_up_on(room: &Room, token: &str, change: impl AsyncFnOnce()) -> [String; 4] {
+    let get = async |path: &str| http::get(&room.edge, path, token).await.body;
+    let is_complete = |received: &str| received.contains(r#""body":"end""#);
+    room.wait_until_in_inbox(token).await;
+    let mut cursor = text(&get("/v1/poll?wait_ms=0").await["cursor"]);
+    change().await;
+    let ver = room.send(json!({"body": "end"})).await["ver"].take();
+    let synced = json!(room.sync(token, "after_ver", 1).await.1).to_string();
+    let path = format!("/v1/conversations/{}/changes?after_ver=1&at_least_ver={ver}", room.id);
+    let changes = get(&path).await.to_string();
+    let mut events = Events::open(&room.edge, token, Some(&cursor)).await;
+    let (mut streamed, mut polled) = (String::new(), String::new());
+    while !is_complete(&streamed) {
+        streamed += &events.next().await.unwrap().to_string();
+    }
+    while !is_complete(&polled) {
+        let page = get(&format!("/v1/poll?cursor={cursor}")).await;
+        cursor = text(&page["cursor"]);
+        polled += &page.to_string();
+    }
+    [synced, changes, streamed, polled]
+}
+
+async fn reactions_to_a_deleted_message_are_hidden(mesh: &Mesh) {
+    let room = Room::new(mesh, "ann-reacts", &["bob-reacts"]).await;
+    let change = async || {
+        for (seq, emoji) in [(1, "%F0%9F%91%8E"), (2, "%F0%9F%91%8D")] {
+            room.say("hello").await;
+            let path = format!("/v1/conversations/{{id}}/messages/{seq}/reactions/{emoji}");
+            room.call("PUT", &path, Value::Null).await;
+        }
+        room.call("DELETE", "/v1/conversations/{id}/messages/1", Value::Null).await;
+    };
+    for received in catch_up_on(&room, &mesh.token("bob-reacts"), change).await {
+        assert!(received.contains('👍') && !received.contains('👎'), "{received}");
+        assert!(received.contains(r#""ver":3"#), "a placeholder keeps the version: {received}");
+    }
+}
+
+async fn a_former_topic_is_shown_as_the_current_one(mesh: &Mesh) {
+    let room = Room::new(mesh, "ann-topic", &["bob-topic"]).await;
+    let change = async || {
+        for value in ["secret", "corrected"] {
+            room.call("PATCH", "/v1/groups/{id}", json!({"name": value, "topic": value})).await;
+        }
+    };
+    for received in catch_up_on(&room, &mesh.token("bob-topic"), change).await {
+        assert_hidden(&[received.into()]);
+    }
 }
 
 async fn an_announced_resume_precedes_all_live_events(mesh: &Mesh) {

@@ -34,6 +34,7 @@ use super::follower::Followers;
 use crate::heads::Heads;
 use crate::input::{Turns, holder};
 use crate::outbox::Outcome;
+use crate::reads::changes::needs_view;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
 use crate::reads::{Page, Pages, Read, Visible};
@@ -340,8 +341,7 @@ impl ExpectedContent {
                 page.is_contiguous(messages)
             }
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
-                // Only the owner can provide the view that accompanies a membership change.
-                let has_views = changes.iter().any(|it| it.change.event.view_needed());
+                let has_views = changes.iter().any(|it| needs_view(&it.change.event));
                 !has_views && (!changes.is_empty() || after_ver >= as_of.ver)
             }
             (Self::Messages(_) | Self::Changes { .. } | Self::Others, _) => true,

@@ -62,7 +62,7 @@ pub trait Deliverable {
     /// Returns whether this change removes `user` from the conversation.
     fn removes(&self, user: &UserId) -> bool;
 
-    /// Returns whether this change edits or deletes the text that `earlier` carries.
+    /// Returns whether this change edits or deletes the content that `earlier` carries.
     fn replaces_text_of(&self, _earlier: &Self) -> bool {
         false
     }
@@ -118,10 +118,18 @@ impl Deliverable for Change {
     }
 
     fn replaces_text_of(&self, earlier: &Self) -> bool {
+        if let (Event::SettingsChanged(new), Event::SettingsChanged(old)) =
+            (&self.event, &earlier.event)
+        {
+            let mut content = old.settings.iter().filter(|old| old.is_content());
+            return content.any(|old| new.settings.iter().any(|new| new.kind() == old.kind()));
+        }
         let Event::Revised(revised) = &self.event else { return false };
         let seq = revised.message.seq;
         earlier.event.message().is_some_and(|message| message.seq == seq)
             || matches!(&earlier.event, Event::Revised(edit) if edit.message.seq == seq)
+            || (revised.message.is_deleted()
+                && matches!(&earlier.event, Event::Reacted(it) if it.seq == seq))
     }
 }
 

@@ -58,6 +58,7 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
             let pins = filter_pins(pinned.pins.as_slice())?;
             Some(Event::Pinned(Pinned { pins, ..pinned.clone() }))
         }),
+        Event::Unknown(_) => change.event.deleted_reaction_seq().and_then(hidden_if),
         Event::Created(_)
         | Event::MembersChanged(_)
         | Event::SettingsChanged(_)
@@ -71,8 +72,7 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
-        | Event::Stored(_)
-        | Event::Unknown(_) => None,
+        | Event::Stored(_) => None,
     }?;
     let Change { conversation, ver, epoch, ts_ms, .. } = *change;
     Some(Change { conversation, ver, epoch, ts_ms, event })
@@ -154,7 +154,9 @@ mod tests {
 
     #[test]
     fn only_changes_to_earlier_messages_are_hidden() {
-        for original in [sent(3), revised(3, None), pinned(3, vec![3])] {
+        for original in
+            [sent(3), revised(3, None), pinned(3, vec![3]), change(Event::deleted_reaction(3))]
+        {
             assert_eq!(replacement(&original, 4), Some(change(Event::hidden())));
             assert_eq!(replacement(&original, 3), None);
         }

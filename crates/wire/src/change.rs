@@ -211,7 +211,22 @@ impl Event {
         Self::Unknown(Unknown::new(HIDDEN_KIND, Vec::new()))
     }
 
-    /// Returns whether this is [`Event::hidden`].
+    /// Returns the placeholder for a reaction to message `seq`, which has since been deleted. It is
+    /// never stored.
+    #[must_use]
+    pub fn deleted_reaction(seq: u64) -> Self {
+        Self::Unknown(Unknown::new(HIDDEN_KIND, seq.to_be_bytes().to_vec()))
+    }
+
+    /// Returns the `seq` of the message if this is an [`Event::deleted_reaction`].
+    #[must_use]
+    pub fn deleted_reaction_seq(&self) -> Option<u64> {
+        let Self::Unknown(unknown) = self else { return None };
+        let seq = u64::from_be_bytes(*unknown.fields.first_chunk()?);
+        self.is_hidden().then_some(seq)
+    }
+
+    /// Returns whether this is [`Event::hidden`] or [`Event::deleted_reaction`].
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         matches!(self, Self::Unknown(unknown) if unknown.kind == HIDDEN_KIND)

@@ -81,6 +81,18 @@ pub enum Setting {
 }
 
 impl Setting {
+    /// Returns whether the value is user content rather than a policy.
+    #[must_use]
+    pub fn is_content(&self) -> bool {
+        match self {
+            Self::Name(_) | Self::Topic(_) | Self::AvatarMediaId(_) => true,
+            Self::PostPolicy(_)
+            | Self::JoinPolicy(_)
+            | Self::HistoryVisibility(_)
+            | Self::Unknown(_) => false,
+        }
+    }
+
     /// Returns the setting's number on the wire. A group has one value per number.
     #[must_use]
     pub fn kind(&self) -> u16 {

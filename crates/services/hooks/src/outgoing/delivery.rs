@@ -134,8 +134,8 @@ impl Mailbox {
         !state.is_closed
     }
 
-    /// Returns the original text of a message or revision. `recorded` has been filtered for the
-    /// subscriber and the original has not, so whatever the owner removed must stay removed.
+    /// Returns the original content of a change. `recorded` has been filtered for the subscriber
+    /// and the original has not, so whatever the subscriber may not see must stay removed.
     fn original(&self, recorded: &Change) -> Option<Box<Change>> {
         let mut state = self.state.lock();
         state.originals.retain(|ver, _| *ver >= recorded.ver);
@@ -145,8 +145,11 @@ impl Mailbox {
         {
             revised.pins.clone_from(&filtered.pins);
         }
-        let has_text = matches!(recorded.event, Event::Message(_) | Event::Revised(_));
-        (has_text && original.epoch == recorded.epoch).then_some(original)
+        let has_content = matches!(
+            recorded.event,
+            Event::Message(_) | Event::Revised(_) | Event::SettingsChanged(_)
+        ) || recorded.event.deleted_reaction_seq().is_some();
+        (has_content && original.epoch == recorded.epoch).then_some(original)
     }
 
     fn set_retrying(&self, is_retrying: bool) {

@@ -1,0 +1,79 @@
+//! Reads pages of changes, without content that has since been deleted or replaced.
+//!
+//! The store already returns the current text of each message. This module also hides reactions to
+//! deleted messages, and replaces a former name, topic or avatar with the current one.
+
+use consumer::retry::retry_within;
+use store::StoreError;
+use wire::change::{Change, Event, Recorded, Setting, SettingsChanged};
+use wire::command::{Answer, Delivery, View};
+use wire::limits::HISTORY_PAGE_MAX;
+use wire::{ConversationId, codec};
+
+use super::{Pages, READ_TIMEOUT, count_fitting};
+
+impl Pages {
+    pub(super) async fn changes(
+        &self,
+        conversation: ConversationId,
+        after_ver: u64,
+        limit: u16,
+        head_ver: u64,
+        view: Option<Box<View>>,
+    ) -> Result<Answer, StoreError> {
+        let limit = usize::from(limit.clamp(1, HISTORY_PAGE_MAX));
+        let read = || self.store.changes(conversation, after_ver, limit);
+        let mut page = retry_within(READ_TIMEOUT, read).await?;
+        page.truncate(page.iter().take_while(|change| change.ver <= head_ver).count());
+        let deleted = self.deleted_targets(conversation, &page).await?;
+        let mut changes = Vec::with_capacity(page.len());
+        for mut change in page {
+            if let Some(event) = replacement(&change.event, &deleted, view.as_deref()) {
+                change = Change { event, ..change.into_change() }.into();
+            }
+            let view = change.event.view_needed().then(|| view.clone()).flatten();
+            changes.push(Delivery { change, view });
+        }
+        changes.truncate(count_fitting(changes.iter().map(codec::size)));
+        Ok(Answer::Changes { changes, head_ver })
+    }
+
+    /// Returns the seqs of the deleted messages among those that the page has reactions to.
+    async fn deleted_targets(
+        &self,
+        conversation: ConversationId,
+        page: &[Recorded],
+    ) -> Result<Vec<u64>, StoreError> {
+        let target = |change: &Recorded| {
+            let Event::Reacted(reacted) = &change.event else { return None };
+            Some(reacted.seq)
+        };
+        let mut seqs: Vec<u64> = page.iter().filter_map(target).collect();
+        seqs.sort_unstable();
+        let read = || self.store.messages_at(conversation, &seqs);
+        let targets = retry_within(READ_TIMEOUT, read).await?;
+        let messages = targets.iter().filter_map(|change| change.event.message());
+        Ok(messages.filter(|message| message.is_deleted()).map(|message| message.seq).collect())
+    }
+}
+
+/// Returns whether a page with this event requires the current view, which only the owner has.
+pub(crate) fn needs_view(event: &Event) -> bool {
+    event.view_needed()
+        || matches!(event, Event::SettingsChanged(it) if it.settings.iter().any(Setting::is_content))
+}
+
+/// Returns the event that a reader receives instead, if this one has outdated content.
+fn replacement(event: &Event, deleted: &[u64], view: Option<&View>) -> Option<Event> {
+    if let Event::Reacted(reacted) = event {
+        return deleted.contains(&reacted.seq).then(|| Event::deleted_reaction(reacted.seq));
+    }
+    let (Event::SettingsChanged(changed), Some(view)) = (event, view) else { return None };
+    let current = |old: &Setting| {
+        let new = view.settings.iter().find(|new| new.is_content() && new.kind() == old.kind());
+        new.unwrap_or(old).clone()
+    };
+    let settings: Vec<Setting> = changed.settings.iter().map(current).collect();
+    (settings != changed.settings)
+        .then(|| Event::SettingsChanged(SettingsChanged { settings, ..changed.clone() }))
+}
