@@ -294,14 +294,17 @@ fn user_stream_notes(
             let note = MeshCommand::NoteBlocked { user, active, since };
             direct.map(|direct| (direct, note)).into_iter().collect()
         }
-        Event::ProfileChanged(ProfileChanged { by, profile, since, name_before, .. }) => {
+        Event::ProfileChanged(ProfileChanged { by, profile, name_before, .. }) => {
             let name = &profile.display_name;
             if name_before.as_ref() == Some(name) {
                 return Vec::new();
             }
             let before = name_before.as_deref().unwrap_or_default();
+            // A recovered name must replace the listings since the fork, so the note carries the
+            // position of this change rather than that of the stranded one.
+            let since = StreamPosition { epoch: change.epoch, ver: change.ver };
             let note = |letter| {
-                let (display_name, since) = (name.clone(), *since);
+                let display_name = name.clone();
                 let command = MeshCommand::NoteListed { letter, display_name, since };
                 Some((resolve(NoteTarget::Directory(letter))?, command))
             };

@@ -23,6 +23,7 @@ mod core {
     mod receipts;
     mod replica;
     mod restart;
+    mod salvage;
     mod store_shim;
     mod stored_log;
     mod takeover;

@@ -248,7 +248,10 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
             late.write_mark(shard, &Mark::Committed, position(2, 1 << 39)).await.unwrap();
             for region in 1..=3 {
                 let store = world.handle(region);
-                assert_eq!(store.heads(&[id]).await.unwrap()[0].as_ref().unwrap().head, head(5, 3));
+                assert_eq!(
+                    store.conversation(id).await.unwrap().unwrap().head.unwrap(),
+                    head(5, 3)
+                );
                 assert_eq!(store.fence(shard).await, Ok(Epoch(3)));
                 assert_eq!(store.mark(shard, &Mark::Committed).await, Ok(Some(position(3, 1))));
             }
@@ -257,7 +260,7 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
             late.project(shard, vec![StampedRow::new(&head(6, 4), position(4, 1))]).await.unwrap();
             for region in 1..=3 {
                 assert_eq!(
-                    world.handle(region).heads(&[id]).await.unwrap()[0].as_ref().unwrap().head,
+                    world.handle(region).conversation(id).await.unwrap().unwrap().head.unwrap(),
                     head(7, 4)
                 );
             }

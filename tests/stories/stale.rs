@@ -132,6 +132,7 @@ async fn strand_changes() -> Option<(Mesh, String)> {
         ann.members(json!({"remove": ["cid", "dan"], "roles": {"bob": "admin"}})),
         ann.group("PATCH", json!({"name": "stranded"})),
         ann.send("root", None),
+        ann.at("PUT", "messages/2/reactions/%F0%9F%91%8D"),
         ann.send("reply", Some(2)),
     ] {
         let response = ann.attempt(&request).await?;
@@ -191,4 +192,17 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
             "roles": [["ann", "owner"], ["bob", "member"], ["cid", "member"]],
         })
     );
+
+    // The home region still has its rows about the first message with seq 2.
+    eventually("the failback", || async {
+        mesh.run(&["region", "failback", "ap-south"]).status.success().then_some(())
+    })
+    .await;
+    let ann = Caller::new(&mesh, "ap-south", "ann", &group);
+    let page = ann.ok(ann.at("GET", "messages")).await;
+    let annotations = [1, 2].map(|index| {
+        let message = &page["messages"][index];
+        (count(&message["reactions"]), message["thread_replies"].as_u64())
+    });
+    assert_eq!(annotations, [(0, None), (1, Some(1))]);
 }

@@ -74,7 +74,7 @@ impl Dispatch {
             loader: Loader::new(store.clone(), *shard, term.starts.clone(), limits.loads_at_once),
             lookups: DedupeLookups::new(store.clone()),
             preloads: DedupePreloads::new(store.clone()),
-            messages: MessageLookups::new(store.clone(), projected.clone()),
+            messages: MessageLookups::new(store.clone(), projected.clone(), term.starts.clone()),
             conflicts: ConflictLookups::new(store.clone(), projected.clone()),
             watches: Watches {
                 region,
@@ -143,15 +143,16 @@ impl Dispatch {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
             }
-            OwnerRequest::Query { rid, actor: Some(by), query, .. } if rights::handles(&query) => {
-                let outcome = rights::answer(&entry.conversation, &by, &query, self.decider.now_ms);
-                self.decider.reply(entry, ReplyTo { outbox: from, rid }, outcome);
-            }
             OwnerRequest::Query { rid, actor, query, .. } => {
-                let to = ReplyTo { outbox: from, rid };
-                let is_receipts_query = matches!(query, Query::Receipts { .. });
-                let until = if is_receipts_query { self.commit_receipts() } else { committed };
-                self.queries.serve(&mut self.decider, entry, to, actor, query, until);
+                let (to, now_ms) = (ReplyTo { outbox: from, rid }, self.decider.now_ms);
+                let answer = |by| rights::answer(&entry.conversation, by, &query, now_ms);
+                if let Some(outcome) = actor.as_ref().and_then(answer) {
+                    self.decider.reply(entry, to, outcome);
+                } else {
+                    let is_receipts_query = matches!(query, Query::Receipts { .. });
+                    let until = if is_receipts_query { self.commit_receipts() } else { committed };
+                    self.queries.serve(&mut self.decider, entry, to, actor, query, until);
+                }
             }
             OwnerRequest::Watch { rid, users, relayed: true, .. } => {
                 watch::reply_watching(entry, ReplyTo { outbox: from, rid }, &users);

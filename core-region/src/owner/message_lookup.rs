@@ -8,9 +8,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use conversation::moving::stamp;
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
-use store::Store;
-use wire::ConversationId;
+use conversation::shard::Starts;
+use store::{Store, StoreError};
+use wire::{ConversationId, Position};
 
 use super::cache::CacheSlot;
 use super::entry::Entry;
@@ -19,16 +21,20 @@ use crate::input::OwnerRequest;
 use consumer::Projected;
 use consumer::retry::retry_forever;
 
+/// Number of changes per read when reactions and replies are recounted.
+const CHANGES_PER_READ: usize = 256;
+
 /// The message lookups of one term.
 pub(super) struct MessageLookups {
     store: Arc<dyn Store>,
     projected: Projected,
+    starts: Arc<Starts>,
     in_flight: HashSet<(ConversationId, RequiredMessage)>,
 }
 
 impl MessageLookups {
-    pub(super) fn new(store: Arc<dyn Store>, projected: Projected) -> Self {
-        Self { store, projected, in_flight: HashSet::new() }
+    pub(super) fn new(store: Arc<dyn Store>, projected: Projected, starts: Starts) -> Self {
+        Self { store, projected, starts: Arc::new(starts), in_flight: HashSet::new() }
     }
 
     /// Starts reading the message that the request with this ticket needs, if any. If the message
@@ -51,9 +57,11 @@ impl MessageLookups {
             return None;
         }
         let generation = entry.conversation.messages_generation();
-        let store = self.store.clone();
+        let (store, starts) = (self.store.clone(), self.starts.clone());
+        let (location, head_ver) = (entry.conversation.location().clone(), entry.committed_ver);
         Some(Box::pin(async move {
-            let loaded = retry_forever(|| store.message(id, &needed)).await;
+            let is_abandoned = |stamp| location.is_abandoned(stamp, &starts);
+            let loaded = read(&store, (id, head_ver), &needed, is_abandoned).await;
             let loaded = loaded.unwrap_or_else(|error| {
                 // Treat the message as missing, so that requests that depend on it are rejected.
                 tracing::error!(%error, conversation = %id, seq = needed.seq, "failed to read a message from the store");
@@ -74,6 +82,33 @@ impl MessageLookups {
         }
         self.in_flight.remove(&(id, needed));
     }
+}
+
+/// Reads a message. If a row from the lost side of a fork has overwritten its reactions or replies,
+/// they are recounted from the changes up to `head_ver`. Salvage would otherwise apply a stranded
+/// change on top of its own effect.
+async fn read(
+    store: &Arc<dyn Store>,
+    (id, head_ver): (ConversationId, u64),
+    needed: &RequiredMessage,
+    is_abandoned: impl Fn(Position) -> bool,
+) -> Result<LoadedMessage, StoreError> {
+    let loaded = retry_forever(|| store.message(id, needed)).await?;
+    if !loaded.stamps.iter().copied().any(&is_abandoned) {
+        return Ok(loaded);
+    }
+    let mut after = loaded.change.as_ref().map_or(head_ver, |sent| sent.ver);
+    let mut recounted = LoadedMessage { change: loaded.change, ..LoadedMessage::default() };
+    while after < head_ver {
+        let page = retry_forever(|| store.placed_changes(id, after, CHANGES_PER_READ)).await?;
+        for (at, change) in &page {
+            if !is_abandoned(stamp(change, *at)) {
+                recounted.replay(needed.seq, needed.user.as_ref(), change);
+            }
+        }
+        after += CHANGES_PER_READ as u64;
+    }
+    Ok(recounted)
 }
 
 /// Returns the message that must be loaded before the request can be decided, if any.

@@ -72,7 +72,8 @@ impl Pages {
         }
         let generation = loaded.generations.iter().find(|(known, _)| *known == emoji);
         let generation = generation.map_or(0, |(_, generation)| *generation);
-        let reaction = ReactionKey { seq, emoji, generation };
+        let sent_epoch = loaded.change.as_ref().map(|sent| sent.epoch).unwrap_or_default();
+        let reaction = ReactionKey { seq, emoji, generation, sent_epoch };
         let limit = usize::from(limit.clamp(1, USERS_PAGE_MAX));
         let page = || self.store.reactors(id, &reaction, after.cloned(), limit);
         let ReactorPage { users, next } = retry_within(READ_TIMEOUT, page).await?;

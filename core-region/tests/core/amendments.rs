@@ -7,11 +7,11 @@ use wire::command::{Amendment, Answer, Draft, UserCommand};
 use super::edge::{ack, actor, newest, send, user};
 use super::harness::{Harness, ONE, node};
 
-fn amend(name: &str, seq: u64, amendment: Amendment) -> UserCommand {
+pub(crate) fn amend(name: &str, seq: u64, amendment: Amendment) -> UserCommand {
     UserCommand::Amend { client_msg_id: ClientMsgId::new(name).unwrap(), seq, amendment }
 }
 
-fn react(name: &str, seq: u64) -> UserCommand {
+pub(crate) fn react(name: &str, seq: u64) -> UserCommand {
     amend(name, seq, Amendment::React { emoji: "👍".into(), active: true })
 }
 

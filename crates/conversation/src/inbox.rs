@@ -120,7 +120,7 @@ pub struct Inbox {
     /// active.
     by_latest: BTreeSet<SortKey>,
     /// The user's settings for every conversation that they have ever configured.
-    configured: BTreeMap<ConversationId, (ConversationSettings, StreamPosition)>,
+    configured: BTreeMap<ConversationId, ConversationSettings>,
 }
 
 /// The sort key of a conversation. An inbox is listed in descending order.
@@ -141,8 +141,7 @@ impl Inbox {
     ) -> Self {
         let reported: BTreeMap<_, _> =
             activity.iter().map(|row| (row.last.conversation, &row.last)).collect();
-        let configured =
-            configured.iter().map(|row| (row.conversation, (row.settings, row.since))).collect();
+        let configured = configured.iter().map(|row| (row.conversation, row.settings)).collect();
         let mut inbox = Self { configured, ..Self::default() };
         for row in rows {
             let last = reported.get(&row.conversation).filter(|_| !row.left);
@@ -173,12 +172,12 @@ impl Inbox {
 
     /// Sets the user's settings for a conversation.
     pub fn configure(&mut self, configured: &Configured) {
-        let Configured { conversation, settings, since } = *configured;
+        let Configured { conversation, settings, .. } = *configured;
         let join = self.joins.get(&conversation).filter(|join| join.joined).cloned();
         if let Some(join) = &join {
             self.by_latest.remove(&self.key(conversation, join.latest_ms()));
         }
-        self.configured.insert(conversation, (settings, since));
+        self.configured.insert(conversation, settings);
         if let Some(join) = &join {
             self.by_latest.insert(self.key(conversation, join.latest_ms()));
         }
@@ -187,17 +186,12 @@ impl Inbox {
     /// Returns the user's settings for a conversation.
     #[must_use]
     pub fn settings(&self, id: &ConversationId) -> ConversationSettings {
-        self.configured.get(id).map(|(settings, _)| *settings).unwrap_or_default()
+        self.configured.get(id).copied().unwrap_or_default()
     }
 
     /// Returns the conversations that the user has marked as unread.
     pub fn marked_unread(&self) -> impl Iterator<Item = ConversationId> {
-        self.configured.iter().filter(|(_, (it, _))| it.marked_unread).map(|(id, _)| *id)
-    }
-
-    /// Returns the position in the user stream at which a conversation's settings last changed.
-    pub(crate) fn configured_since(&self, id: &ConversationId) -> Option<StreamPosition> {
-        self.configured.get(id).map(|(_, since)| *since)
+        self.configured.iter().filter(|(_, it)| it.marked_unread).map(|(id, _)| *id)
     }
 
     /// Returns the number of conversations that have settings.

@@ -186,6 +186,15 @@ impl Location {
         })
     }
 
+    /// Returns whether a row with this [`stamp`] is known to come from the lost side of a fork.
+    /// `starts` belongs to the shard returned by [`validating_shard`](Self::validating_shard).
+    #[must_use]
+    pub fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool {
+        self.placement.shard.durability == Durability::Region
+            && stamp != Position::default()
+            && self.is_row_valid(stamp, starts) == Some(false)
+    }
+
     /// Builds the `MovedOut` event for a move to shard `to`. `epoch` is the client-visible epoch of
     /// the conversation's last change.
     pub(crate) fn move_out(

@@ -72,7 +72,7 @@ pub use self::invite::InviteRow;
 pub use self::last_message::LastMessageRow;
 pub use self::member::MemberRow;
 pub use self::mention::MentionRow;
-pub use self::message::MessageRow;
+pub use self::message::{MessageRow, is_from_before};
 pub use self::person::{BlockRow, ConfiguredRow, ListedRow, ProfileRow};
 pub use self::pins::PinsRow;
 pub use self::reaction::{ReactionRow, ReactorIndexRow, ReactorRow};
@@ -265,7 +265,7 @@ impl RowBuilder {
         self.sent(conversation, message, at);
         self.mentions(conversation, message, at);
         if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
-            self.put(&ThreadRow { conversation, root, replies, last_seq: seq }, at);
+            self.put(&ThreadRow { conversation, root, replies, last_seq: seq, at }, at);
             self.put(&ReplyRow { conversation, root, seq }, at);
         }
     }
@@ -317,9 +317,12 @@ impl RowBuilder {
         let conversation = change.conversation;
         let Reacted { seq, active, count, generation, .. } = *reacted;
         let emoji = reacted.emoji.clone();
-        self.put(&ReactionRow { conversation, seq, emoji: emoji.clone(), count, generation }, at);
+        self.put(
+            &ReactionRow { conversation, seq, emoji: emoji.clone(), count, generation, at },
+            at,
+        );
         if let Some(user) = reacted.reactor().cloned() {
-            let row = ReactorRow { conversation, seq, emoji, user, active, generation };
+            let row = ReactorRow { conversation, seq, emoji, user, active, generation, at };
             self.put(&row, at);
             self.put(&ReactorIndexRow(row), at);
         }

@@ -24,8 +24,8 @@ use wire::{
 };
 
 use crate::contract::{
-    CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey, ReactorPage,
-    ScanPage, Store, StoreError,
+    CoreKey, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey, ReactorPage, ScanPage,
+    Store, StoreError,
 };
 
 /// Adapts a [`Layer`] to the [`Store`] trait.
@@ -175,7 +175,6 @@ layer! {
             limit: usize
         ) -> Option<Vec<ClientMsgId>>;
         fn inbox(user_stream: ConversationId) -> Vec<InboxRow>;
-        fn heads(ids: ref & [ConversationId]) -> Vec<Option<Heads>>;
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;

@@ -29,7 +29,7 @@ use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, ShardId, UserId};
 
 use crate::contract::{
-    ConversationRef, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage, StoreError,
+    ConversationRef, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage, StoreError,
 };
 
 /// Number of message bytes to decode before yielding to other tasks.
@@ -148,16 +148,6 @@ async fn load(
         loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?;
     }
     Ok(loaded)
-}
-
-fn heads_of(id: ConversationId, loaded: &LoadedConversation) -> Option<Heads> {
-    let location = loaded.location(id);
-    Some(Heads {
-        head: loaded.head?,
-        last_message: loaded.last_message,
-        new_name: loaded.new_name().cloned(),
-        shard: location.arrived.then_some(location.placement.shard),
-    })
 }
 
 /// Groups ascending seqs into few ranges, allowing small gaps within a range. Several ranges are
@@ -385,15 +375,6 @@ impl<S: Rows> Projections for S {
 
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError> {
         Ok(load(self, user_stream, &[Kind::Inbox]).await?.inbox)
-    }
-
-    async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError> {
-        let read_heads = async |id: ConversationId| {
-            let kinds = [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Setting];
-            Ok(heads_of(id, &load(self, id, &kinds).await?))
-        };
-        let reads: Vec<_> = ids.iter().map(|&id| read_heads(id)).collect();
-        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 
     async fn conversations(

@@ -67,7 +67,7 @@ impl BlockRow {
 
 impl ConfiguredRow {
     pub(super) fn new(stream: ConversationId, configured: &Configured, at: Position) -> Self {
-        let Configured { conversation, settings, since } = *configured;
+        let Configured { conversation, settings, since, .. } = *configured;
         Self { stream, conversation, settings, since, at }
     }
 }

@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, Position, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
@@ -15,6 +15,9 @@ pub struct ReactionRow {
     /// See [`Reacted::generation`](wire::change::Reacted::generation).
     #[serde(default)]
     pub generation: u32,
+    /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
+    #[serde(default)]
+    pub at: Position,
 }
 
 impl WholeRow for ReactionRow {
@@ -41,6 +44,9 @@ pub struct ReactorRow {
     /// The row counts only while this is the generation of the [`ReactionRow`].
     #[serde(default)]
     pub generation: u32,
+    /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
+    #[serde(default)]
+    pub at: Position,
 }
 
 impl WholeRow for ReactorRow {

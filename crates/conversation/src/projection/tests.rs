@@ -168,10 +168,12 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         settings: user_settings,
         since,
         name_before: None,
+        requested: Default::default(),
     };
     let blocked = Blocked { by: user("ann"), user: user("bob"), active: true, since };
     let preferences = ConversationSettings { pinned: true, ..ConversationSettings::default() };
-    let configured = Configured { conversation, settings: preferences, since };
+    let configured =
+        Configured { conversation, settings: preferences, since, requested: Default::default() };
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let stored = Stored { tenant, table: "t".into(), key: "k".into(), value, etag: 7, since };

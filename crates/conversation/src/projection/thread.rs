@@ -1,5 +1,5 @@
 use serde::{Deserialize, Serialize};
-use wire::ConversationId;
+use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
@@ -12,6 +12,9 @@ pub struct ThreadRow {
     pub replies: u32,
     /// The seq of the latest reply.
     pub last_seq: u64,
+    /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
+    #[serde(default)]
+    pub at: Position,
 }
 
 impl WholeRow for ThreadRow {

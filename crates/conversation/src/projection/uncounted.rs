@@ -28,7 +28,7 @@ impl RowBuilder {
         let seq = message.seq;
         self.put(&LastDeletedRow { conversation, seq }, stamp_of_receipt(seq));
         if let Some(root) = message.draft.thread {
-            self.put(&DeletedReplyRow { conversation, root, seq }, at);
+            self.put(&DeletedReplyRow { conversation, root, seq, at }, at);
         }
     }
 }
@@ -80,6 +80,9 @@ pub struct DeletedReplyRow {
     pub conversation: ConversationId,
     pub root: u64,
     pub seq: u64,
+    /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
+    #[serde(default)]
+    pub at: Position,
 }
 
 impl WholeRow for DeletedReplyRow {

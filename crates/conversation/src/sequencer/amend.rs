@@ -250,9 +250,14 @@ impl Conversation {
         let target = self.recoverable(&revision.by, client_msg_id, stored, |state| {
             state.current_seq(message.seq, &message.sender, &message.draft.client_msg_id, first_seq)
         })?;
+        // The row of this very deletion may have been replicated without its frame.
+        let sent = target.meta.as_ref().filter(|sent| {
+            !sent.message.is_deleted() || sent.message.revision == message.revision
+        })?;
         let draft = (!revision.deleted).then(|| message.draft.clone());
         let by = (&revision.by, client_msg_id.clone(), *fingerprint);
-        Some(revise(self.ts_ms(context), target.meta.as_ref()?, by, draft))
+        let detached = stranded.detached.clone();
+        Some(Revised { detached, ..revise(self.ts_ms(context), sent, by, draft) })
     }
 
     /// Builds the event for a revision, unpinning the message if it is deleted.
@@ -274,7 +279,8 @@ impl Conversation {
             state.current_seq(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
         let by = (by, client_msg_id.clone(), *fingerprint);
-        ReactionChange::of(stranded).event(target, target.meta.as_ref()?, by, emoji.clone()).ok()
+        let sent = target.meta.as_ref().filter(|sent| !sent.message.is_deleted())?;
+        ReactionChange::of(stranded).event(target, sent, by, emoji.clone()).ok()
     }
 
     fn recoverable(
@@ -287,8 +293,7 @@ impl Conversation {
         if self.dedupe.find(by, client_msg_id).or(stored).is_some() {
             return None;
         }
-        let target = self.targets.get(seq(self)?)?;
-        target.meta.as_ref().is_some_and(|sent| !sent.message.is_deleted()).then_some(target)
+        self.targets.get(seq(self)?)
     }
 
     /// Returns the current seq of a message that had `seq` on the lost branch of a fork. Messages

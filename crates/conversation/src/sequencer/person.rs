@@ -1,7 +1,7 @@
 //! Commands that change a user's profile, settings and blocks in their own stream.
 
 use smol_str::SmolStr;
-use wire::change::{Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition};
+use wire::change::{Blocked, Change, Configured, Event, Listed, ProfileChanged, StreamPosition};
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
     BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS,
@@ -10,6 +10,7 @@ use wire::limits::{
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
+use super::conflicts::Subject;
 use super::decide::stream_created;
 use super::settings::{check_media_id, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
@@ -124,22 +125,73 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
         check_profile(change)?;
-        let (mut profile, settings) =
-            change.apply_to(self.person.profile(), self.person.settings());
-        if profile != *self.person.profile() {
-            profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
-        }
-        // The first profile change is always committed, because it lists the user in the directory.
-        let is_first = self.person.since() == StreamPosition::default();
+        let (profile, settings) = change.apply_to(self.person.profile(), self.person.settings());
         let is_same = (&profile, &settings) == (self.person.profile(), self.person.settings());
-        if !is_first && is_same && !context.has_forks {
+        // The first profile change is always committed, because it lists the user in the directory.
+        if self.has_profile() && is_same && !context.has_forks {
             return Ok(Decision::AlreadyApplied(Outcome::Person));
         }
-        let by = actor.user.clone();
-        let name_before = (!is_first).then(|| self.person.profile().display_name.clone());
         Ok(self.commit_own(context, actor, |since| {
-            Event::ProfileChanged(ProfileChanged { by, profile, settings, since, name_before })
+            self.profile_changed(context, actor.user.clone(), change.clone(), since)
         }))
+    }
+
+    fn has_profile(&self) -> bool {
+        self.person.since() != StreamPosition::default()
+    }
+
+    fn profile_changed(
+        &self,
+        context: DecisionContext<'_>,
+        by: UserId,
+        requested: ProfileChange,
+        since: StreamPosition,
+    ) -> Event {
+        let before = self.person.profile();
+        let (mut profile, settings) = requested.apply_to(before, self.person.settings());
+        if profile != *before {
+            profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
+        }
+        let name_before = self.has_profile().then(|| before.display_name.clone());
+        Event::ProfileChanged(ProfileChanged {
+            by,
+            profile,
+            settings,
+            since,
+            name_before,
+            requested,
+        })
+    }
+
+    /// Reapplies the fields of a stranded profile change that no newer change has set (R7).
+    pub(super) fn recover_profile(
+        &self,
+        context: DecisionContext<'_>,
+        stranded: &Change,
+        changed: &ProfileChanged,
+    ) -> Option<Event> {
+        let applies = |field| !self.is_superseded(stranded, &Subject::Profile(field));
+        let requested = changed.requested.clone().filter(applies);
+        (requested != ProfileChange::default() || !self.has_profile())
+            .then(|| self.profile_changed(context, changed.by.clone(), requested, changed.since))
+    }
+
+    /// Like [`Conversation::recover_profile`], but for a user's settings for a conversation.
+    pub(super) fn recover_configured(
+        &self,
+        stranded: &Change,
+        configured: &Configured,
+    ) -> Option<Event> {
+        let Configured { conversation, since, requested, .. } = *configured;
+        let applies =
+            |field| !self.is_superseded(stranded, &Subject::Configured(conversation, field));
+        let mut requested = requested.filter(applies);
+        requested
+            .pinned
+            .take_if(|pinned| *pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS);
+        let settings = requested.apply_to(self.inbox.settings(&conversation));
+        (requested != ConversationSettingsChange::default())
+            .then_some(Event::Configured(Configured { conversation, settings, since, requested }))
     }
 
     /// Decides a block or unblock, either in the stream of `actor` or in the direct conversation
@@ -234,7 +286,7 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         Ok(self.commit_own(context, actor, |since| {
-            Event::Configured(Configured { conversation, settings, since })
+            Event::Configured(Configured { conversation, settings, since, requested: change })
         }))
     }
 }

@@ -134,13 +134,11 @@ impl Conversation {
                 Event::InvitesChanged(self.recover_invites(context, changed, are_revoked)?)
             }
             Event::Active(active) => self.new_activity(&active.conversations)?,
-            Event::ProfileChanged(changed) => newer(Some(self.person.since()), changed.since)?,
+            Event::ProfileChanged(changed) => self.recover_profile(context, stranded, changed)?,
             Event::Blocked(blocked) => {
                 newer(self.person.block_of(&blocked.user).map(|block| block.since), blocked.since)?
             }
-            Event::Configured(configured) => {
-                newer(self.inbox.configured_since(&configured.conversation), configured.since)?
-            }
+            Event::Configured(configured) => self.recover_configured(stranded, configured)?,
             Event::Listed(listed) => newer(self.directory.since(&listed.user), listed.since)?,
             Event::Stored(stored) => newer(self.table.since(&stored.key), stored.since)?,
             // The move happened on the lost branch. On this branch the conversation has not moved.

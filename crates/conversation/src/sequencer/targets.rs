@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::redact::without_text;
 use smol_str::SmolStr;
-use wire::change::{Change, Reacted, Recorded, Revised};
+use wire::change::{Change, Event, Reacted, Recorded, Revised};
 use wire::message::Message;
-use wire::{Epoch, UserId};
+use wire::{Epoch, Position, UserId};
 
 use crate::dedupe::fingerprint_of_message;
 
@@ -34,6 +34,31 @@ pub struct LoadedMessage {
     pub user_reactions: Vec<SmolStr>,
     /// The number of replies in the message's thread.
     pub replies: u32,
+    /// The stamps of the rows from which the reactions and replies were read.
+    pub stamps: Vec<Position>,
+}
+
+impl LoadedMessage {
+    /// Applies the next change to the reactions and replies of message `seq`, as loaded for `user`.
+    pub fn replay(&mut self, seq: u64, user: Option<&UserId>, change: &Change) {
+        if let Some(reply) = change.event.message().filter(|it| it.draft.thread == Some(seq)) {
+            self.replies = self.replies.max(reply.reply_no.unwrap_or(0));
+        } else if let Event::Reacted(reacted) = &change.event
+            && reacted.seq == seq
+        {
+            let Reacted { emoji, count, generation, active, .. } = reacted;
+            for (list, value) in
+                [(&mut self.reactions, *count), (&mut self.generations, *generation)]
+            {
+                list.retain(|(known, _)| known != emoji);
+                list.extend((value > 0).then(|| (emoji.clone(), value)));
+            }
+            if reacted.reactor().is_none_or(|reactor| Some(reactor) == user) {
+                self.user_reactions.retain(|known| known != emoji);
+                self.user_reactions.extend(active.then(|| emoji.clone()));
+            }
+        }
+    }
 }
 
 /// The cached state of one message.
@@ -110,7 +135,8 @@ impl Targets {
         if generation != self.generation {
             return;
         }
-        let LoadedMessage { change, reactions, generations, mut user_reactions, replies } = loaded;
+        let LoadedMessage { change, reactions, generations, mut user_reactions, replies, .. } =
+            loaded;
         let generations: BTreeMap<SmolStr, u32> = generations.into_iter().collect();
         let target = self.cached.entry(seq).or_insert_with(|| Target {
             meta: change.map(Recorded::into_change).and_then(MessageMeta::from_change),

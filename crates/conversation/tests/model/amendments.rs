@@ -169,6 +169,7 @@ impl Amendments {
                 reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
                 user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
                 replies: 0,
+                stamps: Vec::new(),
                 generations: generations.clone(),
             };
             state.owner.load_message(state.owner.messages_generation(), &needed, loaded);

@@ -95,7 +95,7 @@ async fn reads_of_an_unknown_conversation_return_nothing(fixture: &Fixture<'_>) 
         assert_eq!(store.conversation(id).await, Ok(None));
         assert_eq!(store.messages(id, 1, 10).await, Ok(vec![]));
         assert_eq!(store.changes(id, 0, 10).await, Ok(vec![]));
-        assert_eq!(store.heads(&[id]).await, Ok(vec![None]));
+        assert_eq!(store.inbox_lines(&user("ann"), &[id]).await.expect("readable")[0].heads, None);
         assert_eq!(store.inbox(id).await, Ok(vec![]));
         let cmid = ClientMsgId::new("m1").expect("valid id");
         assert_eq!(store.dedupe(id, &user("ann"), &cmid).await, Ok(None));
@@ -209,8 +209,8 @@ async fn a_late_projection_of_a_lost_term_changes_nothing(fixture: &Fixture<'_>)
             store.messages(id, 1, 1).await,
             Ok(vec![change(id, 2, message(1, "ann", "kept"))])
         );
-        let heads = store.heads(&[id]).await.expect("readable");
-        assert_eq!(heads[0].as_ref().map(|heads| heads.head.head_ver), Some(2));
+        let lines = store.inbox_lines(&user("ann"), &[id]).await.expect("readable");
+        assert_eq!(lines[0].heads.as_ref().map(|heads| heads.head.head_ver), Some(2));
         store.project(shard, vec![row("newer", newer)]).await.expect("projected");
         assert_eq!(
             store.messages(id, 1, 1).await,
@@ -314,7 +314,8 @@ async fn heads_and_read_cursors_are_returned_in_request_order(fixture: &Fixture<
     let none = conversation(two, 2, ConversationKind::Group);
     group(&*fixture.store(1), a, 3).await;
     group(&*fixture.store(1), b, 0).await;
-    let heads = fixture.store(2).heads(&[b, none, a]).await.expect("readable");
+    let lines = fixture.store(2).inbox_lines(&user("ann"), &[b, none, a]).await.expect("readable");
+    let heads: Vec<_> = lines.into_iter().map(|line| line.heads).collect();
     let vers: Vec<_> =
         heads.iter().map(|heads| heads.as_ref().map(|heads| heads.head.head_ver)).collect();
     assert_eq!(vers, vec![Some(1), None, Some(4)]);

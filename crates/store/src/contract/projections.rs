@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 use wire::change::Recorded;
 use wire::command::{InboxPreview, LastMessage, MessageAnnotations};
 use wire::receipt::Receipt;
-use wire::{ClientMsgId, ConversationId, Position, ShardId, UserId};
+use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
 use super::StoreError;
 
@@ -68,6 +68,8 @@ pub struct ReactionKey {
     pub emoji: SmolStr,
     /// Its current [generation](wire::change::Reacted::generation).
     pub generation: u32,
+    /// The epoch in which the message was sent.
+    pub sent_epoch: Epoch,
 }
 
 /// One page of the users who reacted.
@@ -227,11 +229,6 @@ pub trait Projections: Send + Sync {
     /// that the user has left are included and marked as left.
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError>;
 
-    /// Returns the heads of these conversations in the given order. They may belong to any shards
-    /// and zones. After the loss of a region, a head may be too high until the conversation's next
-    /// change.
-    async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError>;
-
     /// Returns one page of a scan over the conversations that may have changes in this shard's log:
     /// those created in the shard, and all moved conversations of the same zone and durability.
     /// `after` is the continuation returned by the previous page. The scan reads the whole zone, so
@@ -258,7 +255,8 @@ pub trait Projections: Send + Sync {
     ) -> Result<Vec<Receipt>, StoreError>;
 
     /// Returns a user's inbox lines for these conversations, in the given order. They may belong to
-    /// any shards. Heads are as in [`Projections::heads`].
+    /// any shards. After the loss of a region, a head may be too high until the conversation's next
+    /// change.
     async fn inbox_lines(
         &self,
         user: &UserId,

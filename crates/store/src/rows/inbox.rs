@@ -15,8 +15,8 @@ use wire::command::{InboxPreview, LastMessage};
 use wire::{ConversationId, ConversationKind, UserId};
 
 use super::unread::{self, Counts};
-use super::{Rows, decode, decode_error, heads_of, load, read_one};
-use crate::contract::{InboxLine, StoreError};
+use super::{Rows, decode, decode_error, load, read_one};
+use crate::contract::{Heads, InboxLine, StoreError};
 
 /// The rows of a line that all members share, besides the settings.
 const SHARED_KINDS: [Kind; 6] =
@@ -86,6 +86,16 @@ pub(super) async fn line(
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
         last_uncounted_seq: deleted_seq.max(reply_seq),
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
+    })
+}
+
+fn heads_of(id: ConversationId, loaded: &LoadedConversation) -> Option<Heads> {
+    let location = loaded.location(id);
+    Some(Heads {
+        head: loaded.head?,
+        last_message: loaded.last_message,
+        new_name: loaded.new_name().cloned(),
+        shard: location.arrived.then_some(location.placement.shard),
     })
 }
 

@@ -1,15 +1,18 @@
 //! Reads the reactions and thread replies of messages.
+//!
+//! After a single-region failover, a seq may be assigned to a second message while rows about the
+//! first one remain. Such rows are older than the message and are ignored ([`is_from_before`]).
 
 use std::collections::BTreeMap;
 
 use conversation::projection::{
     ClusteringKey, DeletedReplyRow, MessageRow, Partition, Projection, ReactionRow, ReactorRow,
-    ThreadRow,
+    ThreadRow, is_from_before,
 };
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use futures_util::future::try_join3;
 use wire::command::{MessageAnnotations, Reaction};
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, Durability, Epoch, Position, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, decode, read_one};
 use crate::contract::{Projections as _, StoreError};
@@ -28,12 +31,18 @@ pub(super) async fn message(
         let own = reactions_of(rows, &bucket, user, (*seq, *seq)).await?;
         Ok((reactions, own))
     };
-    let (change, thread, (reactions, own)) = try_join3(
+    let (change, thread, (mut reactions, mut own)) = try_join3(
         read_one::<MessageRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
         read_one::<ThreadRow>(rows, bucket.clone(), ClusteringKey::Number(*seq)),
         reactions,
     )
     .await?;
+    let is_current = |at| change.as_ref().is_none_or(|sent| !is_from_before(at, sent.epoch));
+    let thread = thread.filter(|row| is_current(row.at));
+    reactions.retain(|row| is_current(row.at));
+    own.retain(|row| is_current(row.at));
+    let stamps = reactions.iter().map(|row| row.at).chain(own.iter().map(|row| row.at));
+    let stamps = stamps.chain(thread.map(|row| row.at)).collect();
     let own = own.into_iter().filter(|own| reactions.iter().any(|row| is_counted_in(own, row)));
     let present = reactions.iter().filter(|row| row.count > 0);
     let cleared = reactions.iter().filter(|row| row.generation > 0);
@@ -43,6 +52,7 @@ pub(super) async fn message(
         generations: cleared.map(|row| (row.emoji.clone(), row.generation)).collect(),
         user_reactions: own.map(|row| row.emoji).collect(),
         replies: thread.map_or(0, |thread| thread.replies),
+        stamps,
     })
 }
 
@@ -56,15 +66,22 @@ pub(super) async fn page_annotations(
     while from <= to {
         let (bucket, end) = (Partition::bucket(id, from), Partition::last_of_bucket(from));
         let seqs = (from, end.min(to));
-        for (thread, deleted) in threads(rows, id, seqs).await? {
+        let mut threads = threads(rows, id, seqs).await?;
+        let mut reactions = reactions(rows, &bucket, seqs).await?;
+        reactions.retain(|row| row.count > 0);
+        let roots = threads.iter().map(|(thread, _)| thread.root);
+        let annotated = roots.chain(reactions.iter().map(|row| row.seq)).collect();
+        let sent = SentEpochs::read(rows, id, annotated).await?;
+        threads.retain(|(thread, _)| sent.is_current(thread.root, thread.at));
+        reactions.retain(|row| sent.is_current(row.seq, row.at));
+        for (thread, deleted) in threads {
             let entry = annotations_for(&mut annotations, thread.root);
             (entry.thread_replies, entry.thread_last_seq) = (thread.replies, thread.last_seq);
             entry.deleted_replies = deleted;
         }
-        let mut reactions = reactions(rows, &bucket, seqs).await?;
-        reactions.retain(|row| row.count > 0);
         if !reactions.is_empty() {
-            let own = reactions_of(rows, &bucket, reader, seqs).await?;
+            let mut own = reactions_of(rows, &bucket, reader, seqs).await?;
+            own.retain(|row| sent.is_current(row.seq, row.at));
             for row in reactions {
                 let me = own.iter().any(|own| is_counted_in(own, &row));
                 let ReactionRow { seq, emoji, count, .. } = row;
@@ -78,6 +95,31 @@ pub(super) async fn page_annotations(
         from = end.saturating_add(1);
     }
     Ok(annotations.into_values().collect())
+}
+
+/// The epochs in which messages were sent, by seq.
+struct SentEpochs(BTreeMap<u64, Epoch>);
+
+impl SentEpochs {
+    /// Reads nothing for multi-region durability, where a seq is never reassigned.
+    async fn read(
+        rows: &impl Rows,
+        id: ConversationId,
+        mut seqs: Vec<u64>,
+    ) -> Result<Self, StoreError> {
+        if id.shard.durability == Durability::MultiRegion {
+            return Ok(Self(BTreeMap::new()));
+        }
+        seqs.sort_unstable();
+        let messages = rows.messages_at(id, &seqs).await?;
+        let epochs = messages.iter().filter_map(|it| Some((it.event.message()?.seq, it.epoch)));
+        Ok(Self(epochs.collect()))
+    }
+
+    /// Returns whether a row with this stamp describes the message that now has this seq.
+    fn is_current(&self, seq: u64, stamp: Position) -> bool {
+        self.0.get(&seq).is_none_or(|sent_epoch| !is_from_before(stamp, *sent_epoch))
+    }
 }
 
 /// Reads the threads whose roots are in a range of one bucket. Deleted replies do not count, and are
@@ -96,13 +138,19 @@ async fn threads(
         return Ok(threads);
     }
     let keys = [from, to.saturating_add(1)].map(|root| ClusteringKey::Pair(root, 0).to_bytes());
-    let mut by_root: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+    let mut by_root: BTreeMap<u64, Vec<DeletedReplyRow>> = BTreeMap::new();
     for value in rows.range_by_key(Kind::DeletedReply, &bucket, keys, ROWS_MAX).await? {
-        let DeletedReplyRow { root, seq, .. } = decode::<DeletedReplyRow>(rows, &value)?;
-        by_root.entry(root).or_default().push(seq);
+        let row = decode::<DeletedReplyRow>(rows, &value)?;
+        by_root.entry(row.root).or_default().push(row);
     }
     for (thread, deleted) in &mut threads {
-        *deleted = by_root.remove(&thread.root).unwrap_or_default();
+        let found = by_root.remove(&thread.root).unwrap_or_default();
+        // Only a deletion from before the thread's latest epoch can concern a reassigned seq.
+        let older = found.iter().filter(|row| is_from_before(row.at, thread.at.epoch));
+        let older = older.map(|row| row.seq).collect();
+        let sent = SentEpochs::read(rows, id, older).await?;
+        deleted
+            .extend(found.iter().filter(|row| sent.is_current(row.seq, row.at)).map(|row| row.seq));
         // A reply may have been sent and deleted between the two reads.
         deleted.retain(|seq| *seq <= thread.last_seq);
         let count = u32::try_from(deleted.len()).unwrap_or(u32::MAX);
@@ -125,9 +173,9 @@ fn annotations_for(
         .or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
 }
 
-/// Returns whether a user's active reaction is one of those that `row` counts.
+/// Returns whether a user's reaction is one of those that `row` counts.
 fn is_counted_in(own: &ReactorRow, row: &ReactionRow) -> bool {
-    (own.seq, &own.emoji, own.generation) == (row.seq, &row.emoji, row.generation)
+    own.active && (own.seq, &own.emoji, own.generation) == (row.seq, &row.emoji, row.generation)
 }
 
 /// Reads the reactions, including those whose count has dropped to 0.
@@ -137,10 +185,10 @@ async fn reactions(
     (from, to): (u64, u64),
 ) -> Result<Vec<ReactionRow>, StoreError> {
     let keys = [from, to.saturating_add(1)].map(|seq| ClusteringKey::Number(seq).to_bytes());
-    scan(rows, bucket, keys, |_| true).await
+    scan(rows, bucket, keys).await
 }
 
-/// Reads the active reactions of one user.
+/// Reads the reactions of one user, including withdrawn ones.
 async fn reactions_of(
     rows: &impl Rows,
     bucket: &Partition,
@@ -149,26 +197,25 @@ async fn reactions_of(
 ) -> Result<Vec<ReactorRow>, StoreError> {
     let key = |seq| ClusteringKey::Reactor(user.clone(), seq, "".into()).to_bytes();
     let keys = [key(from), key(to.saturating_add(1))];
-    scan(rows, bucket, keys, |row: &ReactorRow| row.active).await
+    scan(rows, bucket, keys).await
 }
 
-/// Reads the rows in a range of keys that satisfy `is_wanted`. Withdrawn reactions keep their rows,
-/// so the range can exceed the limit of one read.
+/// Reads the rows in a range of keys. Withdrawn reactions keep their rows, so the range can exceed
+/// the limit of one read.
 async fn scan<T: Projection<Read = T>>(
     rows: &impl Rows,
     bucket: &Partition,
     [mut from, to]: [Vec<u8>; 2],
-    is_wanted: impl Fn(&T) -> bool,
 ) -> Result<Vec<T>, StoreError> {
-    let mut wanted = Vec::new();
+    let mut all = Vec::new();
     loop {
         let keys = [from.clone(), to.clone()];
         let found = rows.range_by_key(T::KIND, bucket, keys, ROWS_MAX).await?;
         for value in &found {
-            wanted.extend(Some(decode::<T>(rows, value)?).filter(&is_wanted));
+            all.push(decode::<T>(rows, value)?);
         }
         let Some(last) = found.last().filter(|_| found.len() == ROWS_MAX) else {
-            return Ok(wanted);
+            return Ok(all);
         };
         from = decode::<T>(rows, last)?.key().to_bytes();
         from.push(0);

@@ -1,6 +1,6 @@
 //! Lists the users who reacted to a message.
 
-use conversation::projection::{Partition, ReactorIndexRow};
+use conversation::projection::{Partition, ReactorIndexRow, is_from_before};
 use wire::{ConversationId, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, decode};
@@ -12,7 +12,7 @@ const BATCH_MIN: usize = 256;
 pub(super) async fn page(
     rows: &impl Rows,
     id: ConversationId,
-    ReactionKey { seq, emoji, generation }: &ReactionKey,
+    ReactionKey { seq, emoji, generation, sent_epoch }: &ReactionKey,
     after: Option<UserId>,
     limit: usize,
 ) -> Result<ReactorPage, StoreError> {
@@ -27,7 +27,7 @@ pub(super) async fn page(
         let found = rows.range_by_key(Kind::ReactorIndex, &bucket, keys, batch).await?;
         for value in &found {
             let ReactorIndexRow(row) = decode::<ReactorIndexRow>(rows, value)?;
-            if row.active {
+            if row.active && !is_from_before(row.at, *sent_epoch) {
                 if users.len() == limit {
                     let next = users.last().cloned();
                     return Ok(ReactorPage { users, next });

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::ids::{ConversationId, Epoch, UserId};
-use crate::person::{ConversationSettings, Profile, UserSettings};
+use crate::person::{
+    ConversationSettings, ConversationSettingsChange, Profile, ProfileChange, UserSettings,
+};
 
 /// A position in the history of a user stream. Later positions compare greater even if `ver`
 /// restarted lower after the loss of a region, because the epoch never decreases.
@@ -34,6 +36,10 @@ pub struct ProfileChanged {
     /// profile yet.
     #[serde(default)]
     pub name_before: Option<SmolStr>,
+    /// The fields that this change sets, including those that keep their value. Salvage resolves
+    /// conflicts for each of them separately.
+    #[serde(default)]
+    pub requested: ProfileChange,
 }
 
 /// See [`Event::Blocked`](super::Event::Blocked).
@@ -60,6 +66,9 @@ pub struct Configured {
     pub settings: ConversationSettings,
     /// See [`ProfileChanged::since`].
     pub since: StreamPosition,
+    /// See [`ProfileChanged::requested`].
+    #[serde(default)]
+    pub requested: ConversationSettingsChange,
 }
 
 /// See [`Event::Listed`](super::Event::Listed).

@@ -226,7 +226,14 @@ pub(super) fn profile_changed() -> ProfileChanged {
     let PersonView { profile, private } = person();
     let settings = private.unwrap().settings;
     let name_before = Some("Anna".into());
-    ProfileChanged { by: user("ann"), profile, settings, since: since(), name_before }
+    ProfileChanged {
+        by: user("ann"),
+        profile,
+        settings,
+        since: since(),
+        name_before,
+        requested: ProfileChange::default(),
+    }
 }
 
 pub(super) fn blocked() -> Blocked {
@@ -238,7 +245,12 @@ pub(super) fn listed() -> Listed {
 }
 
 pub(super) fn configured() -> Configured {
-    Configured { conversation: conversation(), settings: conversation_settings(), since: since() }
+    Configured {
+        conversation: conversation(),
+        settings: conversation_settings(),
+        since: since(),
+        requested: ConversationSettingsChange::default(),
+    }
 }
 
 fn since() -> StreamPosition {

@@ -1,0 +1,193 @@
+//! Tests for the state that a failover and its salvage leave behind.
+
+use std::time::Duration;
+
+use conversation::log::LogFrame;
+use conversation::projection::project_all;
+use hearth_core_region::FailoverReport;
+use wire::change::Event;
+use wire::command::{Actor, Amendment, Answer, Draft, Query, UserCommand};
+use wire::person::{ConversationSettingsChange, ProfileChange};
+use wire::{ClientMsgId, ConversationId, RegionId, ShardId, Slot};
+
+use super::amendments::{amend, react};
+use super::edge::{Edge, actor, newest, send, user};
+use super::failover::{start_three_regions, wait_replicated};
+use super::harness::{DEADLINE, Harness, node};
+use super::notes::wait_for_inbox;
+
+const HOME: RegionId = RegionId(1);
+const AWAY: RegionId = RegionId(2);
+
+/// A single-region group with one message, whose home region is about to be lost.
+struct Outage {
+    harness: Harness,
+    shard: ShardId,
+    edge: Edge,
+    group: ConversationId,
+    /// The group's owner, whose stream is in the same shard.
+    ann: Actor,
+    stream: ConversationId,
+}
+
+impl Outage {
+    /// Cuts replication to the successor, so that all further changes are stranded. The home region
+    /// still renews its lease through the third region.
+    async fn start() -> Self {
+        let (mut harness, shard) = start_three_regions().await;
+        let edge = harness.edge(&node("r2/edge/1"));
+        let stream_of = |who: &Actor| edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
+        let mut users = (0..100).map(|n| actor("local", &format!("ann-{n}")));
+        let ann = users.find(|who| stream_of(who).shard == shard).unwrap();
+        let (stream, group) = (stream_of(&ann), edge.group_in(shard));
+        edge.create(&ann, group, &["bob"]).await;
+        edge.send(&ann, group, "first", "x").await;
+        wait_for_inbox(&edge, "local", ann.user.as_str(), group, true).await;
+        wait_replicated(&harness, "r1/core/1", shard, AWAY).await;
+        harness.simulated().cut(HOME, AWAY);
+        Self { harness, shard, edge, group, ann, stream }
+    }
+
+    async fn run(
+        &self,
+        by: &Actor,
+        id: ConversationId,
+        commands: impl IntoIterator<Item = UserCommand>,
+    ) {
+        for command in commands {
+            self.edge.request(by, id, command).await.unwrap();
+        }
+    }
+
+    /// Kills the home region's core and fails over before any other core has detected that.
+    async fn fail_over(&mut self) -> FailoverReport {
+        self.harness.kill(&node("r1/core/1"));
+        self.harness.cores[&node("r2/core/1")].core.fail_over(HOME, true).await.unwrap()
+    }
+
+    /// Replicates the rows of the stranded changes, and then lets the salvage run to its end.
+    async fn salvage(&self) {
+        let store = self.harness.store(AWAY);
+        let log = self.harness.store(HOME).read_log(self.shard, Slot(0), 1_000).await.unwrap();
+        let frames: Vec<_> = log.iter().map(|row| LogFrame::from_row(row).unwrap()).collect();
+        store.project(self.shard, project_all(&frames)).await.unwrap();
+        self.harness.simulated().heal(HOME, AWAY);
+        let closed = async {
+            while !store.lease(self.shard).await.unwrap().forks.is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, closed).await.expect("the fork is closed");
+    }
+
+    async fn query(&self, query: Query) -> Answer {
+        self.edge.query(&self.ann, self.group, query).await.unwrap()
+    }
+
+    /// Returns the seq, the number of replies, and the count and `me` of the reaction, for each
+    /// message that has any.
+    async fn annotations(&self) -> Vec<(u64, u32, Option<(u32, bool)>)> {
+        let Answer::History { notes, .. } = self.query(newest(200)).await else { panic!("a page") };
+        let notes = notes.iter();
+        notes
+            .map(|it| (it.seq, it.thread_replies, it.reactions.first().map(|it| (it.count, it.me))))
+            .collect()
+    }
+}
+
+fn reply(name: &str, root: u64) -> UserCommand {
+    let draft = Draft::text(ClientMsgId::new(name).unwrap(), "x");
+    UserCommand::Send(Draft { thread: Some(root), ..draft })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_before_the_failure_is_detected_reports_a_possible_loss() {
+    let mut outage = Outage::start().await;
+    outage.run(&outage.ann, outage.group, [send("lost", "x")]).await;
+    let report = outage.fail_over().await;
+    let estimate = report.shards.iter().find(|it| it.shard == outage.shard).unwrap();
+    assert!(!report.planned && estimate.window_ms > Some(0), "{report:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reused_seq_inherits_nothing_from_the_lost_message() {
+    let (mut outage, bob) = (Outage::start().await, actor("local", "bob"));
+    let lost = [send("lost", "x"), react("r", 2), reply("t", 2)];
+    outage.run(&outage.ann, outage.group, lost).await;
+    outage.fail_over().await;
+    outage.run(&bob, outage.group, [send("new", "x")]).await;
+    outage.salvage().await;
+    let recovered = (3, 1, Some((1, true)));
+    assert_eq!(outage.annotations().await, [recovered]);
+
+    outage.run(&bob, outage.group, [react("r", 2), reply("t", 2)]).await;
+    assert_eq!(outage.annotations().await, [(2, 1, Some((1, false))), recovered]);
+    let reactors = Query::Reactors { seq: 2, emoji: "👍".into(), after: None, limit: 9 };
+    let expected = Answer::Reactors { users: vec![user("bob")], next: None };
+    assert_eq!(outage.query(reactors).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stranded_reaction_is_added_to_the_newer_ones() {
+    let mut outage = Outage::start().await;
+    outage.run(&outage.ann, outage.group, [react("r", 1)]).await;
+    outage.fail_over().await;
+    outage.run(&actor("local", "bob"), outage.group, [react("r", 1)]).await;
+    outage.salvage().await;
+    assert_eq!(outage.annotations().await, [(1, 0, Some((2, true)))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stranded_replies_and_their_deletions_count_once() {
+    let mut outage = Outage::start().await;
+    let lost = [reply("t-1", 1), reply("t-2", 1), amend("d", 2, Amendment::Delete)];
+    outage.run(&outage.ann, outage.group, lost).await;
+    outage.fail_over().await;
+    outage.run(&outage.ann, outage.group, [send("new", "x")]).await;
+    outage.salvage().await;
+    assert_eq!(outage.annotations().await, [(1, 1, None)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stranded_deletion_is_recovered_although_its_row_arrived_first() {
+    let mut outage = Outage::start().await;
+    outage.run(&outage.ann, outage.group, [amend("d", 1, Amendment::Delete)]).await;
+    outage.fail_over().await;
+    outage.salvage().await;
+    let answer = outage.query(Query::Changes { after_ver: 2, limit: 9 }).await;
+    let Answer::Changes { changes, head_ver: 3 } = answer else { panic!("{answer:?}") };
+    assert!(matches!(&changes[0].change.event, Event::Revised(it) if it.message.is_deleted()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_newer_change_wins_for_each_field_of_a_profile_and_of_personal_settings() {
+    let mut outage = Outage::start().await;
+    let (ann, stream, conversation) = (outage.ann.clone(), outage.stream, outage.group);
+    let profile = |texts: [Option<&str>; 3]| {
+        let [display_name, status_text, avatar_media_id] = texts.map(|it| it.map(Into::into));
+        let change =
+            ProfileChange { display_name, status_text, avatar_media_id, ..Default::default() };
+        UserCommand::ChangeProfile(change)
+    };
+    let configure = |[pinned, archived, marked_unread]: [Option<bool>; 3]| {
+        let change =
+            ConversationSettingsChange { pinned, archived, marked_unread, ..Default::default() };
+        UserCommand::Configure { conversation, change }
+    };
+    let lost =
+        [profile([Some("Ann"), Some("away"), None]), configure([Some(true), Some(true), None])];
+    outage.run(&ann, stream, lost).await;
+    outage.fail_over().await;
+    // The second field of each keeps its value on this side of the fork.
+    let newer = [profile([None, Some(""), Some("m")]), configure([None, Some(false), Some(true)])];
+    outage.run(&ann, stream, newer).await;
+    outage.salvage().await;
+
+    let answer = outage.edge.request(&ann, stream, profile([None; 3])).await;
+    let Ok(Answer::Person(person)) = answer else { panic!("{answer:?}") };
+    let it = person.profile;
+    assert_eq!([it.display_name, it.status_text, it.avatar_media_id], ["Ann", "", "m"]);
+    let answer = outage.edge.request(&ann, stream, configure([None; 3])).await;
+    let Ok(Answer::Configured(it)) = answer else { panic!("{answer:?}") };
+    assert_eq!([it.pinned, it.archived, it.marked_unread], [true, false, true]);
+}
