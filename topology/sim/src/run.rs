@@ -400,7 +400,7 @@ impl<'a> Run<'a> {
 
     fn evaluate(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
         let VerdictInputs { population, conversations, invitations, spans, origin } = verdict;
-        let (logs, frames) =
+        let (logs, frames, annotations) =
             verdict::read_logs(&mut self.cluster, &self.scenario.world, conversations)?;
         self.hash_client_view();
         Ok(verdict::evaluate(&Evidence {
@@ -413,6 +413,7 @@ impl<'a> Run<'a> {
             conversations,
             logs: &logs,
             frames: &frames,
+            annotations: &annotations,
             invitations,
             spans: &spans,
             origin_ms: millis(origin),

@@ -19,6 +19,7 @@ use anyhow::Context as _;
 use parking_lot::Mutex;
 use topology::World;
 use wire::change::{Change, Event, Recorded};
+use wire::command::MessageAnnotations;
 use wire::{ConversationId, ShardId, UserId};
 
 use self::durable::Frames;
@@ -46,6 +47,9 @@ const CHANGES_MAX: usize = 16_000;
 /// Every change of every conversation, read from the store.
 pub type Logs = BTreeMap<ConversationId, Vec<Change>>;
 
+/// The reactions and threads that history shows in every conversation.
+pub type Annotations = BTreeMap<ConversationId, Vec<MessageAnnotations>>;
+
 /// The data from which the verdict is computed.
 pub struct Evidence<'a> {
     pub scenario: &'a Scenario,
@@ -63,6 +67,7 @@ pub struct Evidence<'a> {
     pub logs: &'a Logs,
     /// The rows of each shard log.
     pub frames: &'a Frames,
+    pub annotations: &'a Annotations,
     /// The guests' invitations.
     pub invitations: &'a Invitations,
     /// Each fault with its start and end time, measured from the start of the run.
@@ -81,13 +86,13 @@ pub fn read_logs(
     cluster: &mut Cluster,
     world: &World,
     conversations: &[SimConversation],
-) -> anyhow::Result<(Logs, Frames)> {
+) -> anyhow::Result<(Logs, Frames, Annotations)> {
     let end = cluster.now() + READ_LOGS_TIMEOUT;
     loop {
-        let (logs, frames) = read_logs_once(cluster, world, conversations)?;
+        let (logs, frames, annotations) = read_logs_once(cluster, world, conversations)?;
         if cluster.now() >= end || durable::check(&frames, &logs, &cluster.store, world).is_empty()
         {
-            return Ok((logs, frames));
+            return Ok((logs, frames, annotations));
         }
         let retry_at = cluster.now() + OBSERVE_INTERVAL;
         while cluster.now() < retry_at {
@@ -108,18 +113,22 @@ fn read_logs_once(
     cluster: &mut Cluster,
     world: &World,
     conversations: &[SimConversation],
-) -> anyhow::Result<(Logs, Frames)> {
+) -> anyhow::Result<(Logs, Frames, Annotations)> {
     let runtime = cluster.store_runtime().context("the replicas are not running")?;
     let shards: BTreeSet<ShardId> = conversations
         .iter()
         .flat_map(|conversation| possible_shards(world, conversation))
         .collect();
-    let read: Arc<Mutex<(Logs, Frames)>> = Arc::default();
+    let read: Arc<Mutex<(Logs, Frames, Annotations)>> = Arc::default();
     for conversation in conversations {
         let (store, read, id) =
             (cluster.store.store(conversation.id.shard.home), Arc::clone(&read), conversation.id);
         runtime.spawn(async move {
-            if let Ok(changes) = store.changes(id, 0, CHANGES_MAX).await {
+            let reader = UserId::new("checker").expect("the ID is short and ASCII");
+            if let Ok(changes) = store.changes(id, 0, CHANGES_MAX).await
+                && let Ok(notes) = store.notes(id, 1, changes.len() as u64, &reader).await
+            {
+                read.lock().2.insert(id, notes);
                 let changes = changes.into_iter().map(Recorded::into_change).collect();
                 read.lock().0.insert(id, changes);
             }
@@ -134,7 +143,7 @@ fn read_logs_once(
         });
     }
     let end = cluster.now() + READ_LOGS_TIMEOUT;
-    let is_read = |(logs, frames): &(Logs, Frames)| {
+    let is_read = |(logs, frames, _): &(Logs, Frames, Annotations)| {
         logs.len() == conversations.len() && frames.len() == shards.len()
     };
     while cluster.now() < end && !is_read(&read.lock()) {
@@ -164,6 +173,8 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
         let renamed = renames.get(id).cloned().unwrap_or_default();
         agreements::check(log, &renamed).into_iter().for_each(|detail| broken("agreed", detail));
         salvage::check(log).into_iter().for_each(|detail| broken("overwritten", detail));
+        let shown = evidence.annotations.get(id).map_or(&[][..], Vec::as_slice);
+        amendments::check_shown(log, shown).into_iter().for_each(|it| broken("amended", it));
         let false_answers = evidence.ledger.false_answers(*id, log);
         false_answers.into_iter().for_each(|detail| broken("answered", detail));
     }

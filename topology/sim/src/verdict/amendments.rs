@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::change::{Change, Event};
+use wire::command::MessageAnnotations;
 use wire::message::Message;
 
 /// Describes the first inconsistent change: one that modifies a deleted message or has a wrong
@@ -44,6 +45,26 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
         }
     }
     None
+}
+
+/// Describes the first message for which history shows other reactions than the log contains.
+pub(super) fn check_shown(log: &[Change], shown: &[MessageAnnotations]) -> Option<String> {
+    let mut logged: BTreeMap<u64, BTreeMap<&str, u32>> = BTreeMap::new();
+    for change in log {
+        if let Event::Reacted(reacted) = &change.event {
+            let counts = logged.entry(reacted.seq).or_default();
+            counts.insert(&reacted.emoji, reacted.count);
+            counts.retain(|_, count| *count > 0);
+        }
+    }
+    log.iter().find_map(|change| {
+        let seq = change.event.message().filter(|message| !message.is_deleted())?.seq;
+        let reactions = shown.iter().filter(|it| it.seq == seq).flat_map(|it| &it.reactions);
+        let found: BTreeMap<_, _> = reactions.map(|it| (it.emoji.as_str(), it.count)).collect();
+        let (id, expected) = (change.conversation, logged.remove(&seq).unwrap_or_default());
+        (found != expected)
+            .then(|| format!("{id} shows {found:?} at seq {seq}, expected {expected:?}"))
+    })
 }
 
 /// Returns the log as readers see it, with each message's content replaced by its latest revision.

@@ -13,7 +13,8 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
                 (vec![format!("the text of seq {}", revised.message.seq)], revised.recovered_from)
             }
             Event::Reacted(it) => {
-                (vec![format!("{} by {} on seq {}", it.emoji, it.by, it.seq)], it.recovered_from)
+                let reactor = it.reactor().map_or("all users", |user| user.as_str());
+                (vec![format!("{} by {reactor} on seq {}", it.emoji, it.seq)], it.recovered_from)
             }
             Event::Pinned(it) => (vec![format!("the pin of seq {}", it.seq)], it.recovered_from),
             Event::MembersChanged(it) => {
