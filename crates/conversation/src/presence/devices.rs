@@ -178,6 +178,11 @@ impl Devices {
         while self.next_due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             let Some((_, user)) = self.due.pop_first() else { break };
             let Some(entry) = self.users.get_mut(&user) else { continue };
+            // The hub may lack the settings of an invisible user: it evicts offline users, and the
+            // snapshot for a new hub omits them.
+            if entry.reported.is_offline() {
+                entry.reported_since = StreamPosition::default();
+            }
             (entry.reported, entry.reported_ms, entry.due_ms) =
                 (entry.presence(), Some(now_ms), None);
             let privacy = entry.privacy_after(entry.reported_since);
@@ -338,6 +343,20 @@ mod tests {
             "settings are published even without a session"
         );
         assert!(edge.0.users.is_empty());
+    }
+
+    #[test]
+    fn settings_are_published_again_when_an_invisible_user_appears() {
+        let since = StreamPosition { ver: 1, ..StreamPosition::default() };
+        let privacy = Arc::new(Privacy { since, ..Privacy::default() });
+        let mut edge = Edge::new();
+        edge.0.set_privacy(&ann(), privacy.clone(), 10_000);
+        edge.set(1, Presence::UNKNOWN, 10_000);
+        assert_eq!(edge.reported(20_000), Some(offline(DAY + 10_000)));
+        edge.set(1, Presence::Away, 20_000);
+        assert_eq!(edge.0.take_due(30_000), [(ann(), Presence::Away, Some(privacy))]);
+        edge.set(1, Presence::Dnd, 30_000);
+        assert_eq!(edge.0.take_due(40_000), [(ann(), Presence::Dnd, None)]);
     }
 
     #[test]
