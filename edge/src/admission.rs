@@ -6,6 +6,7 @@ pub(crate) mod connections;
 pub(crate) mod counted_stream;
 pub(crate) mod handshakes;
 pub(crate) mod min_rate;
+pub(crate) mod pacing;
 pub(crate) mod page_memory;
 pub(crate) mod rates;
 pub(crate) mod requests;
@@ -18,16 +19,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use limits::ByteRateLimiter;
 use region_cache::SessionLimit;
 use tokio::time::Instant;
+use topology::world::TenantLimits;
 use wire::command::Actor;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, TenantId};
 
 use crate::env::Env;
 use crate::problem::Refused;
 use addresses::{AddressLimiter, AddressPermit, LimitExceeded};
 use handshakes::{HandshakeLimiter, HandshakePermit};
+use pacing::{Paced, Pacing};
 use page_memory::{PageBudget, Reservation};
 use rates::{RateLimits, RequestKind};
 use requests::{OpensSession, RequestPermits, RequestPools};
@@ -37,11 +39,6 @@ use shedding::Shedding;
 /// Retry delay for an address with too many unauthenticated connections. It is short because other
 /// users behind the address release their permits as soon as they authenticate.
 const UNAUTHENTICATED_RETRY: Duration = Duration::from_secs(5);
-
-/// Smaller frames cost less than their system call, and are exempt from the byte-rate limit.
-pub(crate) const LARGE_FRAME_BYTES: usize = 4 * 1024;
-/// How far a user's large frames may run ahead of the byte rate.
-const LARGE_FRAME_BURST: Duration = Duration::from_millis(8);
 
 /// The kind of endpoint, which determines the accepted tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,9 +55,7 @@ pub(crate) struct Admission {
     pub(crate) rates: RateLimits,
     pub(crate) page_memory: PageBudget,
     pub(crate) shedding: Arc<Shedding>,
-    /// The runtime is fair to tasks, so without this limit a user with 200 sessions would get 200
-    /// times the CPU share of a user with one.
-    large_frames: ByteRateLimiter<(TenantId, UserId)>,
+    pacing: Pacing,
     pub(crate) requests: Arc<RequestPools>,
     pub(crate) sessions: Arc<SessionPools>,
     handshakes: Arc<HandshakeLimiter>,
@@ -76,7 +71,7 @@ impl Admission {
             rates: RateLimits::new(&env.world),
             page_memory: PageBudget::new(limits.page_memory_bytes),
             shedding,
-            large_frames: ByteRateLimiter::new(LARGE_FRAME_BURST),
+            pacing: Pacing::new(),
             requests: RequestPools::new(limits),
             sessions: SessionPools::new(limits),
             handshakes: HandshakeLimiter::new(limits.starting, Instant::now()),
@@ -107,9 +102,12 @@ impl Admission {
         let Some(permits) = request.get::<Arc<RequestPermits>>() else {
             return Ok(check_rate()?);
         };
+        Ok(permits.admit_user(actor, &self.limits_of(actor), session, check_rate)?)
+    }
+
+    fn limits_of(&self, actor: &Actor) -> TenantLimits {
         let limits = self.rates.limits(&actor.tenant);
-        let limits = if actor.user.is_bot() { limits.for_bots() } else { limits };
-        Ok(permits.admit_user(actor, &limits, session, check_rate)?)
+        if actor.user.is_bot() { limits.for_bots() } else { limits }
     }
 
     /// Returns the maximum number of sessions of a user.
@@ -148,12 +146,16 @@ impl Admission {
         })
     }
 
-    /// Charges a large frame, inbound or outbound, to its user. Returns when the frame may be
-    /// processed, or `None` if that is now.
-    pub(crate) fn reserve_frame(&self, actor: &Actor, bytes: usize) -> Option<Instant> {
-        let rate = self.rates.frame_bytes_per_second(&actor.tenant);
-        let user = (actor.tenant.clone(), actor.user.clone());
-        self.large_frames.reserve(user, bytes, rate, Instant::now().into_std()).map(Into::into)
+    /// Charges work to its user. Returns how long it must wait, or `None` if it may start now.
+    pub(crate) fn reserve(&self, actor: &Actor, work: Paced, units: usize) -> Option<Duration> {
+        self.pacing.reserve(actor, &self.limits_of(actor), work, units)
+    }
+
+    /// Charges work to its user and waits until it may start. Cancelling does not refund it.
+    pub(crate) async fn pace(&self, actor: &Actor, work: Paced, units: usize) {
+        if let Some(delay) = self.reserve(actor, work, units) {
+            tokio::time::sleep(delay).await;
+        }
     }
 
     /// Waits until the user may fetch a history page of up to `bytes`. Cancel safe.
@@ -170,11 +172,11 @@ impl Admission {
         self.draining.store(is_draining, Ordering::Relaxed);
     }
 
-    /// Evicts the short-lived address and byte-rate state. Called once a second.
+    /// Evicts the short-lived address and pacing state. Called once a second.
     pub(crate) fn evict_expired(&self) {
         self.addresses.evict_expired();
         self.requests.evict_expired();
-        self.large_frames.evict_expired(Instant::now().into_std());
+        self.pacing.evict_expired();
     }
 }
 

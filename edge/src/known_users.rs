@@ -10,6 +10,8 @@ use futures_util::stream::{self, TryStreamExt};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::{ErrorCode, UserId};
 
+use crate::admission::Admission;
+use crate::admission::pacing::Paced;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::problem::internal;
 use crate::route::Route;
@@ -36,13 +38,17 @@ pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> R
 /// `blocked` if a user has blocked the actor, `not_found` if a user has never authenticated, or the
 /// error from that user's home.
 pub(crate) async fn check(
+    admission: &Admission,
     route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
     users: &[UserId],
 ) -> Result<(), Refusal> {
     let others = users.iter().filter(|user| **user != actor.user);
     stream::iter(others.map(Ok))
-        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| check_user(route, actor, user))
+        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| async move {
+            admission.pace(actor, Paced::Members, 1).await;
+            check_user(route, actor, user).await
+        })
         .await
 }
 

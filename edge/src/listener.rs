@@ -22,6 +22,7 @@ use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::admission::Admission;
@@ -41,6 +42,9 @@ const HEAD_BYTES_MAX: usize = 24 * 1024;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Under load, at least one connection is accepted per interval on average.
 const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
+/// How long a rejected connection stays open, and how many may do so at a time.
+const TARPIT_DELAY: Duration = Duration::from_secs(1);
+const TARPIT_CONNECTIONS: usize = 256;
 
 pub(crate) struct Listener {
     env: Arc<Env>,
@@ -50,6 +54,8 @@ pub(crate) struct Listener {
     proxies: Arc<Proxies>,
     /// Set while new connections wait for a slot or a file descriptor.
     is_blocked: AtomicBool,
+    /// See [`Self::close_later`].
+    tarpit: Arc<Semaphore>,
 }
 
 impl Listener {
@@ -61,7 +67,19 @@ impl Listener {
     ) -> Arc<Self> {
         let (tls, proxies) = (tls.map(TlsTerminator::new), Arc::new(proxies));
         let is_blocked = AtomicBool::new(false);
-        Arc::new(Self { env: env.clone(), admission: admission.clone(), tls, proxies, is_blocked })
+        let tarpit = Arc::new(Semaphore::new(TARPIT_CONNECTIONS));
+        let (env, admission) = (env.clone(), admission.clone());
+        Arc::new(Self { env, admission, tls, proxies, is_blocked, tarpit })
+    }
+
+    /// Closes a rejected connection after a delay, so that its client cannot reconnect in a tight
+    /// loop. If too many are waiting, closes it at once.
+    fn close_later(&self, stream: net::Stream) {
+        let Ok(permit) = self.tarpit.clone().try_acquire_owned() else { return };
+        self.env.tasks.spawn_until_stop("tarpit", async move {
+            tokio::time::sleep(TARPIT_DELAY).await;
+            drop((stream, permit));
+        });
     }
 
     pub(crate) fn is_accepting(&self) -> bool {
@@ -110,7 +128,10 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
             Some(_) => Some(AddressCheck::default()),
             None => AddressCheck::run(&listener, from.ip()),
         };
-        let Some(check) = check else { continue };
+        let Some(check) = check else {
+            listener.close_later(stream);
+            continue;
+        };
         let connection = match connections.acquire().now_or_never() {
             Some(connection) => connection,
             None => listener.blocked(connections.acquire()).await,

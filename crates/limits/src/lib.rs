@@ -6,7 +6,7 @@
 //! | [`Pool`] | shares slots or bytes between tenants and their users |
 //! | [`FairSemaphore`] | limits concurrent short work, and serves waiting tenants and users in turn |
 //! | [`KeyedSemaphore`] | limits concurrent use per key |
-//! | [`ByteRateLimiter`] | delays work to a byte rate per key |
+//! | [`Pacer`] | spreads the bytes or requests of each key over time |
 //! | [`ExpiringMap`] | bounded per-key state that is swept periodically |
 //! | [`TenantMap`] | the same, with a share per tenant |
 //! | [`fair_queue`] | deficit round robin over tenants and their users |
@@ -16,18 +16,18 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod byte_rate;
 mod expiring_map;
 pub mod fair_queue;
 mod fair_semaphore;
 pub mod overload;
+mod pacer;
 mod pool;
 mod semaphore;
 mod tenant_map;
 
-pub use byte_rate::ByteRateLimiter;
 pub use expiring_map::ExpiringMap;
 pub use fair_semaphore::{FairPermit, FairSemaphore};
+pub use pacer::Pacer;
 pub use pool::{Capacity, Exhausted, Pool, PoolPermit, Usage, leaves_room};
 pub use semaphore::{KeyedSemaphore, Permit};
 pub use tenant_map::TenantMap;

@@ -40,9 +40,6 @@ pub(crate) const RETRY_MIN: Duration = Duration::from_millis(500);
 const WASTED_PER_SECOND: u16 = 1_024;
 /// The average history volume per request for a user at the full request rate.
 const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
-/// Allows a user who sends maximum-size messages at the full rate to receive them on 100 sessions
-/// without delay.
-const FRAME_BYTES_PER_SEND: u64 = 100 * wire::limits::BODY_BYTES as u64;
 
 pub(super) type KeyedLimiter<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
 pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
@@ -201,13 +198,6 @@ impl RateLimits {
     pub(crate) fn history_bytes_per_second(&self, tenant: &TenantId) -> u32 {
         let requests = u32::from(self.limits(tenant).requests_per_minute);
         requests.saturating_mul(HISTORY_BYTES_PER_REQUEST) / 60
-    }
-
-    /// Returns the per-user byte rate for large frames, which grows with the message rate limit.
-    pub(crate) fn frame_bytes_per_second(&self, tenant: &TenantId) -> u64 {
-        let sends =
-            self.tenant_buckets(tenant).map_or(0, |found| found.people.limits.sends_per_second);
-        u64::from(sends.max(TenantLimits::default().sends_per_second)) * FRAME_BYTES_PER_SEND
     }
 
     /// Charges a request to its user.

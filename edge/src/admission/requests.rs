@@ -7,15 +7,13 @@
 //! accept another connection.
 
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use governor::Quota;
-use limits::{Capacity, Exhausted, Pool, PoolPermit, Usage};
+use limits::{Capacity, Exhausted, Pacer, Pool, PoolPermit, Usage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use topology::world::TenantLimits;
@@ -24,16 +22,21 @@ use wire::{ErrorCode, TenantId, UserId};
 
 use super::addresses::prefix_of;
 use super::connections::{Connection, OpenRequest, Protection};
-use super::rates::{KeyedLimiter, keyed, rate_limited};
+use super::pacing::now;
+use super::rates::rate_limited;
 use crate::options::Limits;
 
 /// Maximum number of open requests without a token, such as media transfers, per address.
 const ANONYMOUS_PER_ADDRESS: usize = 256;
 /// Retry delay for a client that has too many open requests.
 const RETRY: Duration = Duration::from_secs(1);
-/// The rate at which a client's rejections are sent at once. Further ones wait for [`RETRY`].
-const PROMPT_REJECTIONS: Quota =
-    Quota::per_second(NonZeroU32::new(100).expect("the value is non-zero"));
+/// The sustained rate at which a client's rejections are sent.
+const REJECTIONS_PER_SECOND: u64 = 50;
+/// How far a client's rejections may run ahead of that rate.
+const REJECTION_BURST: Duration = Duration::from_secs(2);
+const REJECTION_DELAY_MAX: Duration = Duration::from_secs(2);
+/// A rejection by a service has crossed the mesh, and counts as this many by the edge.
+const SERVICE_REJECTION_WEIGHT: usize = 10;
 
 /// Whom a request is charged to within its tenant. Clients without a token share the tenant `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -60,7 +63,7 @@ pub(crate) struct RequestPools {
     sessions: RequestPool,
     bodies: RequestPool,
     keep_alive: Pool<TenantId, UserId>,
-    rejections: KeyedLimiter<(Option<TenantId>, Holder)>,
+    rejections: Pacer<(Option<TenantId>, Holder)>,
     count_loopback: bool,
 }
 
@@ -73,15 +76,14 @@ impl RequestPools {
             bodies: Pool::evicting(Capacity::new(limits.body_memory_bytes)),
             // An idle connection is evicted when its slot is needed, so there is no total.
             keep_alive: Pool::reserving(Capacity::new(usize::MAX)),
-            rejections: keyed(PROMPT_REJECTIONS),
+            rejections: Pacer::new(REJECTION_BURST).with_delay_max(REJECTION_DELAY_MAX),
             count_loopback: limits.count_loopback,
         })
     }
 
     /// Forgets the clients that have had no recent rejections.
     pub(super) fn evict_expired(&self) {
-        self.rejections.retain_recent();
-        self.rejections.shrink_to_fit();
+        self.rejections.evict_expired(now());
     }
 
     /// Returns the usage of each pool, with its metric label.
@@ -115,6 +117,7 @@ struct Held {
     holder: Holder,
     slot: Option<(RequestPermit, Protection)>,
     body: Option<RequestPermit>,
+    rejection_weight: usize,
 }
 
 impl RequestPermits {
@@ -130,7 +133,13 @@ impl RequestPermits {
             pools: pools.clone(),
             connection: connection.clone(),
             is_shared,
-            held: Mutex::new(Held { tenant: None, holder, slot: None, body: None }),
+            held: Mutex::new(Held {
+                tenant: None,
+                holder,
+                slot: None,
+                body: None,
+                rejection_weight: 1,
+            }),
             is_responding: AtomicBool::new(false),
             evicted: Notify::new(),
             is_aborted: AtomicBool::new(false),
@@ -250,6 +259,11 @@ impl RequestPermits {
         Refusal::new(ErrorCode::Overloaded, detail)
     }
 
+    /// Records that the request is forwarded to a service.
+    pub(crate) fn mark_forwarded(&self) {
+        self.held.lock().rejection_weight = SERVICE_REJECTION_WEIGHT;
+    }
+
     /// Releases everything that a rejected request holds. Returns how long to delay the response,
     /// which slows down a client that retries at once. Otherwise its connections would crowd out
     /// those of others before the edge knows whose they are.
@@ -257,7 +271,7 @@ impl RequestPermits {
         let mut held = self.held.lock();
         (held.slot, held.body) = (None, None);
         let client = (held.tenant.clone(), held.holder.clone());
-        self.pools.rejections.check_key(&client).is_err().then_some(RETRY)
+        self.pools.rejections.reserve(client, held.rejection_weight, REJECTIONS_PER_SECOND, now())
     }
 
     /// Releases the body. From now on, an eviction aborts the response.

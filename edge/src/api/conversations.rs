@@ -16,6 +16,7 @@ use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::version::{self, Feature};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
+use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
 use crate::known_users;
@@ -96,7 +97,7 @@ pub(crate) async fn create_group(
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
-    known_users::check(&shared.route, &user.actor, &members).await?;
+    known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members };
     let answer = if history_visibility == Some(HistoryVisibility::Joined) {
         // The task outlives the request, so that a disconnect cannot leave the history visible.
@@ -238,7 +239,8 @@ pub(crate) async fn change_members(
         .collect::<Result<_, Refused>>()?;
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
     charge_added_members(&shared, &user, &add)?;
-    known_users::check(&shared.route, &user.actor, &add).await?;
+    known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
+    shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let command = UserCommand::ChangeMembers { add, remove, roles };
     let answer = shared.route.command(id, user.actor, command).await;

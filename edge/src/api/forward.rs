@@ -117,6 +117,9 @@ impl Forward {
         let (tenant, region, caller) = if self.has_token {
             let claims =
                 authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+            if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
+                permits.mark_forwarded();
+            }
             let roles = claims.roles.iter().map(Into::into).collect();
             let caller = Caller { actor: actor_of(&claims), roles };
             (claims.tenant, None, Some(caller))

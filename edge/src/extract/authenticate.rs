@@ -9,6 +9,7 @@ use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
 
 use crate::admission::addresses::LimitExceeded;
 use crate::admission::connections::Connection;
+use crate::admission::pacing::Paced;
 use crate::admission::{Endpoint, too_many_unauthenticated};
 use crate::auth::actor_of;
 use crate::problem::Refused;
@@ -60,6 +61,7 @@ pub(crate) async fn authenticate(
     }
     mark_authenticated(extensions);
     let actor = actor_of(&claims);
+    shared.admission.pace(&actor, Paced::Requests, 1).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
     shared.auth.check_account(&actor).await?;
     shared.auth.report_roles(&claims);

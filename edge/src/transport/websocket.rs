@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::admission::pacing::{LARGE_FRAME_BYTES, Paced};
 use crate::client::Session;
 use crate::session::Starting;
 use crate::shared::Shared;
@@ -38,12 +39,13 @@ fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
         let end = pump::pump(&shared, &session, &mut socket).await;
         shared.sessions.end(&session);
         tracing::debug!(session = session.number, ?end, "session ended");
-        Box::pin(close(&shared, &mut socket, end)).await;
+        Box::pin(close(&shared, &session, &mut socket, end)).await;
     }
 }
 
 async fn close<S: AsyncRead + AsyncWrite + Unpin>(
     shared: &Shared,
+    session: &Session,
     socket: &mut Socket<S>,
     end: pump::End,
 ) {
@@ -52,11 +54,14 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
             pump::End::Close(close) => {
                 metrics::counter!("hearth_edge_closes_total", "code" => close.code.to_string())
                     .increment(1);
-                socket.close(close).await
+                socket.close(Some(close)).await?;
             }
-            pump::End::ClientClosed => socket.finish_close().await,
-            pump::End::Disconnected => Ok(()),
+            pump::End::ClientClosed => socket.close(None).await?,
+            pump::End::Disconnected => return Ok(()),
         }
+        let charged = |bytes: usize| bytes.max(LARGE_FRAME_BYTES);
+        let pace = |bytes| shared.admission.pace(&session.actor, Paced::FrameBytes, charged(bytes));
+        socket.linger(pace).await
     };
     let stop = async {
         shared.env.stop.cancelled().await;

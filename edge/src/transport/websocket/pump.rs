@@ -16,7 +16,7 @@ use wire::client::close;
 use super::flood::{self, Flood, Verdict};
 use super::framing::{self, Batch};
 use super::socket::{Incoming, Socket};
-use crate::admission::LARGE_FRAME_BYTES;
+use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES, Paced};
 use crate::client::Session;
 use crate::outbox::{Bound, Close, Outgoing};
 use crate::session::requests::{self, Handled};
@@ -68,12 +68,17 @@ struct Throttled<T> {
 }
 
 /// Charges a frame to the byte-rate limit, and returns a timer if the frame must wait.
-fn throttle(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
+fn throttle(
+    shared: &Shared,
+    session: &Session,
+    bytes: usize,
+    weight: usize,
+) -> Option<Pin<Box<Sleep>>> {
     if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
         return None;
     }
-    let allowed_at = shared.admission.reserve_frame(&session.actor, bytes)?;
-    Some(Box::pin(tokio::time::sleep_until(allowed_at)))
+    let delay = shared.admission.reserve(&session.actor, Paced::FrameBytes, bytes * weight)?;
+    Some(Box::pin(tokio::time::sleep(delay)))
 }
 
 struct Pump<'a, S> {
@@ -178,12 +183,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 return Poll::Ready(Incoming::Text(waiting.frame));
             }
             let Poll::Ready(incoming) = self.socket.poll_read(cx) else {
-                self.flood.mark_drained();
-                self.session.mark_drained();
+                if !self.socket.is_read_blocked() {
+                    self.flood.mark_drained();
+                    self.session.mark_drained();
+                }
                 return Poll::Pending;
             };
             let Incoming::Text(frame) = incoming else { return Poll::Ready(incoming) };
-            let Some(throttle) = throttle(self.shared, self.session, frame.len()) else {
+            let Some(throttle) = throttle(self.shared, self.session, frame.len(), INBOUND_WEIGHT)
+            else {
                 return Poll::Ready(Incoming::Text(frame));
             };
             self.throttled_read = Some(Box::new(Throttled { throttle, frame }));
@@ -226,7 +234,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 });
             });
             let bytes = batch.finish()?;
-            let Some(throttle) = throttle(shared, session, bytes.len()) else { return Some(bytes) };
+            let Some(throttle) = throttle(shared, session, bytes.len(), 1) else {
+                return Some(bytes);
+            };
             *waiting = Some(Box::new(Throttled { throttle, frame: bytes }));
             None
         };
@@ -299,13 +309,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         }
     }
 
-    /// Pauses or closes the session if it wastes too many frames.
+    /// Paces wasted frames, and pauses or closes the session if there are too many.
     fn count_wasted(&mut self, frames: usize, now_ms: u64) {
         if frames == 0 {
             return;
         }
         self.must_yield = true;
         let (rates, session) = (&self.shared.admission.rates, self.session);
+        let mut delay = self.shared.admission.reserve(&session.actor, Paced::WastedFrames, frames);
         let frames = u32::try_from(frames).unwrap_or(u32::MAX);
         let allowance = || match rates.charge_wasted(&session.actor, frames) {
             Some(sends_per_second) => flood::ALLOWANCE.max(sends_per_second),
@@ -315,8 +326,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             Verdict::Read => {}
             Verdict::Pause { strikes } => {
                 metrics::counter!("hearth_edge_read_pauses_total").increment(1);
-                self.pause =
-                    Some(Box::pin(tokio::time::sleep(Duration::from_millis(flood::ROUND_MS))));
+                delay = delay.max(Some(Duration::from_millis(flood::ROUND_MS)));
                 // The retry delay grows, so that a client that obeys it lets its backlog clear.
                 if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
                     let extended_ms = 2 * flood::ROUND_MS * u64::from(strikes);
@@ -325,6 +335,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             }
             Verdict::Close => session.outbox.close(FLOOD),
         }
+        self.pause = delay.map(|delay| Box::pin(tokio::time::sleep(delay)));
     }
 
     fn settle(&mut self) {

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_tungstenite::tungstenite::error::{CapacityError, Error};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig, WebSocketContext};
 use wire::client::close;
@@ -93,9 +93,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         }
     }
 
+    /// Returns whether reading has stopped because the client does not read its pongs.
+    pub(crate) fn is_read_blocked(&self) -> bool {
+        self.controls.len() > CONTROL_BYTES_MAX
+    }
+
     /// Reads one message. Also pending while too many control frames are buffered.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
-        if self.controls.len() > CONTROL_BYTES_MAX {
+        if self.is_read_blocked() {
             return Poll::Pending;
         }
         let Self { io, parser, unparsed, controls, received, wire_bytes, overhead, .. } = self;
@@ -183,31 +188,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         std::mem::take(&mut self.overhead)
     }
 
-    /// Finishes the current write, sends a close frame, and discards input until the client
-    /// disconnects. Dropping a socket with unread data would send a reset that could overtake the
-    /// close frame. The caller must apply a timeout.
-    pub(crate) async fn close(&mut self, close: Close) -> io::Result<()> {
-        let mut last = Some(framing::close(close.code, close.reason));
+    /// Finishes the current write and sends a close frame: `close`, or else the buffered echo of the
+    /// client's. The caller must apply a timeout.
+    pub(crate) async fn close(&mut self, close: Option<Close>) -> io::Result<()> {
+        let mut last = close.map(|close| framing::close(close.code, close.reason));
         std::future::poll_fn(|cx| self.poll_write(cx, || last.take())).await?;
-        self.linger().await
+        self.io.shutdown().await
     }
 
-    /// Like [`Socket::close`], but sends the buffered echo of the client's close frame.
-    pub(crate) async fn finish_close(&mut self) -> io::Result<()> {
-        std::future::poll_fn(|cx| self.poll_write(cx, || None)).await?;
-        self.linger().await
-    }
-
-    async fn linger(&mut self) -> io::Result<()> {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        self.io.shutdown().await?;
+    /// Discards input until the client disconnects, and awaits `pace` with the size of each read.
+    /// Dropping a socket with unread data would send a reset that could overtake the close frame.
+    /// The caller must apply a timeout.
+    pub(crate) async fn linger<F: Future>(&mut self, pace: impl Fn(usize) -> F) -> io::Result<()> {
         let mut scratch = vec![0; 8 * 1024];
         let mut remaining = LINGER_BYTES;
         while remaining > 0 {
-            match self.io.read(&mut scratch).await? {
-                0 => break,
-                n => remaining = remaining.saturating_sub(n),
+            let len = self.io.read(&mut scratch).await?;
+            if len == 0 {
+                break;
             }
+            remaining = remaining.saturating_sub(len);
+            pace(len).await;
         }
         Ok(())
     }
@@ -294,7 +295,7 @@ impl<S> Write for ParserIo<'_, '_, S> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, BufStream, duplex};
+    use tokio::io::{BufStream, duplex};
 
     use super::*;
 
