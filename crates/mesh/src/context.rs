@@ -59,7 +59,7 @@ pub(crate) struct NodeContext {
     pub(crate) tls: RwLock<Arc<Tls>>,
     pub(crate) transport: Arc<TransportConfig>,
     pub(crate) endpoint: Endpoint,
-    pub(crate) peers: PeerTable,
+    pub(crate) peers: Arc<PeerTable>,
     pub(crate) gossip: GossipHandle,
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) membership: watch::Receiver<Arc<Membership>>,

@@ -6,6 +6,7 @@
 //! can be spoofed, known addresses must also pass it while many handshakes are in progress. Unknown
 //! addresses have their own pool of permits, so they cannot starve known nodes.
 
+use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -29,12 +30,8 @@ const UNKNOWN_RATE: (u32, u32) = (20, 5);
 /// Number of tracked addresses above which those with a fully replenished quota are evicted.
 const ADDRESSES_MAX: usize = 4096;
 
-type Limiter = RateLimiter<
-    IpAddr,
-    HashMapStateStore<IpAddr>,
-    MonotonicClock,
-    NoOpMiddleware<std::time::Instant>,
->;
+pub(crate) type Limiter<K = IpAddr> =
+    RateLimiter<K, HashMapStateStore<K>, MonotonicClock, NoOpMiddleware<std::time::Instant>>;
 
 pub(crate) struct HandshakeLimiter {
     known: Arc<Semaphore>,
@@ -87,7 +84,7 @@ impl HandshakeLimiter {
     }
 }
 
-fn limiter((burst, per_second): (u32, u32)) -> Limiter {
+pub(crate) fn limiter<K: Hash + Eq + Clone>((burst, per_second): (u32, u32)) -> Limiter<K> {
     let non_zero = |n: u32| std::num::NonZeroU32::new(n).unwrap_or(std::num::NonZeroU32::MIN);
     let quota = Quota::per_second(non_zero(per_second)).allow_burst(non_zero(burst));
     RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock)

@@ -16,6 +16,7 @@ use crate::channel::Channel;
 use crate::error::{RecvError, SendError};
 use crate::node::Mesh;
 use crate::options::{MeshOptions, Timings};
+use crate::packet_filter::PacketFilter;
 use crate::socket::{self, Mute};
 use crate::tls::{SERVER_NAME, Tls};
 use crate::{codes, handshake, transport};
@@ -54,7 +55,7 @@ impl Rogue {
     ) -> Result<Self, ConnectionError> {
         let tls = Tls::new(&node(name), ca.issue(&node(name)).unwrap()).unwrap();
         let udp = net::Net::udp(&net::OsNet, "127.0.0.1:0".parse().unwrap()).unwrap();
-        let socket = socket::wrap(udp, Mute::default()).unwrap();
+        let socket = socket::wrap(udp, Mute::default(), PacketFilter::new(|_| true)).unwrap();
         let config = transport::endpoint(&[1; 32], 1, 1);
         let endpoint =
             Endpoint::new_with_abstract_socket(config, None, socket, Arc::new(TokioRuntime))

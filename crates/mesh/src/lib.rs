@@ -67,6 +67,7 @@ mod membership;
 mod node;
 mod open;
 mod options;
+mod packet_filter;
 mod peer_feedback;
 mod peer_table;
 mod proof;

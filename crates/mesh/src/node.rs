@@ -94,7 +94,9 @@ impl Mesh {
         let server = transport::server(&tls, &timings)?;
         let mute = Mute::default();
         let failed = |error| StartError::Bind { bind, error };
-        let socket = socket::wrap(net.udp(bind).map_err(failed)?, mute.clone()).map_err(failed)?;
+        let table = Arc::new(PeerTable::new(node.clone()));
+        let udp = net.udp(bind).map_err(failed)?;
+        let socket = socket::wrap(udp, mute.clone(), table.packet_filter()).map_err(failed)?;
         let local = socket.local_addr().map_err(failed)?;
         let config = transport::endpoint(&secret, incarnation, seed);
         let endpoint = Endpoint::new_with_abstract_socket(
@@ -111,7 +113,7 @@ impl Mesh {
         let (call_tx, calls) = mpsc::channel(ACCEPT_QUEUE);
         let (report_tx, reports) = mpsc::channel(ACCEPT_QUEUE);
         let ctx = Arc::new(NodeContext {
-            peers: PeerTable::new(node.clone()),
+            peers: table,
             node,
             incarnation,
             features,

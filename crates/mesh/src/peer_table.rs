@@ -13,6 +13,7 @@ use wire::NodeId;
 use wire::stream::REPORTED_LINKS_MAX;
 
 use crate::link::Link;
+use crate::packet_filter::PacketFilter;
 use crate::routes::{Detour, RelayCandidate, detours};
 
 /// Link reports older than this are ignored, because the reporting peer may have lost those links
@@ -157,6 +158,13 @@ impl PeerTable {
             .lock()
             .values()
             .any(|peer| is_at(peer.static_addr) || is_at(peer.learned.map(|(_, addr)| addr)))
+    }
+
+    /// Returns a filter that exempts the addresses in this table.
+    pub(crate) fn packet_filter(self: &Arc<Self>) -> PacketFilter {
+        // The table's links own the socket, so a strong reference would form a cycle.
+        let table = Arc::downgrade(self);
+        PacketFilter::new(move |ip| table.upgrade().is_some_and(|table| table.is_known(ip)))
     }
 
     /// Removes a peer that is no longer admitted.

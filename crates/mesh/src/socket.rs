@@ -13,6 +13,8 @@ use net::{Gate, Udp, VirtualUdp};
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, TokioRuntime, UdpPoller};
 
+use crate::packet_filter::PacketFilter;
+
 /// A switch that, once set, drops all sent and received packets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mute(Arc<AtomicBool>);
@@ -27,11 +29,15 @@ impl Mute {
     }
 }
 
-/// Wraps a socket for use by quinn.
-pub(crate) fn wrap(udp: Udp, mute: Mute) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+/// Wraps a socket for use by quinn. The filter applies only to an OS socket.
+pub(crate) fn wrap(
+    udp: Udp,
+    mute: Mute,
+    filter: PacketFilter,
+) -> io::Result<Arc<dyn AsyncUdpSocket>> {
     Ok(match udp {
         Udp::Os { socket, gate } => {
-            Arc::new(OsSocket { inner: TokioRuntime.wrap_udp_socket(socket)?, gate, mute })
+            Arc::new(OsSocket { inner: TokioRuntime.wrap_udp_socket(socket)?, gate, mute, filter })
         }
         Udp::Virtual(inner) => Arc::new(VirtualSocket { inner, mute }),
     })
@@ -42,6 +48,7 @@ struct OsSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     gate: Option<Gate>,
     mute: Mute,
+    filter: PacketFilter,
 }
 
 impl AsyncUdpSocket for OsSocket {
@@ -64,8 +71,11 @@ impl AsyncUdpSocket for OsSocket {
     ) -> Poll<io::Result<usize>> {
         let received = ready!(self.inner.poll_recv(cx, bufs, meta))?;
         let silent = self.mute.is_set();
-        for one in &mut meta[..received] {
-            if silent || self.gate.as_ref().is_some_and(|gate| !gate.passes(one.addr)) {
+        for (one, buf) in meta[..received].iter_mut().zip(bufs) {
+            let is_cut = self.gate.as_ref().is_some_and(|gate| !gate.passes(one.addr));
+            // With receive offload, one buffer holds several datagrams.
+            let mut datagrams = buf[..one.len].chunks(one.stride.max(1));
+            if silent || is_cut || !datagrams.all(|it| self.filter.passes(one.addr.ip(), it)) {
                 // quinn ignores empty datagrams.
                 one.len = 0;
             }
