@@ -12,6 +12,8 @@ use hearth_stories::mesh::Mesh;
 
 use crate::{machine, median_of};
 
+/// Lifts the bandwidth limit per user, which would otherwise be the result.
+const UNLIMITED: &str = "[media]\nuser_bytes_per_second = 100000000000\n";
 const REGION: &str = "eu-west";
 const ROUNDS: usize = 3;
 
@@ -25,8 +27,8 @@ pub(crate) fn run() {
 async fn measure() {
     let mib: usize = std::env::var("HEARTH_BENCH_MIB").map_or(32, |mib| mib.parse().unwrap());
     let Some(s3) = Server::s3(&["bench"]).await else { return };
-    let meshes =
-        [s3.bucket_config("eu", REGION, "bench"), String::new()].map(|it| Mesh::with_services(&it));
+    let meshes = [s3.bucket_config("eu", REGION, "bench"), String::new()]
+        .map(|it| Mesh::with_services(&format!("{UNLIMITED}{it}")));
     let [bucket, filesystem] =
         meshes.each_ref().map(|mesh| User::new(mesh, REGION, "demo-eu", "ann"));
     let content = filler(mib << 20);

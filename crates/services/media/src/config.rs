@@ -36,6 +36,9 @@ config::section! {
         user_files_per_day: u32 = default("5000"),
         /// Maximum total size of those uploads.
         user_bytes_per_day: u64 = default("21474836480"),
+        /// Bandwidth of one user's uploads and downloads that pass through an edge, at each node.
+        /// They share their links with messages.
+        user_bytes_per_second: u64 = default("16777216"),
         /// Lifetime of a signed URL in seconds.
         url_ttl_s: u32 = default("300"),
         /// Seconds to keep a file that no message or avatar refers to.
@@ -60,6 +63,9 @@ impl Config {
     pub(crate) fn check(&self, world: &World) -> Result<(), String> {
         if [self.url_ttl_s, self.orphan_ttl_s, self.sweep_interval_s].contains(&0) {
             return Err("url_ttl_s, orphan_ttl_s and sweep_interval_s must be at least 1".into());
+        }
+        if self.user_bytes_per_second < 1 << 20 {
+            return Err("user_bytes_per_second must be at least 1048576".into());
         }
         if let Some(ScannerConfig::Http { url }) = &self.scanner {
             url.parse::<http::Uri>().map_err(|error| format!("scanner: {error}"))?;

@@ -2,9 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use service::pools::{Capacity, FairSemaphore, Pool};
+use service::pools::{Capacity, FairSemaphore, Pacer, Pool};
 use service::{ServiceContext, Table};
 use tokio::sync::OnceCell;
 use wire::command::Refusal;
@@ -38,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) checks: Pool<TenantId, Option<UserId>>,
     /// Transfers in progress, by ticket holder.
     pub(crate) transfers: Pool<TenantId, u32>,
+    /// The bytes of those transfers.
+    pub(crate) bandwidth: Pacer<(TenantId, u32)>,
 }
 
 /// The limits on one tenant's checks and uploads on this node.
@@ -71,6 +74,7 @@ impl Shared {
             images: FairSemaphore::new(IMAGES_MAX),
             checks: Pool::reserving(CHECKS),
             transfers: Pool::evicting(TRANSFERS),
+            bandwidth: Pacer::new(Duration::ZERO),
         })
     }
 

@@ -34,6 +34,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let (world, region) = (&shared.context.world, shared.context.node.region);
     loop {
         tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
+        shared.bandwidth.evict_expired(std::time::Instant::now());
         for tenant in &world.current_tenants() {
             if world.zones_of(region).any(|zone| zone.id == tenant.zone)
                 && let Err(error) = sweep(&shared, tenant).await

@@ -2,7 +2,9 @@
 //! credential.
 
 use std::sync::Arc;
+use std::time::Instant;
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
 use service::pools::{self, Exhausted, PoolPermit};
@@ -24,7 +26,7 @@ pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     let Action::Write(part) = ticket.action else { return Err(invalid()) };
     check_open(&record)?;
     let body = require_length(call.body, record.part_bytes(part).ok_or_else(invalid)?);
-    let mut body = until_evicted(body, begin_transfer(&file, ticket)?);
+    let mut body = Transfer::begin(&file, ticket)?.limit(body);
     let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
     writer.put_stream(&mut body).await?;
     Ok(Reply::stream(200, stream::empty().boxed()))
@@ -52,11 +54,11 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     // A single-chunk download needs no permit: it never waits for the client, and a page loads many
     // thumbnails concurrently.
     let is_long = span.end - span.start > service::CHUNK_BYTES as u64;
-    let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
+    let transfer = is_long.then(|| Transfer::begin(&file, ticket)).transpose()?;
     let options = GetOptions { range: Some(span.clone().into()), ..GetOptions::default() };
     let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
-    let body = match permit {
-        Some(permit) => until_evicted(body, permit),
+    let body = match transfer {
+        Some(transfer) => transfer.limit(body),
         None => body,
     };
     let reply = match range {
@@ -89,22 +91,42 @@ async fn authorize(
     Ok((file, record, ticket))
 }
 
-fn begin_transfer(file: &File, ticket: Ticket) -> Result<PoolPermit<TenantId, u32>, Refusal> {
-    let permit = file.shared.transfers.try_acquire(file.tenant.clone(), ticket.holder, 1);
-    permit.map_err(|bound| pools::rejected("transfers", bound))
+/// An upload or a long download in progress.
+struct Transfer {
+    file: File,
+    holder: u32,
+    permit: PoolPermit<TenantId, u32>,
 }
 
-/// Wraps a body so that it holds the permit, and fails when the permit is evicted.
-fn until_evicted(body: Body, permit: PoolPermit<TenantId, u32>) -> Body {
-    stream::try_unfold((body, permit), |(mut body, permit)| async move {
-        let chunk = tokio::select! {
-            biased;
-            () = permit.evicted() => Err(pools::rejected("transfers", Exhausted::Total)),
-            chunk = body.try_next() => chunk,
-        };
-        chunk.map(|chunk| chunk.map(|chunk| (chunk, (body, permit))))
-    })
-    .boxed()
+impl Transfer {
+    fn begin(file: &File, Ticket { holder, .. }: Ticket) -> Result<Self, Refusal> {
+        let permit = file.shared.transfers.try_acquire(file.tenant.clone(), holder, 1);
+        let permit = permit.map_err(|bound| pools::rejected("transfers", bound))?;
+        Ok(Self { file: file.clone(), holder, permit })
+    }
+
+    /// Wraps a body so that it keeps to its holder's bandwidth, and fails if it is evicted.
+    fn limit(self, body: Body) -> Body {
+        stream::try_unfold((body, self), |(mut body, transfer)| async move {
+            let chunk = tokio::select! {
+                biased;
+                () = transfer.permit.evicted() => Err(pools::rejected("transfers", Exhausted::Total)),
+                chunk = transfer.next_chunk(&mut body) => chunk,
+            };
+            chunk.map(|chunk| chunk.map(|chunk| (chunk, (body, transfer))))
+        })
+        .boxed()
+    }
+
+    async fn next_chunk(&self, body: &mut Body) -> Result<Option<Bytes>, Refusal> {
+        let Some(chunk) = body.try_next().await? else { return Ok(None) };
+        let File { shared, tenant, .. } = &self.file;
+        let (key, rate) = ((tenant.clone(), self.holder), shared.config.user_bytes_per_second);
+        if let Some(delay) = shared.bandwidth.reserve(key, chunk.len(), rate, Instant::now()) {
+            tokio::time::sleep(delay).await;
+        }
+        Ok(Some(chunk))
+    }
 }
 
 fn invalid() -> Refusal {
