@@ -76,12 +76,7 @@ impl Page {
             if request.scope.is_empty() || request.query.clauses.is_empty() {
                 return Ok(page);
             }
-            let turn = zone.turns.acquire(actor.tenant.clone(), actor.user.clone()).await;
-            let turn_started = Instant::now();
-            let ranks = index.search(Arc::clone(&request)).await;
-            *busy += turn_started.elapsed();
-            drop(turn);
-            let ranks = ranks?;
+            let ranks = in_turn(zone, actor, busy, || index.search(Arc::clone(&request))).await?;
             let limits = history_limits(context, actor, &request, &ranks, &mut joined_seqs).await;
             if !limits.is_empty() {
                 // The ranks include hidden messages, so repeat the search without them.
@@ -96,9 +91,10 @@ impl Page {
                 Arc::make_mut(&mut request).scope.remove(&tag);
             }
             let snapshot = Arc::clone(&request);
-            let verified =
-                tokio::task::spawn_blocking(move || verify(&snapshot, &ranks, &messages));
-            for (rank, hit) in verified.await.map_err(|_| search_unavailable())? {
+            let verifying =
+                || tokio::task::spawn_blocking(move || verify(&snapshot, &ranks, &messages));
+            let verified = in_turn(zone, actor, busy, verifying).await;
+            for (rank, hit) in verified.map_err(|_| search_unavailable())? {
                 if hit.is_some() && page.hits.len() == limit {
                     return Ok(page.with_cursor(&request));
                 }
@@ -119,6 +115,20 @@ impl Page {
         self.complete &= self.next.is_some();
         self
     }
+}
+
+/// Starts CPU-bound work when it is the user's turn, and adds its duration to `busy`.
+async fn in_turn<F: Future>(
+    zone: &Zone,
+    actor: &Actor,
+    busy: &mut Duration,
+    work: impl FnOnce() -> F,
+) -> F::Output {
+    let _turn = zone.turns.acquire(actor.tenant.clone(), actor.user.clone()).await;
+    let started = Instant::now();
+    let output = work().await;
+    *busy += started.elapsed();
+    output
 }
 
 /// Looks up the history visibility of the conversations that have a match from before the caller
