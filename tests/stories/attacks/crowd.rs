@@ -2,7 +2,7 @@
 //! new HTTP connection for each message, and the others use a WebSocket.
 
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use hearth_stories::mesh::Mesh;
@@ -10,6 +10,7 @@ use hearth_stories::socket::{Received, Socket};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
 
 use crate::group;
 use crate::raw::{Raw, head};
@@ -17,12 +18,13 @@ use crate::raw::{Raw, head};
 const USERS: usize = 5;
 /// The source address of the HTTP requests, which no attacker shares.
 const ADDRESS: [u8; 4] = [127, 0, 100, 1];
-/// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it.
-const MESSAGES: usize = 80;
+/// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it. A
+/// measurement is long enough for flooding sessions to be closed and to reconnect.
+const MESSAGES: usize = 200;
 /// The tolerated ratio of p99 during an attack to p99 before it. `HEARTH_ATTACK_SLOWDOWN` overrides
 /// it, for machines that are too busy to measure.
 const SLOWDOWN_MAX: f64 = 3.0;
-/// Pause between two messages, to stay below the limit of twenty per second.
+/// Interval between two messages, to stay below the limit of twenty per second.
 const PAUSE: Duration = Duration::from_millis(55);
 
 /// A separate runtime for the legitimate users' sockets and timers. On the attackers' runtime they
@@ -149,13 +151,19 @@ impl LegitimateUser {
         let mut times = Vec::new();
         // HTTP has a limit of ten requests per second, so that user sends half as often.
         let stride = if self.socket.is_none() { 2 } else { 1 };
+        let mut acked = Instant::now();
+        // A fixed schedule keeps the users staggered. If each paused after its ack, one stall would
+        // put them in lockstep for the rest of the measurement.
+        let mut schedule = tokio::time::interval(PAUSE * stride as u32);
         for _ in (0..configured.unwrap_or(MESSAGES)).step_by(stride) {
+            let due = schedule.tick().await;
             self.sent += 1;
             let (id, body) = (format!("h-{}", self.sent), format!("honest {}", self.sent));
-            let started = Instant::now();
+            // Time spent behind the previous message counts, but the timer's own delay does not.
+            let started = if due < acked { due } else { Instant::now() };
             self.send(&id, &body).await;
-            times.push(started.elapsed());
-            tokio::time::sleep(PAUSE * stride as u32).await;
+            acked = Instant::now();
+            times.push(acked - started);
         }
         times
     }
