@@ -95,6 +95,10 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     assert_eq!(post().await, 403);
     loud.get(&format!("{base}/messages")).await;
     loud.ok("DELETE", &reaction, NONE).await;
+    for whose in ["", "?user_id=quiet", "?all=true"] {
+        let absent = format!("{reaction}{whose}");
+        assert_eq!(loud.code("DELETE", &absent, NONE).await, "forbidden", "{absent}");
+    }
     loud.ok("DELETE", &format!("{base}/messages/1"), NONE).await;
 
     // Signals from one edge arrive in order, so the owner's marks the end of the muted user's.

@@ -181,7 +181,7 @@ impl Conversation {
             Amendment::React { emoji, active } => {
                 let by = (&actor.user, client_msg_id, fingerprint);
                 let change = ReactionChange::Own { active };
-                let emoji = change.resolve(context, target, &actor.user, &emoji)?;
+                let emoji = self.resolve_reaction(context, &change, target, &actor.user, &emoji)?;
                 Event::Reacted(change.event(target, sent, by, emoji)?)
             }
         };
@@ -250,7 +250,8 @@ impl Conversation {
         let target = self.recoverable(&revision.by, client_msg_id, stored, |state| {
             state.current_seq(message.seq, &message.sender, &message.draft.client_msg_id, first_seq)
         })?;
-        // The row of this very deletion may have been replicated without its frame.
+        // The row of this very deletion may have been replicated without its frame, or the message
+        // may have been recovered with this deletion already applied.
         let sent = target.meta.as_ref().filter(|sent| {
             !sent.message.is_deleted() || sent.message.revision == message.revision
         })?;

@@ -73,19 +73,13 @@ impl ReactionChange {
         }
     }
 
-    /// Validates the reaction that `by` has named and returns its stored form.
-    pub(super) fn resolve(
-        &self,
-        context: DecisionContext<'_>,
-        target: &Target,
-        by: &UserId,
-        text: &str,
-    ) -> Result<SmolStr, Refusal> {
+    /// Returns whether this change removes a reaction that exists.
+    fn removes_stored(&self, target: &Target, by: &UserId, text: &str) -> bool {
         let is_stored = match self.reactor(by) {
             Some(user) => target.reactions_of(user).is_some_and(|own| own.contains(text)),
             None => target.reactions.contains_key(text),
         };
-        stored_reaction(text, context.custom_reactions, is_stored && !self.is_addition())
+        is_stored && !self.is_addition()
     }
 
     /// Builds the event. A request that changes no count is committed too. Otherwise it would have
@@ -139,6 +133,25 @@ fn count_after(target: &Target, user: &UserId, emoji: &str, active: bool) -> Res
 }
 
 impl Conversation {
+    /// Validates the reaction that `by` has named and returns its stored form. A muted or blocked
+    /// user may only remove one that exists, because every change shows its emoji to the members.
+    pub(super) fn resolve_reaction(
+        &self,
+        context: DecisionContext<'_>,
+        change: &ReactionChange,
+        target: &Target,
+        by: &UserId,
+        text: &str,
+    ) -> Result<SmolStr, Refusal> {
+        let is_stored = change.removes_stored(target, by, text);
+        let emoji = stored_reaction(text, context.custom_reactions, is_stored)?;
+        if !change.removes_stored(target, by, &emoji) {
+            self.check_not_blocked(by)?;
+            self.check_not_muted(by, context.now_ms)?;
+        }
+        Ok(emoji)
+    }
+
     pub(super) fn decide_removal(
         &self,
         context: DecisionContext<'_>,
@@ -160,7 +173,7 @@ impl Conversation {
         }
         let (target, sent) = self.amendable(&actor.user, seq)?;
         let change = ReactionChange::Remove(of);
-        let emoji = change.resolve(context, target, &actor.user, emoji)?;
+        let emoji = self.resolve_reaction(context, &change, target, &actor.user, emoji)?;
         let by = (&actor.user, client_msg_id, fingerprint);
         Ok(self.commit(context, Event::Reacted(change.event(target, sent, by, emoji)?)))
     }
