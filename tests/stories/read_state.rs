@@ -137,6 +137,7 @@ async fn read_state_is_correct_for_every_client() {
         signals_over_http_need_no_session,
         a_receipt_beyond_the_head_does_not_suppress_later_ones,
         read_positions_are_hidden_as_soon_as_the_setting_is_off,
+        a_private_receipt_is_shared_when_it_is_sent_again,
         a_block_hides_the_delivery_that_a_read_implies,
         any_read_receipt_clears_a_mark_on_all_devices,
         a_reply_in_a_thread_does_not_mark_the_conversation_as_read,
@@ -217,6 +218,22 @@ async fn read_positions_are_hidden_as_soon_as_the_setting_is_off(mesh: &Mesh) {
         let shown = [0, 1, 2].map(|n| page["members"][n].get("read_seq").is_some());
         assert_eq!((shown, &page["read_count"]), ([0, 1, 2].map(|n| n == own), &json!(1)));
     }
+}
+
+async fn a_private_receipt_is_shared_when_it_is_sent_again(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann-resent", "bob-resent"]).await;
+    let setting = |is_on: bool| json!({"settings": {"read_receipts": is_on}});
+    ann.say(json!({})).await;
+    bob.ok("PATCH", "/v1/users/me", setting(false)).await;
+    let mut socket = Socket::session(&bob.edge, &bob.token).await;
+    bob.read(&mut socket, 1).await;
+    Member { edge: ann.edge.clone(), ..bob.clone() }.expect_counts([1, 1, 0, 0]).await;
+    bob.ok("PATCH", "/v1/users/me", setting(true)).await;
+    eventually("the receipt is shared", || async {
+        bob.call("POST", "receipts", json!({"kind": "read", "seq": 1})).await;
+        (ann.get("receipts").await["members"][1]["read_seq"] == 1).then_some(())
+    })
+    .await;
 }
 
 async fn a_block_hides_the_delivery_that_a_read_implies(mesh: &Mesh) {

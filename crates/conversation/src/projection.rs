@@ -76,8 +76,8 @@ pub use self::message::{MessageRow, is_from_before};
 pub use self::person::{BlockRow, ConfiguredRow, ListedRow, ProfileRow};
 pub use self::pins::PinsRow;
 pub use self::reaction::{ReactionRow, ReactorIndexRow, ReactorRow};
-pub use self::read_cursor::ReadCursorRow;
-pub use self::receipt::{DeliveredRow, ReadReceiptRow, stamp_of_receipt};
+pub use self::read_cursor::{CursorEpoch, ReadCursorRow};
+pub use self::receipt::{DeliveredRow, ReadReceiptRow, ReceiptVisibility, stamp_of_receipt};
 pub use self::restriction::RestrictionRow;
 pub use self::role::RoleRow;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
@@ -387,11 +387,13 @@ impl RowBuilder {
 
     fn receipt(&mut self, receipt: &Receipt) {
         let Receipt { conversation, user, read, device, seq, private } = receipt.clone();
-        let at = stamp_of_receipt(seq);
+        let (at, epoch) = (stamp_of_receipt(seq), CursorEpoch::from(self.position.epoch));
         if read {
-            self.put(&ReadReceiptRow { conversation, user, seq, private }, at);
+            let visibility =
+                if private { ReceiptVisibility::Private } else { ReceiptVisibility::Shared };
+            self.put(&ReadReceiptRow { conversation, user, seq, visibility, epoch }, at);
         } else {
-            self.put(&DeliveredRow { conversation, user, device, seq }, at);
+            self.put(&DeliveredRow { conversation, user, device, seq, epoch }, at);
         }
     }
 

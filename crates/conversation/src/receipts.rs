@@ -48,7 +48,8 @@ pub(crate) struct KnownCursors {
 
 #[derive(Clone, Debug, Default)]
 struct Cursors {
-    read: u64,
+    /// The highest seq read, and whether that receipt is shared with other members.
+    read: (u64, bool),
     /// The highest seq delivered to any device.
     delivered: u64,
     /// Delivery cursors by [`device_number`].
@@ -106,7 +107,11 @@ impl KnownCursors {
             *cursor = reported.seq.max(*cursor);
             is_higher
         };
-        let read = reported.read && advance(&mut cursors.read);
+        let position = (reported.seq, !reported.private);
+        let read = reported.read && cursors.read < position;
+        if read {
+            cursors.read = position;
+        }
         [read, advance(device_cursor), advance(&mut cursors.delivered)]
     }
 }

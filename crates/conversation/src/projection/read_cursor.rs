@@ -1,5 +1,5 @@
 use serde::{Deserialize, Serialize};
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, Epoch, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
@@ -13,6 +13,29 @@ pub struct ReadCursorRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub read_seq: u64,
+    #[serde(default)]
+    pub epoch: CursorEpoch,
+}
+
+/// The shard epoch in which a cursor was written. The cursor covers no message of a later epoch:
+/// such a message reuses the seq of one that was lost with its region.
+///
+/// The encoding is big-endian, so that the later of two rows with equal stamps wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CursorEpoch([u8; 8]);
+
+impl CursorEpoch {
+    /// Returns the epoch, or `None` for a row written by an older version.
+    #[must_use]
+    pub fn known(self) -> Option<Epoch> {
+        (self != Self::default()).then_some(Epoch(u64::from_be_bytes(self.0)))
+    }
+}
+
+impl From<Epoch> for CursorEpoch {
+    fn from(epoch: Epoch) -> Self {
+        Self(epoch.0.to_be_bytes())
+    }
 }
 
 impl WholeRow for ReadCursorRow {

@@ -2,6 +2,7 @@ use serde::{Deserialize, Serialize};
 use wire::receipt::Receipt;
 use wire::{ConversationId, DeviceId, Position, Slot, UserId};
 
+use super::read_cursor::CursorEpoch;
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 use crate::receipts::device_number;
 
@@ -19,8 +20,19 @@ pub struct ReadReceiptRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub seq: u64,
-    /// Whether the receipt is hidden from other users.
-    pub private: bool,
+    pub visibility: ReceiptVisibility,
+    #[serde(default)]
+    pub epoch: CursorEpoch,
+}
+
+/// Whether other users can see a read receipt. Of two rows with the same seq, the one with the
+/// later variant wins, so a private receipt can be shared by sending it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReceiptVisibility {
+    /// Written only by older versions, which stored a `private` flag in this place.
+    LegacyShared,
+    Private,
+    Shared,
 }
 
 impl WholeRow for ReadReceiptRow {
@@ -43,6 +55,8 @@ pub struct DeliveredRow {
     /// `None` for all devices without an ID.
     pub device: Option<DeviceId>,
     pub seq: u64,
+    #[serde(default)]
+    pub epoch: CursorEpoch,
 }
 
 impl DeliveredRow {
@@ -68,14 +82,15 @@ impl WholeRow for DeliveredRow {
 
 impl From<ReadReceiptRow> for Receipt {
     fn from(row: ReadReceiptRow) -> Self {
-        let ReadReceiptRow { conversation, user, seq, private } = row;
+        let ReadReceiptRow { conversation, user, seq, visibility, .. } = row;
+        let private = visibility == ReceiptVisibility::Private;
         Self { conversation, user, read: true, device: None, seq, private }
     }
 }
 
 impl From<DeliveredRow> for Receipt {
     fn from(row: DeliveredRow) -> Self {
-        let DeliveredRow { conversation, user, device, seq } = row;
+        let DeliveredRow { conversation, user, device, seq, .. } = row;
         Self { conversation, user, read: false, device, seq, private: false }
     }
 }

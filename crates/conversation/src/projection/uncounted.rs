@@ -8,14 +8,15 @@ use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 use super::{ReadCursorRow, RowBuilder, stamp_of_receipt};
 
 impl RowBuilder {
-    /// Moves the sender's read cursor. A reply in a thread leaves it, because its sender may not
-    /// have seen the rest of the conversation.
+    /// Moves the sender's read cursor. A reply in a thread or a recovered message leaves it,
+    /// because its sender may not have seen the rest of the conversation.
     pub(super) fn sent(&mut self, conversation: ConversationId, message: &Message, at: Position) {
         let (user, seq) = (message.sender.clone(), message.seq);
-        if message.draft.thread.is_some() {
+        if message.draft.thread.is_some() || message.recovered {
             self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
         } else {
-            self.put(&ReadCursorRow { conversation, user, read_seq: seq }, at);
+            let epoch = self.position.epoch.into();
+            self.put(&ReadCursorRow { conversation, user, read_seq: seq, epoch }, at);
         }
     }
 
@@ -53,8 +54,8 @@ impl WholeRow for LastDeletedRow {
     }
 }
 
-/// The seq of a user's latest reply in any thread. Its stamp is that seq, as for a receipt. A user
-/// who has read this far has no messages of their own among the unread ones.
+/// The seq of a user's latest thread reply or recovered message. Its stamp is that seq, as for a
+/// receipt. A user who has read this far has no messages of their own among the unread ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastReplyRow {
     pub conversation: ConversationId,

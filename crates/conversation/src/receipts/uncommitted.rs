@@ -31,8 +31,9 @@ impl Uncommitted {
         let is_channel = receipt.conversation.kind == ConversationKind::Channel;
         let limit = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
         let has_room = self.buffered.len() + self.released.len() < limit;
+        let rank = |receipt: &Receipt| (receipt.seq, !receipt.private);
         match self.buffered.get_mut(&key) {
-            Some(existing) if existing.seq < receipt.seq => *existing = receipt,
+            Some(existing) if rank(existing) < rank(&receipt) => *existing = receipt,
             Some(_) => {}
             None if has_room => drop(self.buffered.insert(key, receipt)),
             None => return false,

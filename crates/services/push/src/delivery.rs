@@ -114,8 +114,9 @@ async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notifica
         recipient.has_received(conversation, seq)
     )?;
     let Some(message) = message.filter(|_| !is_received) else { return Ok(None) };
-    let (mentions, is_reply) = (message.draft.mentions, message.draft.thread.is_some());
-    let missed = [Candidate { seq, sender: message.sender, mentions, is_reply }];
+    let (mentions, keeps_cursor) =
+        (message.draft.mentions, message.draft.thread.is_some() || message.recovered);
+    let missed = [Candidate { seq, sender: message.sender, mentions, keeps_cursor }];
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
     recipient.compose(&chosen).await
 }

@@ -16,5 +16,5 @@ pub(crate) fn conversation(number: usize) -> ConversationId {
 
 pub(crate) fn candidate(seq: u64, sender: &str, mentions: &[&str]) -> Candidate {
     let mentions = mentions.iter().map(|it| user(it)).collect();
-    Candidate { seq, sender: user(sender), mentions, is_reply: false }
+    Candidate { seq, sender: user(sender), mentions, keeps_cursor: false }
 }

@@ -21,8 +21,8 @@ pub(crate) struct Candidate {
     pub(crate) seq: u64,
     pub(crate) sender: UserId,
     pub(crate) mentions: Vec<UserId>,
-    /// Whether it is a reply in a thread, which does not move its sender's read cursor.
-    pub(crate) is_reply: bool,
+    /// Whether the sender's read cursor stays, as it does for a thread reply or recovered message.
+    pub(crate) keeps_cursor: bool,
 }
 
 /// The due work of one conversation.
@@ -107,8 +107,8 @@ impl<H: Clone> Pending<H> {
     pub(crate) fn event(&mut self, event: &Event) {
         if let Event::Message(message) = event {
             let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
-            let is_reply = message.draft.thread.is_some();
-            self.message(Candidate { seq: message.seq, sender, mentions, is_reply });
+            let keeps_cursor = message.draft.thread.is_some() || message.recovered;
+            self.message(Candidate { seq: message.seq, sender, mentions, keeps_cursor });
         } else if let Event::Revised(revised) = event
             && revised.message.is_deleted()
         {
@@ -159,7 +159,7 @@ impl<H: Clone> Pending<H> {
         }
         let mut round = take(&mut self.next);
         for (_, candidate) in self.candidates.drain(..due) {
-            if !candidate.is_reply {
+            if !candidate.keeps_cursor {
                 advance(&mut round.reads, &candidate.sender, candidate.seq);
             }
             round.candidates.push(candidate);
@@ -199,7 +199,7 @@ mod tests {
     fn a_reply_in_a_thread_is_not_a_read() {
         let (mut schedule, id) = (Schedule::new(1), conversation(1));
         schedule.entry(id, 0, &()).message(candidate(1, "ann", &[]));
-        let reply = Candidate { is_reply: true, ..candidate(2, "bob", &[]) };
+        let reply = Candidate { keeps_cursor: true, ..candidate(2, "bob", &[]) };
         schedule.entry(id, 0, &()).message(reply);
         let (_, round, ()) = schedule.due(9).remove(0);
         assert_eq!(round.reads, HashMap::from([(user("ann"), 1)]));

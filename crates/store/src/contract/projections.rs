@@ -45,7 +45,7 @@ pub struct InboxLine {
     pub preview_ver: u64,
     /// No message after this seq mentions the user.
     pub last_mention_seq: u64,
-    /// No message after this seq is deleted, or is one of the user's own replies in a thread.
+    /// No message after this seq is deleted, or is the user's own reply or recovered message.
     pub last_uncounted_seq: u64,
     /// The other user of a direct conversation, or `None` if its members must be read.
     pub counterpart: Option<UserId>,

@@ -14,6 +14,7 @@ use wire::change::{HistoryVisibility, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
 use wire::{ConversationId, ConversationKind, UserId};
 
+use super::receipts::surviving_seq;
 use super::unread::{self, Counts};
 use super::{Rows, decode, decode_error, load, read_one};
 use crate::contract::{Heads, InboxLine, StoreError};
@@ -52,16 +53,18 @@ pub(super) async fn line(
     id: ConversationId,
 ) -> Result<InboxLine, StoreError> {
     let mut loaded = LoadedConversation::default();
-    let (mut read_seq, mut member, mut last_mention_seq) = (0, None, 0);
+    let (mut cursors, mut member, mut last_mention_seq) = (Vec::new(), None, 0);
     let (mut summary, mut last, mut deleted_seq, mut reply_seq) = (None, None, 0, 0);
     for (kind, value) in line_rows(rows, user, id).await? {
         match kind {
             Kind::Member => member = Some(decode::<MemberRow>(rows, &value)?),
             Kind::ReadCursor => {
-                read_seq = decode::<ReadCursorRow>(rows, &value)?.read_seq.max(read_seq);
+                let row = decode::<ReadCursorRow>(rows, &value)?;
+                cursors.push((row.read_seq, row.epoch.known()));
             }
             Kind::ReadReceipt => {
-                read_seq = decode::<ReadReceiptRow>(rows, &value)?.seq.max(read_seq);
+                let row = decode::<ReadReceiptRow>(rows, &value)?;
+                cursors.push((row.seq, row.epoch.known()));
             }
             Kind::LastMention => last_mention_seq = decode::<LastMentionRow>(rows, &value)?.seq,
             Kind::LastDeleted => deleted_seq = decode::<LastDeletedRow>(rows, &value)?.seq,
@@ -69,6 +72,13 @@ pub(super) async fn line(
             Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
             Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?),
             kind => loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?,
+        }
+    }
+    cursors.sort_unstable();
+    let mut read_seq = 0;
+    for (seq, epoch) in cursors.into_iter().rev() {
+        if seq > read_seq {
+            read_seq = surviving_seq(rows, id, &loaded, epoch, seq).await?.max(read_seq);
         }
     }
     let head_seq = loaded.last_message.map_or(0, |last| last.seq);

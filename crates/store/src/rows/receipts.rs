@@ -1,14 +1,21 @@
 //! Reads the read cursors of users and the delivery cursors of their devices.
 
-use conversation::projection::{
-    ClusteringKey, DeliveredRow, Partition, ReadCursorRow, ReadReceiptRow,
-};
-use futures_util::future::try_join;
-use wire::receipt::Receipt;
-use wire::{ConversationId, UserId};
+use std::collections::BTreeMap;
 
-use super::{Kind, ROWS_MAX, Rows, decode, read_one};
+use conversation::projection::{
+    ClusteringKey, CursorEpoch, DeliveredRow, MessageRow, Partition, ReadCursorRow, ReadReceiptRow,
+};
+use conversation::sequencer::LoadedConversation;
+use futures_util::future::try_join;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use wire::receipt::Receipt;
+use wire::{ConversationId, Durability, Epoch, UserId};
+
+use super::{CONCURRENT_READS_MAX, Kind, ROWS_MAX, Rows, decode, load, read_one};
 use crate::contract::StoreError;
+
+/// A stored cursor, which may come from the lost side of a fork.
+type Cursor = (CursorEpoch, Receipt);
 
 /// Reads the read cursors. A user's own messages count as read, and are tracked in separate rows.
 pub(super) async fn reads(
@@ -19,10 +26,11 @@ pub(super) async fn reads(
     let Some(user) = user else {
         let found = rows.rows_of(id, &[Kind::ReadCursor, Kind::ReadReceipt]).await?;
         let receipt = |(kind, value): (Kind, bytes::Bytes)| match kind {
-            Kind::ReadCursor => decode::<ReadCursorRow>(rows, &value).map(cursor_to_receipt),
-            _ => decode::<ReadReceiptRow>(rows, &value).map(Receipt::from),
+            Kind::ReadCursor => decode::<ReadCursorRow>(rows, &value).map(from_send),
+            _ => decode::<ReadReceiptRow>(rows, &value).map(from_receipt),
         };
-        return found.into_iter().map(receipt).collect();
+        let cursors = found.into_iter().map(receipt).collect::<Result<Vec<_>, _>>()?;
+        return surviving(rows, id, cursors).await;
     };
     let (partition, key) = (Partition::of_member(id, &user), ClusteringKey::of_member(id, &user));
     let (cursor, receipt) = try_join(
@@ -30,12 +38,17 @@ pub(super) async fn reads(
         read_one::<ReadReceiptRow>(rows, partition, key),
     )
     .await?;
-    Ok(cursor.map(cursor_to_receipt).into_iter().chain(receipt.map(Receipt::from)).collect())
+    let cursors = cursor.map(from_send).into_iter().chain(receipt.map(from_receipt)).collect();
+    surviving(rows, id, cursors).await
 }
 
-fn cursor_to_receipt(row: ReadCursorRow) -> Receipt {
-    let ReadCursorRow { conversation, user, read_seq: seq } = row;
-    Receipt { conversation, user, read: true, device: None, seq, private: false }
+fn from_send(row: ReadCursorRow) -> Cursor {
+    let ReadCursorRow { conversation, user, read_seq: seq, epoch } = row;
+    (epoch, Receipt { conversation, user, read: true, device: None, seq, private: false })
+}
+
+fn from_receipt(row: ReadReceiptRow) -> Cursor {
+    (row.epoch, row.into())
 }
 
 pub(super) async fn delivered(
@@ -52,6 +65,69 @@ pub(super) async fn delivered(
     to.push(0);
     let partition = DeliveredRow::partition_of(id);
     let found = rows.range_by_key(Kind::Delivered, &partition, [from, to], ROWS_MAX).await?;
-    let receipt = |value: &bytes::Bytes| decode::<DeliveredRow>(rows, value).map(Receipt::from);
-    found.iter().map(receipt).collect()
+    let mut cursors = Vec::with_capacity(found.len());
+    for value in &found {
+        let row = decode::<DeliveredRow>(rows, value)?;
+        cursors.push((row.epoch, Receipt::from(row)));
+    }
+    surviving(rows, id, cursors).await
+}
+
+/// Applies [`surviving_seq`] to many cursors. Only the highest of each epoch needs to be checked.
+async fn surviving(
+    rows: &impl Rows,
+    id: ConversationId,
+    mut cursors: Vec<Cursor>,
+) -> Result<Vec<Receipt>, StoreError> {
+    if id.shard.durability == Durability::Region && !cursors.is_empty() {
+        let loaded = load(rows, id, &[Kind::LastMessage, Kind::Home]).await?;
+        let mut highest: BTreeMap<Option<Epoch>, u64> = BTreeMap::new();
+        for (epoch, receipt) in &cursors {
+            let seq = highest.entry(epoch.known()).or_default();
+            *seq = receipt.seq.max(*seq);
+        }
+        let checks: Vec<_> = highest
+            .iter()
+            .map(|(epoch, seq)| surviving_seq(rows, id, &loaded, *epoch, *seq))
+            .collect();
+        let limits: Vec<u64> =
+            stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
+        let limits: BTreeMap<_, _> = highest.into_keys().zip(limits).collect();
+        for (epoch, receipt) in &mut cursors {
+            receipt.seq = receipt.seq.min(limits[&epoch.known()]);
+        }
+    }
+    Ok(cursors.into_iter().map(|(_, receipt)| receipt).collect())
+}
+
+/// Returns the seq of a cursor, or the last seq before the fork if the cursor points to a message
+/// that was lost with its region. Reads nothing unless a message has been sent in a later epoch
+/// than the cursor's. `loaded` must include the last message and the home.
+pub(super) async fn surviving_seq(
+    rows: &impl Rows,
+    id: ConversationId,
+    loaded: &LoadedConversation,
+    epoch: Option<Epoch>,
+    seq: u64,
+) -> Result<u64, StoreError> {
+    let Some(epoch) = epoch.filter(|_| id.shard.durability == Durability::Region) else {
+        return Ok(seq);
+    };
+    // For a cursor from before a move this is too high, which leaves the cursor unchanged.
+    let epoch = loaded.location(id).visible_epoch(epoch);
+    if loaded.last_message.is_none_or(|last| last.at.epoch <= epoch) {
+        return Ok(seq);
+    }
+    // Epochs never decrease with seq. The binary search usually ends at its first probe.
+    let (mut covered, mut newer, mut probe) = (0_u64, seq.saturating_add(1), seq);
+    while covered < probe {
+        let (bucket, key) = (Partition::bucket(id, probe), ClusteringKey::Number(probe));
+        if read_one::<MessageRow>(rows, bucket, key).await?.is_some_and(|sent| sent.epoch > epoch) {
+            newer = probe;
+        } else {
+            covered = probe;
+        }
+        probe = covered.midpoint(newer);
+    }
+    Ok(covered)
 }

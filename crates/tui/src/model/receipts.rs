@@ -75,7 +75,10 @@ impl Model {
     pub(super) fn count_message(&mut self, n: usize, message: &MessagePayload) {
         if counts(&self.me, &self.blocked, &message.sender) {
             self.rooms[n].unread += 1;
-        } else if message.sender == self.me.as_str() && message.content.thread.is_none() {
+        } else if message.sender == self.me.as_str()
+            && message.content.thread.is_none()
+            && !message.recovered
+        {
             self.rooms[n].read_up_to(message.seq, |_| true);
         }
     }

@@ -83,7 +83,9 @@ impl Receipts {
             }
         };
         let cursor = if read { &mut cursors.read } else { &mut cursors.delivered };
-        cursor.unsent = cursor.unsent.max(Some((seq, private)));
+        if cursor.unsent.is_none_or(|(unsent, _)| unsent <= seq) {
+            cursor.unsent = Some((seq, private));
+        }
         true
     }
 
