@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
-use conversation::sequencer::{Conflicts, StrandedMessages};
+use conversation::sequencer::{Conflicts, FinalRevisions, StrandedMessages};
 use conversation::shard::salvage::{SalvageOp, SalvageResult};
 use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
@@ -73,9 +73,9 @@ impl Salvager {
         );
         let mut salvage = Salvage::new(self.epoch, self.nonce, fork);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        let mut messages = HashMap::new();
+        let (mut messages, mut revisions) = (HashMap::new(), None);
         while let Some(step) = salvage.next() {
-            let result = match self.perform(step, &mut messages).await {
+            let result = match self.perform(&salvage, step, &mut messages, &mut revisions).await {
                 Ok(result) => {
                     backoff.reset();
                     result
@@ -100,8 +100,10 @@ impl Salvager {
 
     async fn perform(
         &self,
+        salvage: &Salvage,
         step: SalvageOp,
         messages: &mut HashMap<ConversationId, StrandedMessages>,
+        revisions: &mut Option<FinalRevisions>,
     ) -> Result<SalvageResult, StepError> {
         let Self { shard, store, .. } = self;
         Ok(match step {
@@ -113,7 +115,12 @@ impl Salvager {
                 SalvageResult::OldRows(store.at(region).read_log(*shard, from, limit).await?)
             }
             SalvageOp::Recover { rows } => {
-                self.recover(&rows, messages).await?;
+                let known = match revisions.take() {
+                    Some(known) => known,
+                    None => self.read_revisions(salvage.clone()).await?,
+                };
+                let stranded = requests(&rows, messages, revisions.insert(known))?;
+                self.recover(stranded).await?;
                 SalvageResult::Recovered
             }
             SalvageOp::Close { fork, epoch, nonce } => {
@@ -123,14 +130,37 @@ impl Salvager {
         })
     }
 
-    /// Submits all changes in these rows in order and waits for every reply. A reply means that the
-    /// change is acknowledged or was already present.
-    async fn recover(
-        &self,
-        rows: &[LogRow],
-        messages: &mut HashMap<ConversationId, StrandedMessages>,
-    ) -> Result<(), StepError> {
-        let mut stranded = requests(rows, messages)?;
+    /// Reads the remaining stranded rows ahead of their recovery, by running a copy of the salvage
+    /// that writes nothing.
+    async fn read_revisions(&self, mut dry_run: Salvage) -> Result<FinalRevisions, StepError> {
+        let mut revisions = FinalRevisions::default();
+        while let Some(step) = dry_run.next() {
+            let result = match step {
+                SalvageOp::ReadOld { region, from, limit } => {
+                    let rows = self.store.at(region).read_log(self.shard, from, limit).await?;
+                    SalvageResult::OldRows(rows)
+                }
+                SalvageOp::Recover { rows } => {
+                    for row in &rows {
+                        LogFrame::from_row(row)?
+                            .changes
+                            .iter()
+                            .for_each(|it| revisions.observe(it));
+                    }
+                    SalvageResult::Recovered
+                }
+                SalvageOp::WriteFence { .. } | SalvageOp::Close { .. } | SalvageOp::ReadLease => {
+                    break;
+                }
+            };
+            dry_run.on(result).expect("each result matches its operation");
+        }
+        Ok(revisions)
+    }
+
+    /// Submits the requests in order and waits for every reply. A reply means that the change is
+    /// acknowledged or was already present.
+    async fn recover(&self, mut stranded: VecDeque<OwnerRequest>) -> Result<(), StepError> {
         let outbox = Arc::new(Outbox::new(self.node.clone(), OUTSTANDING_MAX, 0));
         let (mut outstanding, mut taken) = (0, VecDeque::new());
         while outstanding > 0 || !stranded.is_empty() {
@@ -166,12 +196,14 @@ impl Salvager {
 fn requests(
     rows: &[LogRow],
     messages: &mut HashMap<ConversationId, StrandedMessages>,
+    revisions: &FinalRevisions,
 ) -> Result<VecDeque<OwnerRequest>, LogFrameError> {
     let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
     let at = rows.first().map(|row| row.at).unwrap_or_default();
     let mut batches: HashMap<ConversationId, Conflicts> = HashMap::new();
     let mut changes: Vec<(Change, u64)> = Vec::new();
     for change in frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change) {
+        let Some(change) = revisions.apply_to(change) else { continue };
         let messages = messages.entry(change.conversation).or_default();
         let batch = batches.entry(change.conversation).or_insert_with(|| Conflicts::new(at));
         batch.track(&change, messages);

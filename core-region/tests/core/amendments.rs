@@ -15,7 +15,7 @@ pub(crate) fn react(name: &str, seq: u64) -> UserCommand {
     amend(name, seq, Amendment::React { emoji: "👍".into(), active: true })
 }
 
-fn edit(name: &str, seq: u64, body: &str) -> UserCommand {
+pub(crate) fn edit(name: &str, seq: u64, body: &str) -> UserCommand {
     let draft = Draft::text(ClientMsgId::new(name).unwrap(), body);
     amend(name, seq, Amendment::Edit(draft.into()))
 }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use conversation::log::LogFrame;
 use conversation::projection::project_all;
 use hearth_core_region::FailoverReport;
-use wire::change::Event;
+use wire::change::{Event, RestrictionKind, Role, Setting};
 use wire::command::{Actor, Amendment, Answer, Draft, Query, UserCommand};
 use wire::person::{ConversationSettingsChange, ProfileChange};
+use wire::signal::Signal;
+use wire::stream::ToOwner;
 use wire::{ClientMsgId, ConversationId, RegionId, ShardId, Slot};
 
-use super::amendments::{amend, react};
+use super::amendments::{amend, edit, react};
 use super::edge::{Edge, actor, newest, send, user};
 use super::failover::{start_three_regions, wait_replicated};
 use super::harness::{DEADLINE, Harness, node};
@@ -34,6 +36,11 @@ impl Outage {
     /// Cuts replication to the successor, so that all further changes are stranded. The home region
     /// still renews its lease through the third region.
     async fn start() -> Self {
+        Self::start_after(Vec::new()).await
+    }
+
+    /// Like [`Outage::start`], but first runs these commands as the group's owner.
+    async fn start_after(commands: Vec<UserCommand>) -> Self {
         let (mut harness, shard) = start_three_regions().await;
         let edge = harness.edge(&node("r2/edge/1"));
         let stream_of = |who: &Actor| edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
@@ -42,6 +49,9 @@ impl Outage {
         let (stream, group) = (stream_of(&ann), edge.group_in(shard));
         edge.create(&ann, group, &["bob"]).await;
         edge.send(&ann, group, "first", "x").await;
+        for command in commands {
+            edge.request(&ann, group, command).await.unwrap();
+        }
         wait_for_inbox(&edge, "local", ann.user.as_str(), group, true).await;
         wait_replicated(&harness, "r1/core/1", shard, AWAY).await;
         harness.simulated().cut(HOME, AWAY);
@@ -82,6 +92,49 @@ impl Outage {
 
     async fn query(&self, query: Query) -> Answer {
         self.edge.query(&self.ann, self.group, query).await.unwrap()
+    }
+
+    /// Sends a read receipt and waits until it is stored.
+    async fn read(&self, by: &Actor, seq: u64) {
+        let signal = Signal::Receipt { read: true, seq, private: false };
+        let frame = ToOwner::Signal { actor: by.clone(), conversation: self.group, signal };
+        let mut stream = self.edge.open(self.shard).await;
+        stream.send_raw(frame.to_bytes()).await;
+        let stored = async {
+            while self.cursors(by).await != (Some(seq), seq) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, stored).await.expect("the receipt is stored");
+    }
+
+    /// Returns a member's read and delivered seqs.
+    async fn cursors(&self, of: &Actor) -> (Option<u64>, u64) {
+        let answer = self.query(Query::Receipts { seq: None }).await;
+        let Answer::Receipts { members, .. } = answer else { panic!("{answer:?}") };
+        let member = members.iter().find(|it| it.user_id == of.user).unwrap();
+        (member.read_seq, member.delivered_seq)
+    }
+
+    /// Returns the read seq and the unread count of a member's inbox line.
+    async fn unread(&self, of: &Actor) -> (u64, u64) {
+        // The clock is paused, so this returns only after the projector has become idle.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let store = self.harness.store(AWAY);
+        let lines = store.inbox_lines(&of.user, &[self.group]).await.unwrap();
+        let previews = store.inbox_previews(&of.user, &[], &lines).await.unwrap();
+        let read_seq = lines[0].read_seq;
+        (read_seq, lines[0].head_seq() - read_seq - u64::from(previews[0].uncounted))
+    }
+
+    /// Returns the events in the surviving log from the failover on, as they were delivered live.
+    async fn events_since_fork(&self) -> Vec<Event> {
+        let log = self.harness.store(AWAY).read_log(self.shard, Slot(0), 10_000).await.unwrap();
+        let epoch = log.iter().map(|row| row.at.epoch).max();
+        let rows = log.iter().filter(|row| Some(row.at.epoch) == epoch);
+        let changes = rows.flat_map(|row| LogFrame::from_row(row).unwrap().changes);
+        let changes = changes.filter(|it| it.conversation == self.group && Some(it.epoch) == epoch);
+        changes.map(|change| change.event.clone()).collect()
     }
 
     /// Returns the seq, the number of replies, and the count and `me` of the reaction, for each
@@ -190,4 +243,100 @@ async fn the_newer_change_wins_for_each_field_of_a_profile_and_of_personal_setti
     let answer = outage.edge.request(&ann, stream, configure([None; 3])).await;
     let Ok(Answer::Configured(it)) = answer else { panic!("{answer:?}") };
     assert_eq!([it.pinned, it.archived, it.marked_unread], [true, false, true]);
+}
+
+fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> UserCommand {
+    let users = |names: &[&str]| -> Vec<_> { names.iter().map(|name| user(name)).collect() };
+    let roles = roles.iter().map(|(name, role)| (user(name), *role)).collect();
+    UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles }
+}
+
+/// Strands a ban, a removal, an addition and a topic by the admin `bob`, who then leaves or is the
+/// subject of the owner's `later` command. Describes what the salvage recovers.
+async fn recovered_from_admin(later: Option<UserCommand>) -> Vec<String> {
+    let setup = members(&["cid", "dan"], &[], &[("bob", Role::Admin)]);
+    let (mut outage, bob) = (Outage::start_after(vec![setup]).await, actor("local", "bob"));
+    let kind = Some(RestrictionKind::Ban);
+    let lost = [
+        UserCommand::Restrict { user: user("cid"), kind, until_ms: None },
+        members(&["eve"], &["dan"], &[]),
+        UserCommand::ChangeSettings(vec![Setting::Topic("tea".into())]),
+    ];
+    outage.run(&bob, outage.group, lost).await;
+    outage.fail_over().await;
+    let by = if later.is_some() { &outage.ann } else { &bob };
+    outage.run(by, outage.group, [later.unwrap_or(UserCommand::Leave)]).await;
+    outage.salvage().await;
+    let mut recovered = Vec::new();
+    for event in outage.events_since_fork().await.iter().skip(1) {
+        if let Event::MembersChanged(changed) = event {
+            recovered.extend(changed.removed.iter().map(|user| format!("-{user}")));
+            recovered.extend(changed.added.iter().map(|(user, _)| format!("+{user}")));
+        } else if let Event::SettingsChanged(_) = event {
+            recovered.push("topic".to_owned());
+        }
+    }
+    recovered
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_changes_of_an_admin_who_has_left_are_recovered() {
+    assert_eq!(recovered_from_admin(None).await, ["-cid", "-dan", "+eve", "topic"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_changes_of_a_removed_admin_are_recovered_without_their_grants() {
+    let later = members(&[], &["bob"], &[]);
+    assert_eq!(recovered_from_admin(Some(later)).await, ["-cid", "-dan", "topic"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_changes_of_a_demoted_admin_do_not_affect_a_new_owner() {
+    let later = members(&[], &[], &[("bob", Role::Member), ("cid", Role::Owner)]);
+    assert_eq!(recovered_from_admin(Some(later)).await, ["-dan", "topic"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovered_message_marks_nothing_newer_as_read_by_its_sender() {
+    let (mut outage, bob) = (Outage::start().await, actor("local", "bob"));
+    outage.run(&bob, outage.group, [send("lost", "x")]).await;
+    outage.fail_over().await;
+    outage.run(&outage.ann, outage.group, ["a", "b", "c"].map(|id| send(id, "x"))).await;
+    outage.salvage().await;
+    assert_eq!(outage.unread(&bob).await, (1, 3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stranded_receipt_does_not_cover_reused_seqs() {
+    let (mut outage, bob) = (Outage::start().await, actor("local", "bob"));
+    outage.run(&outage.ann, outage.group, ["l-1", "l-2"].map(|id| send(id, "x"))).await;
+    outage.read(&bob, 3).await;
+    outage.fail_over().await;
+    outage.run(&outage.ann, outage.group, ["a", "b", "c"].map(|id| send(id, "x"))).await;
+    outage.salvage().await;
+    assert_eq!(outage.unread(&bob).await, (1, 5));
+    assert_eq!(outage.cursors(&bob).await, (Some(1), 1));
+    outage.read(&bob, 3).await;
+    assert_eq!(outage.unread(&bob).await, (3, 3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn text_that_was_replaced_in_the_lost_region_is_not_published_again() {
+    let mut outage = Outage::start().await;
+    let (ann, group) = (outage.ann.clone(), outage.group);
+    outage.run(&ann, group, [send("a", "secret"), send("b", "secret")]).await;
+    outage.run(&ann, group, [edit("e-1", 2, "secret 2"), edit("e-2", 3, "secret 2")]).await;
+    // The final revisions are in a later page of the log.
+    outage.run(&ann, group, (0..520).map(|n| react(&format!("r-{n}"), 1))).await;
+    outage.run(&ann, group, [amend("d", 2, Amendment::Delete), edit("e-3", 3, "clean")]).await;
+    outage.fail_over().await;
+    outage.salvage().await;
+    let events = outage.events_since_fork().await;
+    let messages = events.iter().filter_map(|event| {
+        if let Event::Revised(it) = event { Some(&it.message) } else { event.message() }
+    });
+    let texts: Vec<_> = messages.map(|it| (it.seq, it.draft.body.text().unwrap())).collect();
+    assert_eq!(texts, [(2, ""), (3, "clean"), (3, "clean"), (2, ""), (3, "clean")]);
+    let retry = outage.edge.request(&ann, group, send("a", "secret")).await;
+    assert!(super::edge::ack(retry).duplicate);
 }

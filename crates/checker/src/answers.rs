@@ -85,7 +85,8 @@ impl Claim {
     fn after(&self, event: &Event) -> Option<bool> {
         match (self, event) {
             (Self::NoMessage { seq }, Event::Message(message)) if message.seq == *seq => {
-                Some(false)
+                // A stranded message can be recovered as already deleted.
+                Some(message.recovered && message.is_deleted())
             }
             (Self::NoMessage { seq }, Event::Revised(revised)) if revised.message.seq == *seq => {
                 Some(revised.message.is_deleted())

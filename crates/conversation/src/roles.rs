@@ -48,6 +48,18 @@ pub fn change_members<M>(
     head_seq: u64,
 ) -> Result<Option<MembersChanged>, Refusal> {
     let actor_role = role_of(members.get(by).ok_or_else(not_a_member)?);
+    change_members_as(kind, members, role_of, (by, actor_role), request, head_seq)
+}
+
+/// Like [`change_members`], but `by` acts with the given role and need not be a member.
+pub(crate) fn change_members_as<M>(
+    kind: ConversationKind,
+    members: &BTreeMap<UserId, M>,
+    role_of: impl Fn(&M) -> Role,
+    (by, actor_role): (&UserId, Role),
+    request: MembershipRequest<'_>,
+    head_seq: u64,
+) -> Result<Option<MembersChanged>, Refusal> {
     let user_count = request.add.len() + request.remove.len() + request.roles.len();
     if user_count == 0 {
         return Err(Refusal::new(

@@ -224,8 +224,8 @@ impl Conversation {
         MembersChanged { restated, ..effect }
     }
 
-    /// Reapplies a stranded membership change, provided that the requester is still authorized, and
-    /// reduces it to the part that still has an effect and is not superseded.
+    /// Reapplies a stranded membership change, reduced to the part that still has an effect and is
+    /// not superseded.
     fn recover_members(
         &self,
         change: &Change,
@@ -268,8 +268,43 @@ impl Conversation {
                 roles::leave(self.id.kind, &self.members, seniority, &stranded.by, self.head_seq)
                     .ok()
             }
-            changed => changed.ok()?,
+            // The requester's own departure no longer applies, so neither does their succession.
+            Err(_) if stranded.removed == [stranded.by.clone()] => None,
+            Err(_) => self.recover_with_former_role(&stranded.by, request, now_ms),
+            Ok(changed) => changed,
         }
+    }
+
+    /// Reapplies a request that was authorized when `by` made it, but would be rejected now.
+    ///
+    /// It never affects a current owner. Additions and promotions apply only if `by` has left
+    /// voluntarily, because whoever removed or demoted them could not see those grants.
+    fn recover_with_former_role(
+        &self,
+        by: &UserId,
+        request: MembershipRequest<'_>,
+        now_ms: u64,
+    ) -> Option<MembersChanged> {
+        let role_of = |user: &UserId| self.members.get(user).map(|member| member.role);
+        let was_removed = self.removals.is_removed_after(by, 0) || self.is_banned(by, now_ms);
+        // Members who are added to an empty group would have no owner.
+        let may_grant = role_of(by).is_none() && !was_removed && !self.members.is_empty();
+        let add: &[UserId] = if may_grant { request.add } else { &[] };
+        let (mut remove, mut roles) = (request.remove.to_vec(), request.roles.to_vec());
+        remove.retain(|user| role_of(user) != Some(Role::Owner));
+        roles.retain(|(user, role)| match role_of(user) {
+            Some(current) => current != Role::Owner && (may_grant || *role < current),
+            None => add.contains(user),
+        });
+        let changed = roles::change_members_as(
+            self.id.kind,
+            &self.members,
+            |member| member.role,
+            (by, Role::Owner),
+            MembershipRequest { add, remove: &remove, roles: &roles },
+            self.head_seq,
+        );
+        changed.ok()?
     }
 }
 

@@ -213,7 +213,7 @@ impl Conversation {
     }
 
     /// Recovers a stranded settings change, omitting the settings that were changed again after the
-    /// region was lost (R7).
+    /// region was lost (R7). The requester's current role does not matter.
     pub(super) fn recover_settings(
         &self,
         stranded: &Change,
@@ -221,9 +221,8 @@ impl Conversation {
     ) -> Option<SettingsChanged> {
         let epoch = changed.recovered_from.unwrap_or(stranded.epoch);
         let settings = self.effective_changes(changed.settings.clone(), |set_in| set_in <= epoch);
-        let is_admin = self.members.get(&changed.by)?.role >= Role::Admin;
         let (by, recovered_from) = (changed.by.clone(), Some(epoch));
-        (is_admin && !settings.is_empty()).then_some(SettingsChanged {
+        (self.facts.is_some() && !settings.is_empty()).then_some(SettingsChanged {
             by,
             settings,
             recovered_from,
