@@ -205,7 +205,7 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
 }
 
 function withMessage(row: Row, message: MessagePayload): Row {
-  const { seq, sender, ts_ms, mentions, thread } = message;
+  const { seq, sender, ts_ms, mentions, thread, recovered } = message;
   const counts = sender !== me && !blocked.value.includes(sender);
   const added = Math.max(0, seq - row.head_seq - (counts ? 0 : 1));
   const next = {
@@ -216,7 +216,7 @@ function withMessage(row: Row, message: MessagePayload): Row {
     unread: row.unread + added,
     mentions: row.mentions + (counts && mentions?.includes(me) ? 1 : 0),
   };
-  return readUpTo(next, sender === me && !thread ? seq : 0);
+  return readUpTo(next, sender === me && !thread && !recovered ? seq : 0);
 }
 
 function readUpTo(row: Row, seq: number): Row {
