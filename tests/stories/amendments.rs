@@ -197,6 +197,12 @@ async fn typing_indicators_reach_members_at_other_edges() {
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
+    // Typing signals are not replayed, so bob's session must include the group from the start.
+    hearth_stories::eventually("the group to reach bob's inbox", || async {
+        let inbox = http::get(&far, "/v1/inbox", &bob).await.body;
+        inbox.to_string().contains(&conversation).then_some(())
+    })
+    .await;
     let mut far_socket = Socket::session(&far, &bob).await;
     let mut near_socket = Socket::session(&near, &ann).await;
     let typing = |state: &str| json!({"type": "typing.send", "conversation_id": conversation, "payload": {"state": state}});
