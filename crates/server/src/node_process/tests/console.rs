@@ -51,7 +51,7 @@ async fn a_console_shows_peers_marks_silent_ones_and_drains_only_its_own_node() 
     use admin::{AdminCommand, CommandHandler as _, Target};
 
     let dir = ConfigDir::new();
-    let [first, second] = pair(&dir, "").await;
+    let [first, second] = Box::pin(pair(&dir, "")).await;
     let admin = first.start_admin().await.unwrap();
     let mesh = wait_for_second(&admin, "serving").await;
     assert!(has(&mesh["nodes"], "eu-west/core/1", "state", "silent"), "{mesh}");
@@ -73,6 +73,6 @@ async fn a_console_shows_peers_marks_silent_ones_and_drains_only_its_own_node() 
 #[tokio::test]
 async fn a_node_without_report_support_is_not_shown_as_silent() {
     let dir = ConfigDir::new();
-    let [first, _second] = pair(&dir, "withhold_features = [\"reports\"]").await;
+    let [first, _second] = Box::pin(pair(&dir, "withhold_features = [\"reports\"]")).await;
     wait_for_second(&first.start_admin().await.unwrap(), "older").await;
 }
