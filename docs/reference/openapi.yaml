@@ -885,7 +885,7 @@ paths:
       operationId: removeDevice
       tags: [devices]
       summary: Remove a device
-      description: Closes the device's sessions with code 4003 at every edge in the region and deletes its push registration. Its tokens remain valid. The request is idempotent.
+      description: Closes the device's sessions with code 4003 in every region and deletes its push registration. Its tokens remain valid. The request is idempotent.
       parameters:
         - name: device_id
           in: path

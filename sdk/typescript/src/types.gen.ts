@@ -752,7 +752,7 @@ export interface paths {
         post?: never;
         /**
          * Remove a device
-         * @description Closes the device's sessions with code 4003 at every edge in the region and deletes its push registration. Its tokens remain valid. The request is idempotent.
+         * @description Closes the device's sessions with code 4003 in every region and deletes its push registration. Its tokens remain valid. The request is idempotent.
          */
         delete: operations["removeDevice"];
         options?: never;
