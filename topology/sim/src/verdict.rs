@@ -90,8 +90,12 @@ pub fn read_logs(
     let end = cluster.now() + READ_LOGS_TIMEOUT;
     loop {
         let (logs, frames, annotations) = read_logs_once(cluster, world, conversations)?;
-        if cluster.now() >= end || durable::check(&frames, &logs, &cluster.store, world).is_empty()
-        {
+        // A late reaction can be projected between the reads of the log and of the annotations.
+        let is_settled = durable::check(&frames, &logs, &cluster.store, world).is_empty()
+            && logs
+                .iter()
+                .all(|(id, log)| amendments::check_shown(log, &annotations[id]).is_none());
+        if is_settled || cluster.now() >= end {
             return Ok((logs, frames, annotations));
         }
         let retry_at = cluster.now() + OBSERVE_INTERVAL;
