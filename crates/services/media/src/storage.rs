@@ -8,6 +8,7 @@
 
 #[cfg(feature = "cloud-storage")]
 mod bucket;
+mod folder;
 mod space;
 mod writer;
 
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
@@ -38,6 +39,9 @@ pub(crate) use writer::Writer;
 
 pub(crate) const SCAN_MARKERS: &str = "scan";
 pub(crate) const DUE_MARKERS: &str = "due";
+
+/// The content of an object that is being written.
+type Chunks<'a> = &'a mut (dyn Stream<Item = Result<bytes::Bytes, Refusal>> + Send + Unpin);
 
 /// The object keys of one file.
 #[derive(Clone)]
@@ -129,8 +133,8 @@ impl Storage {
 
     /// Returns `quota_exceeded` if a folder's disk has no space for `bytes`. It reserves nothing.
     pub(crate) async fn check_space(&self, bytes: u64) -> Result<(), Refusal> {
-        let Some(disk) = self.disk() else { return Ok(()) };
-        disk.check(bytes).await
+        let Some(disk) = self.disk().cloned() else { return Ok(()) };
+        blocking(move || disk.check(bytes)).await
     }
 
     fn disk(&self) -> Option<&Disk> {
@@ -247,6 +251,12 @@ pub(crate) fn failed(error: object_store::Error) -> Refusal {
         cause = source;
     }
     unavailable(cause)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| unavailable(&error))?
 }
 
 fn unavailable(error: &dyn std::error::Error) -> Refusal {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, TryStreamExt as _};
+use futures_util::{TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{Attributes, MultipartUpload, ObjectStore};
 use wire::command::Refusal;
 
-use super::failed;
-use super::space::{Claim, Disk};
+use super::space::Disk;
+use super::{Chunks, failed, folder};
 
 /// The minimum part size of S3. Some providers require all parts except the last to have the same
 /// size.
@@ -35,18 +35,16 @@ impl Writer {
         Self { objects, key, attributes, disk, upload: None }
     }
 
-    pub(crate) async fn put(&mut self, bytes: Bytes) -> Result<(), Refusal> {
-        let _claim = claim(self.disk.as_ref(), bytes.len()).await?;
-        let options = self.attributes.clone().into();
-        self.objects.put_opts(&self.key, bytes.into(), options).await.map(drop).map_err(failed)
+    pub(crate) async fn put(self, bytes: Bytes) -> Result<(), Refusal> {
+        self.put_stream(&mut stream::iter([Ok(bytes)])).await
     }
 
     /// # Errors
     /// Returns the error of the stream or of the storage. No object has been written in that case.
-    pub(crate) async fn put_stream(
-        mut self,
-        chunks: &mut (dyn Stream<Item = Result<Bytes, Refusal>> + Send + Unpin),
-    ) -> Result<(), Refusal> {
+    pub(crate) async fn put_stream(mut self, chunks: Chunks<'_>) -> Result<(), Refusal> {
+        if let Some(disk) = self.disk {
+            return folder::write(disk, &self.key, chunks).await;
+        }
         let written = self.write(chunks).await;
         if let (Err(_), Some(upload)) = (&written, &mut self.upload) {
             // If this also fails, the bucket's lifecycle rule removes the parts.
@@ -55,10 +53,7 @@ impl Writer {
         written
     }
 
-    async fn write(
-        &mut self,
-        chunks: &mut (dyn Stream<Item = Result<Bytes, Refusal>> + Send + Unpin),
-    ) -> Result<(), Refusal> {
+    async fn write(&mut self, chunks: Chunks<'_>) -> Result<(), Refusal> {
         let mut buffer = Vec::new();
         while let Some(chunk) = chunks.try_next().await? {
             buffer.extend_from_slice(&chunk);
@@ -67,14 +62,16 @@ impl Writer {
                 self.put_part(std::mem::replace(&mut buffer, rest)).await?;
             }
         }
-        let Some(upload) = &mut self.upload else { return self.put(buffer.into()).await };
-        let _claim = claim(self.disk.as_ref(), buffer.len()).await?;
+        let Some(upload) = &mut self.upload else {
+            let options = self.attributes.clone().into();
+            let put = self.objects.put_opts(&self.key, buffer.into(), options);
+            return put.await.map(drop).map_err(failed);
+        };
         upload.put_part(buffer.into()).await.map_err(failed)?;
         upload.complete().await.map(drop).map_err(failed)
     }
 
     async fn put_part(&mut self, part: Vec<u8>) -> Result<(), Refusal> {
-        let _claim = claim(self.disk.as_ref(), part.len()).await?;
         let upload = match self.upload.take() {
             Some(upload) => upload,
             None => {
@@ -84,9 +81,4 @@ impl Writer {
         };
         self.upload.insert(upload).put_part(part.into()).await.map_err(failed)
     }
-}
-
-async fn claim(disk: Option<&Disk>, bytes: usize) -> Result<Option<Claim>, Refusal> {
-    let Some(disk) = disk else { return Ok(None) };
-    disk.claim(bytes as u64).await.map(Some)
 }
