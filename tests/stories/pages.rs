@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use hearth_stories::events::Events;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use hearth_stories::{HANG_TIMEOUT, eventually, http};
@@ -130,6 +131,7 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
         let stream = http::post(edge, "/v1/ws/token", &token, json!({"device_id": device})).await;
         sessions.push(Socket::session(edge, &text(&stream.body["token"])).await);
     }
+    let mut events = Events::open_with(&edges[2], "?device_id=phone-1", &token, None).await;
     eventually("the device is removed", || async {
         let removed = http::request("DELETE", &edges[0], "/v1/devices/phone-1", Some(&token), "");
         removed.await.ok().filter(|response| response.status == 204)
@@ -139,6 +141,11 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
         let devices = http::get(edge, "/v1/devices", &token).await.body;
         assert!(!devices.to_string().contains("phone-1"), "{devices}");
     }
+    let mut last = Value::Null;
+    while let Some(event) = events.next().await {
+        last = event;
+    }
+    assert_eq!(last["payload"]["code"], "forbidden", "{last}");
     let mut pad = sessions.pop().unwrap();
     for phone in &mut sessions {
         assert_eq!(phone.until_closed().await, Some(4003));

@@ -24,7 +24,7 @@ use crate::client::DEVICE_REMOVED;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_MS: u64 = 2_000;
 
-/// How long a removal is passed on to edges that become reachable. No session lasts longer.
+/// Edges that become reachable within this time receive the removal. No session lasts longer.
 const RETENTION: Duration = Duration::from_secs(24 * 3_600);
 const RETAINED: Capacity = Capacity::new(4_096).per_user(64);
 /// Limits the burst of requests when an edge returns.
@@ -83,7 +83,10 @@ impl Removal {
     /// Keeps sending in the background, until the removal expires or is evicted.
     fn retain(self, sessions: &Arc<Sessions>) {
         let UserKey { tenant, user } = self.user.clone();
-        let Ok(permit) = sessions.removals.retained.try_acquire(tenant, user, 1) else { return };
+        let Ok(permit) = sessions.removals.retained.try_acquire(tenant, user, 1) else {
+            let tenant = &self.user.tenant;
+            return tracing::warn!(%tenant, "too many device removals, skipping unreachable edges");
+        };
         let sending = timeout(RETENTION, self.keep_sending(sessions.clone()));
         sessions.env.tasks.spawn_until_stop("device removal", async move {
             tokio::select! {

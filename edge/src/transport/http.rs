@@ -24,13 +24,15 @@ use serde::Deserialize;
 use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::client::request::PresenceChoice;
+use wire::command::Refusal;
 use wire::{ConversationId, DeviceId, Epoch, ErrorCode, UserId};
 
 use crate::auth::actor_of;
-use crate::client::Session;
+use crate::client::{DEVICE_REMOVED, Session};
 use crate::delivery::recipient::AttachProgress;
 use crate::extract::user_list;
 use crate::outbox::encoded::Encoded;
+use crate::outbox::frame::{self, Echo};
 use crate::outbox::{Bound, Close, Outgoing};
 use crate::problem::Refused;
 use crate::session::requests::watch_presence;
@@ -51,6 +53,8 @@ struct Reader {
     epochs: BTreeMap<ConversationId, Epoch>,
     /// Whether the catch-up is still in progress.
     is_behind: bool,
+    /// Whether the client has been told that its device was removed.
+    is_removal_reported: bool,
     /// Conversations that this request does not deliver. The cursor does not advance past their
     /// events.
     excluded: BTreeSet<ConversationId>,
@@ -157,7 +161,8 @@ impl Reader {
         let epochs = heads.map(|(id, head)| (id, head.epoch)).collect();
         let unanswered = memberships.iter().filter(|(_, it)| it.head.is_none());
         let excluded = unanswered.map(|(id, _)| *id).collect();
-        let mut reader = Self { open, tracker, epochs, is_behind: false, excluded };
+        let mut reader =
+            Self { open, tracker, epochs, is_behind: false, is_removal_reported: false, excluded };
         for (id, leave) in left {
             match leave {
                 // The tracker drops the event if the client already has it.
@@ -219,7 +224,14 @@ impl Reader {
         loop {
             let OpenSession { shared, session, .. } = &self.open;
             session.outbox.register(cx);
-            if session.outbox.closing().is_some() && session.outbox.responses() == 0 {
+            let closing = session.outbox.closing();
+            if closing == Some(DEVICE_REMOVED) && !self.is_removal_reported {
+                // HTTP has no close code, and without a reason the client would reconnect.
+                self.is_removal_reported = true;
+                let refusal = Refusal::new(ErrorCode::Forbidden, DEVICE_REMOVED.reason);
+                session.outbox.respond(frame::error(Echo::default(), refusal));
+            }
+            if closing.is_some() && session.outbox.responses() == 0 {
                 return Poll::Ready(None);
             }
             let mut taken = None;
