@@ -42,7 +42,7 @@ const HEAD_BYTES_MAX: usize = 24 * 1024;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Under load, at least one connection is accepted per interval on average.
 const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
-/// How long a rejected connection stays open, and how many may do so at a time.
+/// The delay before a rejected connection is closed, and the maximum number of such connections.
 const TARPIT_DELAY: Duration = Duration::from_secs(1);
 const TARPIT_CONNECTIONS: usize = 256;
 

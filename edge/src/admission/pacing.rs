@@ -17,10 +17,21 @@ pub(crate) const LARGE_FRAME_BYTES: usize = 4 * 1024;
 pub(crate) const INBOUND_WEIGHT: usize = 4;
 /// A change of members encodes the whole member list, and counts as this many lookups.
 pub(crate) const MEMBER_CHANGE_WEIGHT: usize = 40;
-/// How far a user may run ahead of each rate.
+/// The burst tolerance of each rate.
 const BURST: Duration = Duration::from_millis(8);
 /// The longest delay. Waiting requests hold no slot yet, so nothing else bounds their backlog.
 const DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// Request extension: the number of [`Paced::Requests`] that a request counts as. The default is 1.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestWeight(pub(crate) usize);
+
+impl RequestWeight {
+    /// A call to a service opens a mesh channel and starts a task on another node.
+    pub(crate) const SERVICE_CALL: Self = Self(2);
+    /// A service call that also connects to an external server.
+    pub(crate) const EGRESS_CALL: Self = Self(8);
+}
 
 /// A kind of work that is paced separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

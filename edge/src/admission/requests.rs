@@ -32,7 +32,7 @@ const ANONYMOUS_PER_ADDRESS: usize = 256;
 const RETRY: Duration = Duration::from_secs(1);
 /// The sustained rate at which a client's rejections are sent.
 const REJECTIONS_PER_SECOND: u64 = 50;
-/// How far a client's rejections may run ahead of that rate.
+/// The burst tolerance of that rate.
 const REJECTION_BURST: Duration = Duration::from_secs(2);
 const REJECTION_DELAY_MAX: Duration = Duration::from_secs(2);
 /// A rejection by a service has crossed the mesh, and counts as this many by the edge.

@@ -15,6 +15,7 @@ use wire::service::{CallHead, Caller, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use crate::admission::min_rate::{MinRate, ReadProgress};
+use crate::admission::pacing::RequestWeight;
 use crate::admission::requests::RequestPermits;
 use crate::admission::{Endpoint, residency};
 use crate::auth::actor_of;
@@ -42,6 +43,7 @@ pub(super) struct Forward {
     has_token: bool,
     is_streaming: bool,
     is_send: bool,
+    weight: RequestWeight,
     rewrite: Option<Rewrite>,
 }
 
@@ -52,6 +54,7 @@ pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward
         has_token: true,
         is_streaming: false,
         is_send: false,
+        weight: RequestWeight::SERVICE_CALL,
         rewrite: None,
     }
 }
@@ -71,6 +74,11 @@ impl Forward {
     /// Counts successful calls against the tenant's send rate.
     pub(super) fn sending(self) -> Self {
         Self { is_send: true, ..self }
+    }
+
+    /// Paces calls more strictly, because each connects to an external server.
+    pub(super) fn with_egress(self) -> Self {
+        Self { weight: RequestWeight::EGRESS_CALL, ..self }
     }
 
     /// Transforms the reply before it is sent to the client.
@@ -115,6 +123,7 @@ impl Forward {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
         let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
         let (tenant, region, caller) = if self.has_token {
+            parts.extensions.insert(self.weight);
             let claims =
                 authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {

@@ -50,7 +50,7 @@ fn hooks() -> Routes {
         .route("/v1/hooks/{secret}/{format}", post(to("post").without_token().sending()))
         .route("/v1/subscriptions", post(to("subscribe")).get(to("subscriptions")))
         .route("/v1/subscriptions/{id}", delete(to("unsubscribe")))
-        .route("/v1/subscriptions/{id}/test", post(to("test")))
+        .route("/v1/subscriptions/{id}/test", post(to("test").with_egress()))
         .route("/v1/subscriptions/{id}/dead-letters", get(to("dead_letters")))
         .route("/v1/bots", post(to("create_bot").rewritten(bots::with_token)).get(to("bots")))
         .route("/v1/bots/{user}", delete(to("delete_bot")))

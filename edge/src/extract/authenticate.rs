@@ -9,7 +9,7 @@ use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
 
 use crate::admission::addresses::LimitExceeded;
 use crate::admission::connections::Connection;
-use crate::admission::pacing::Paced;
+use crate::admission::pacing::{Paced, RequestWeight};
 use crate::admission::{Endpoint, too_many_unauthenticated};
 use crate::auth::actor_of;
 use crate::problem::Refused;
@@ -61,7 +61,8 @@ pub(crate) async fn authenticate(
     }
     mark_authenticated(extensions);
     let actor = actor_of(&claims);
-    shared.admission.pace(&actor, Paced::Requests, 1).await;
+    let weight = extensions.get().map_or(1, |RequestWeight(weight)| *weight);
+    shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
     shared.auth.check_account(&actor).await?;
     shared.auth.report_roles(&claims);

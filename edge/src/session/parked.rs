@@ -16,7 +16,7 @@ use super::Sessions;
 use crate::client::Session;
 use crate::outbox::encoded::Encoded;
 
-/// How long a session waits for the next poll.
+/// A session ends unless the next poll arrives within this time.
 const RETENTION_MS: u64 = 30_000;
 /// Beyond this number, a user's oldest parked session ends.
 const SESSIONS_PER_USER: usize = 4;

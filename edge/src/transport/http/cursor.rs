@@ -17,7 +17,7 @@ const DIGEST_BYTES: usize = 8;
 
 pub(super) type Digest = [u8; DIGEST_BYTES];
 
-/// What a long poll passes on to the next one besides its position.
+/// The state that a long poll passes on to the next one besides its position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PollState {
     /// The ID of the parked session that collects signals in between.
