@@ -70,7 +70,7 @@ async fn measure_attack(
     attack: impl AsyncFnOnce() -> JoinSet<()>,
 ) -> u64 {
     let memory = mesh.memory_bytes();
-    let before = users.send_messages().await;
+    let before = users.measure_baseline().await;
     let mut attackers = attack().await;
     let during = users.send_messages().await;
     let cost = mesh.memory_bytes().saturating_sub(memory);

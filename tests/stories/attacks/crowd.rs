@@ -24,6 +24,9 @@ const MESSAGES: usize = 200;
 /// The tolerated ratio of p99 during an attack to p99 before it. `HEARTH_ATTACK_SLOWDOWN` overrides
 /// it, for machines that are too busy to measure.
 const SLOWDOWN_MAX: f64 = 3.0;
+/// The highest ratio of p99 to p50 in a valid baseline.
+const BASELINE_TAIL_MAX: u32 = 5;
+const BASELINE_ATTEMPTS: usize = 5;
 /// Interval between two messages, to stay below the limit of twenty per second.
 const PAUSE: Duration = Duration::from_millis(55);
 
@@ -101,6 +104,18 @@ impl LegitimateUsers {
         times.sort_unstable();
         let percentile = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)];
         Latencies { p50: percentile(50), p99: percentile(99), max: percentile(100) }
+    }
+
+    /// Measures the latency without an attack. A stall of the machine would let any attack pass, so
+    /// a measurement with a long tail is repeated.
+    pub(super) async fn measure_baseline(&mut self) -> Latencies {
+        for _ in 0..BASELINE_ATTEMPTS {
+            let latencies = self.send_messages().await;
+            if latencies.p99 <= latencies.p50 * BASELINE_TAIL_MAX {
+                return latencies;
+            }
+        }
+        panic!("the machine is too noisy to measure a baseline");
     }
 
     pub(super) fn record_slowdown(&mut self, label: &str, ratio: f64) {
