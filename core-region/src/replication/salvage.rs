@@ -133,6 +133,7 @@ impl Salvager {
     /// Reads the remaining stranded rows ahead of their recovery, by running a copy of the salvage
     /// that writes nothing.
     async fn read_revisions(&self, mut dry_run: Salvage) -> Result<FinalRevisions, StepError> {
+        fail::fail_point!("salvage-republishes", |_| Ok(FinalRevisions::default()));
         let mut revisions = FinalRevisions::default();
         while let Some(step) = dry_run.next() {
             let result = match step {

@@ -80,6 +80,10 @@ pub enum Mutant {
     AnswerUnfenced,
     /// Salvage ignores the changes that were made since the fork.
     SalvageOverwrites,
+    /// Salvage delivers text that was edited or deleted before its region was lost.
+    SalvageRepublishes,
+    /// A message shows the reactions of a lost message with the same seq.
+    ReusedSeqInherits,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -110,6 +114,8 @@ impl Mutant {
             Self::ReactionCountedTwice => Some("reaction-counted-twice"),
             Self::AnswerUnfenced => Some("answer-unfenced"),
             Self::SalvageOverwrites => Some("salvage-overwrites"),
+            Self::SalvageRepublishes => Some("salvage-republishes"),
+            Self::ReusedSeqInherits => Some("reused-seq-inherits"),
             _ => None,
         }
     }

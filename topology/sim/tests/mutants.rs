@@ -86,6 +86,9 @@ fn detect(mutant: Mutant) -> Option<String> {
             }
             Mutant::AnswerUnfenced => in_small_world(include_str!("stale-answers.toml")),
             Mutant::SalvageOverwrites => in_small_world(include_str!("stranded-edits.toml")),
+            Mutant::SalvageRepublishes | Mutant::ReusedSeqInherits => {
+                in_small_world(include_str!("stranded-messages.toml"))
+            }
             Mutant::GhostsStay => {
                 let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()

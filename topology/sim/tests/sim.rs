@@ -234,7 +234,11 @@ fn a_failover_loses_no_message_permanently() {
 #[test]
 fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
-    for file in [include_str!("stale-answers.toml"), include_str!("stranded-edits.toml")] {
+    for file in [
+        include_str!("stale-answers.toml"),
+        include_str!("stranded-edits.toml"),
+        include_str!("stranded-messages.toml"),
+    ] {
         assert_passed(&run_seed(&Scenario::parse(file, &world).unwrap(), 1));
     }
 }

@@ -118,6 +118,7 @@ impl SentEpochs {
 
     /// Returns whether a row with this stamp describes the message that now has this seq.
     fn is_current(&self, seq: u64, stamp: Position) -> bool {
+        fail::fail_point!("reused-seq-inherits", |_| true);
         self.0.get(&seq).is_none_or(|sent_epoch| !is_from_before(stamp, *sent_epoch))
     }
 }

@@ -11,7 +11,7 @@ use topology::World;
 use wire::change::Change;
 use wire::{ConversationId, Durability, ShardId};
 
-use super::{Logs, amendments};
+use super::{Logs, amendments, salvage};
 
 /// Number of log rows per read.
 const ROWS_PER_READ: usize = 4_096;
@@ -90,6 +90,7 @@ pub(super) fn check(
         // The conversation may have moved between shards.
         logged.sort_by_key(|change| change.ver);
         violations.extend(amendments::check(&logged).map(|detail| ("amended", detail)));
+        violations.extend(salvage::check_republished(&logged).map(|it| ("republished", it)));
         let logged = amendments::as_read(logged);
         let differs = logged.iter().zip(projected).find(|(logged, projected)| logged != projected);
         if let Some((logged, projected)) = differs {

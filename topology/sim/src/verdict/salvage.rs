@@ -1,4 +1,4 @@
-//! Checks that salvage never overwrites a change that was made after the stranded one.
+//! Checks that salvage neither overwrites newer changes nor publishes replaced text.
 
 use std::collections::BTreeMap;
 
@@ -35,4 +35,20 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
         }
     }
     None
+}
+
+/// Describes the first recovered message whose text had already been replaced in the lost region.
+/// `log` must come from the shard log, because the projections keep only the final text.
+pub(super) fn check_republished(log: &[Change]) -> Option<String> {
+    let mut recovered = BTreeMap::new();
+    log.iter().find_map(|change| {
+        if let Some(message) = change.event.message().filter(|message| message.recovered) {
+            recovered.insert(message.seq, (change.epoch, &message.draft.body));
+        }
+        let Event::Revised(revised) = &change.event else { return None };
+        let (id, seq) = (change.conversation, revised.message.seq);
+        let (recovered_in, body) = *recovered.get(&seq)?;
+        (revised.recovered_from?.epoch < recovered_in && *body != revised.message.draft.body)
+            .then(|| format!("{id} recovered seq {seq} with text that had been replaced"))
+    })
 }
