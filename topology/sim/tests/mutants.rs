@@ -41,20 +41,22 @@ fn every_mutant_is_detected() {
 fn last_caught_by(mutant: Mutant) -> u64 {
     const SEEDS: &[(Mutant, u64)] = &[
         (Mutant::NoFenceRead, 2),
-        (Mutant::TailReadBeforeFence, 18),
+        (Mutant::TailReadBeforeFence, 16),
         (Mutant::NoRewrite, 2),
         (Mutant::FenceNotMax, 18),
         (Mutant::AcksOutOfOrder, 6),
         (Mutant::InterestLostOnResume, 6),
-        (Mutant::MoveForgotten, 81),
+        (Mutant::MoveForgotten, 12),
         (Mutant::SealNotConditional, 4),
         (Mutant::FeedPastTheMark, 18),
         (Mutant::InterestLost, 2),
         (Mutant::HereIsEverywhere, 2),
-        (Mutant::ShowsWhatIsHere, 3),
+        (Mutant::ShowsWhatIsHere, 5),
         (Mutant::ReactionCountedTwice, 2),
         (Mutant::LeaseNotWaitedFor, 19),
         (Mutant::SalvageOverwrites, 2),
+        (Mutant::SalvageRepublishes, 2),
+        (Mutant::ReusedSeqInherits, 2),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }

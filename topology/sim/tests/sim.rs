@@ -102,6 +102,8 @@ const REBUILT_TAIL: u64 = 28_000_552;
 /// Regression seed: a replaced owner served a page that was older than what the session had
 /// received.
 const STALE_OWNER: u64 = 31_002_087;
+/// Regression seed for the checker: a rename that completed after the load superseded a stranded one.
+const LATE_RENAME: u64 = 1_798_500_002_284;
 
 fn run_seed(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -264,7 +266,7 @@ fn a_fixed_range_of_random_scenarios_passes() {
 fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| assert_passed(&run_seed(&two_edges(*seed), *seed)));
-    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER] {
+    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER, LATE_RENAME] {
         assert_passed(&run_seed(&draw::from_seed(seed), seed));
     }
     assert_seeds_pass(RELAY_SEEDS, None, two_edges);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use wire::Durability;
 use wire::change::{Change, Event, Setting};
 
-use crate::workload::agreements::name;
+use crate::workload::agreements::{name, rename_number};
 
 /// Returns the violations in `log`, given the acknowledged renames.
 pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
@@ -45,11 +45,12 @@ pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
         }
     }
     let Some(Change { conversation, .. }) = log.first() else { return violations };
-    let last = renamed.iter().rev().find(|n| names.contains(&name(**n)));
+    // The latest name may come from a rename whose ack was lost or arrived after the load.
+    let last = names.iter().filter_map(|name| rename_number(name)).max();
     for n in renamed.iter().filter(|n| !names.contains(&name(**n))) {
         // A rename that was lost with its region is not recovered if the group has a later name.
         let is_superseded = conversation.shard.durability == Durability::Region
-            && last.is_some_and(|last| last > n);
+            && last.is_some_and(|last| last > *n);
         if !is_superseded {
             let name = name(*n);
             violations

@@ -16,6 +16,12 @@ pub fn name(n: u32) -> String {
     format!("name {n}")
 }
 
+/// The inverse of [`name`].
+#[must_use]
+pub fn rename_number(name: &str) -> Option<u32> {
+    name.strip_prefix("name ")?.parse().ok()
+}
+
 /// Renames groups and pins their early messages at random. Records the acknowledged renames.
 pub async fn rename_and_pin(
     workload: Workload,
