@@ -3,6 +3,7 @@
 use hearth_stories::media::{announcement, fetch};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use tokio::io::AsyncReadExt as _;
 
 use super::*;
 
@@ -17,6 +18,7 @@ async fn a_file_is_accessible_only_to_users_who_can_see_its_message() {
         Box::pin(a_failed_send_grants_nothing(&ann, &bob, &eve)),
         Box::pin(the_last_deletion_removes_the_file(&mesh, &ann, &eve)),
         Box::pin(a_url_allows_only_one_operation(&pinned)),
+        Box::pin(a_put_that_is_overtaken_by_complete_is_a_conflict(&mesh, &ann)),
         Box::pin(invalid_input_is_rejected(&pinned)),
     );
     a_pinned_file_stays_in_its_zone(&mesh, &pinned).await;
@@ -63,6 +65,25 @@ async fn a_picture_arrives_in_order(ann: &User, bob: &User, outsiders: [&User; 2
     assert_eq!((&edited["body"], &edited["attachments"]), (&json!("a lamp"), &attachments));
     bob.request_ok("POST", &format!("/v1/groups/{album}/leave"), Value::Null).await;
     assert_eq!(bob.metadata(&id).await.status, 404);
+}
+
+async fn a_put_that_is_overtaken_by_complete_is_a_conflict(mesh: &Mesh, ann: &User) {
+    let (content, late) = (b"first put".repeat(60_000), b"later put".repeat(60_000));
+    let (id, upload) = ann.announce("", announcement(content.len())).await;
+    put(&upload["url"], &content).await;
+    let (mut stream, host, path) = connect(&upload["url"]).await;
+    let length = late.len();
+    let head = format!("PUT {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), &late[..length - 1]].concat()).await.unwrap();
+    let is_staged = || async { dir_contains(mesh.dir(), b"later put").then_some(()) };
+    eventually("the second upload to be staged", is_staged).await;
+    ann.complete(&id).await;
+    until_erased(mesh.dir(), b"later put").await;
+    stream.write_all(b"t").await.unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 409");
+    assert!(*ann.download(&id).await.body() == content);
 }
 
 async fn a_failed_send_grants_nothing(ann: &User, bob: &User, eve: &User) {

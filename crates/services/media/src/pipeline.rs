@@ -13,7 +13,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use image::ImageFormat;
 use ring::digest::{Context, SHA256, digest};
 use service::Body;
-use tokio::task::JoinHandle;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use wire::client::media::CreateMedia;
 use wire::command::Refusal;
@@ -30,22 +30,27 @@ use crate::{quota, scanner};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts the check in a task that outlives the call. Returns `None` if the file is already queued
-/// or the queue is full. `user` is `None` for the sweeper.
-pub(crate) fn begin(file: &File, user: Option<UserId>) -> Option<JoinHandle<()>> {
-    let slot = file.shared.checks.try_acquire(file.tenant.clone(), user.clone(), 1).ok()?;
-    if !file.limiters.queued.lock().insert(file.id) {
-        return None;
+/// Starts the check in a task that outlives the call, unless the file is already queued. Returns a
+/// channel that closes when the check ends, or `None` if the queue is full. `user` is `None` for the
+/// sweeper.
+pub(crate) fn begin(file: &File, user: Option<UserId>) -> Option<watch::Receiver<()>> {
+    let mut queued = file.limiters.queued.lock();
+    if let Some(check) = queued.get(&file.id) {
+        return Some(check.subscribe());
     }
+    let slot = file.shared.checks.try_acquire(file.tenant.clone(), user.clone(), 1).ok()?;
+    let check = queued.entry(file.id).or_default().subscribe();
+    drop(queued);
     let (tasks, file) = (&file.shared.context.tasks, file.clone());
-    Some(tasks.spawn_until_stop("media check", async move {
+    tasks.spawn_until_stop("media check", async move {
         let _permits = (slot, file.limiters.running.acquire((), user).await);
         if let Err(error) = Box::pin(run(&file)).await {
             tracing::warn!(%error, media = %file.id, "media check failed, retrying in a later sweep");
             metrics::counter!("hearth_media_checks_total", "outcome" => "failed").increment(1);
         }
         file.limiters.queued.lock().remove(&file.id);
-    }))
+    });
+    Some(check)
 }
 
 async fn run(file: &File) -> Result<(), Refusal> {

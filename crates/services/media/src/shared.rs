@@ -1,13 +1,13 @@
 //! State shared by the API, the consumer and the sweeper, and the handle to one file.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool};
 use service::{ServiceContext, Table};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
@@ -46,8 +46,8 @@ pub(crate) struct Shared {
 /// The limits on one tenant's checks and uploads on this node.
 pub(crate) struct TenantLimiters {
     pub(crate) running: FairSemaphore<(), Option<UserId>>,
-    /// Files whose check is running or waiting.
-    pub(crate) queued: Mutex<HashSet<MediaId>>,
+    /// Files whose check is running or waiting. The channel closes when the check ends.
+    pub(crate) queued: Mutex<HashMap<MediaId, watch::Sender<()>>>,
     pub(crate) allowances: Mutex<Allowances>,
 }
 

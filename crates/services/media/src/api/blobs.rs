@@ -28,7 +28,12 @@ pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     let body = require_length(call.body, record.part_bytes(part).ok_or_else(invalid)?);
     let mut body = Transfer::begin(&file, ticket)?.limit(body);
     let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
-    writer.put_stream(&mut body).await?;
+    let written = writer.put_stream(&mut body).await;
+    if written.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotFound) {
+        // The upload was completed or deleted in the meantime.
+        check_open(&file.record().await?.ok_or_else(not_found)?)?;
+    }
+    written?;
     Ok(Reply::stream(200, stream::empty().boxed()))
 }
 

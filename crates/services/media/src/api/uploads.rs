@@ -84,8 +84,8 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
         record = file.update(close).await?.ok_or_else(not_found)?;
     }
     if record.state == State::Scanning
-        && let Some(check) = pipeline::begin(&file, Some(record.owner.clone()))
-        && tokio::time::timeout(VERDICT_WAIT, check).await.is_ok()
+        && let Some(mut check) = pipeline::begin(&file, Some(record.owner.clone()))
+        && tokio::time::timeout(VERDICT_WAIT, check.changed()).await.is_ok()
     {
         record = owned_record(&file, actor).await?;
     }
