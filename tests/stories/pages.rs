@@ -132,6 +132,8 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
         sessions.push(Socket::session(edge, &text(&stream.body["token"])).await);
     }
     let mut events = Events::open_with(&edges[2], "?device_id=phone-1", &token, None).await;
+    let poll = "/v1/poll?device_id=phone-1&watch=bob&wait_ms=0";
+    let cursor = text(&http::get(&edges[1], poll, &token).await.body["cursor"]);
     eventually("the device is removed", || async {
         let removed = http::request("DELETE", &edges[0], "/v1/devices/phone-1", Some(&token), "");
         removed.await.ok().filter(|response| response.status == 204)
@@ -146,6 +148,9 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
         last = event;
     }
     assert_eq!(last["payload"]["code"], "forbidden", "{last}");
+    let page = http::get(&edges[1], &format!("{poll}&cursor={cursor}"), &token).await.body;
+    let last = page["events"].as_array().unwrap().last().unwrap();
+    assert_eq!(last["payload"]["code"], "forbidden", "{page}");
     let mut pad = sessions.pop().unwrap();
     for phone in &mut sessions {
         assert_eq!(phone.until_closed().await, Some(4003));

@@ -187,6 +187,7 @@ async fn remove_here(
                 session.outbox.close(DEVICE_REMOVED);
             }
         }
+        sessions.close_parked(user, device, removed_ms);
         Ok(())
     };
     removed.await.map_err(|_: Unavailable| incomplete())

@@ -103,7 +103,7 @@ pub(crate) async fn poll(
     let wait = Duration::from_millis(wait_ms);
     let events = collect_events(&mut reader, &mut states, &mut parked, wait).await;
     // Until a poll has caught up, the earlier parked session keeps collecting.
-    if parked.is_none() && !reader.is_behind {
+    if parked.is_none() && !reader.is_behind && !reader.is_removal_reported {
         reader.open.is_parked = true;
         parked = Some(reader.open.shared.sessions.park(&reader.open.session));
     }
@@ -159,13 +159,15 @@ async fn collect_events(
             Ok(None) | Err(_) => break,
         }
     }
-    events.extend(presence_events);
+    if !reader.is_removal_reported {
+        events.extend(presence_events);
+    }
     events.into_iter().filter_map(|json| RawValue::from_string(json).ok()).collect()
 }
 
 /// Returns the events that a parked session has collected since the previous poll.
 fn missed_events(reader: &mut Reader, parked: u64) -> Vec<String> {
-    let frames = reader.open.shared.sessions.unpark(&reader.open.session.actor, parked);
+    let frames = reader.open.shared.sessions.unpark(&reader.open.session, parked);
     let json = |frame| match reader.process_frame(frame)? {
         Next::Event { json, .. } => Some(json),
         Next::Ping | Next::CaughtUp => None,
