@@ -136,6 +136,9 @@ async fn read_state_is_correct_for_every_client() {
         &mesh,
         signals_over_http_need_no_session,
         a_receipt_beyond_the_head_does_not_suppress_later_ones,
+        a_delayed_receipt_beyond_the_head_covers_no_later_message,
+        mentions_removed_by_edits_do_not_hide_an_older_one,
+        a_centred_page_is_full_at_the_start_of_a_restricted_history,
         read_positions_are_hidden_as_soon_as_the_setting_is_off,
         a_private_receipt_is_shared_when_it_is_sent_again,
         a_block_hides_the_delivery_that_a_read_implies,
@@ -200,6 +203,56 @@ async fn a_receipt_beyond_the_head_does_not_suppress_later_ones(mesh: &Mesh) {
     ann.say(json!({})).await;
     bob.read(&mut phone, 3).await;
     expect_read(&mut desk, "bob2", 3).await;
+}
+
+async fn a_delayed_receipt_beyond_the_head_covers_no_later_message(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann-delayed", "bob-delayed"]).await;
+    ann.say(json!({})).await;
+    bob.expect_counts([1, 0, 1, 0]).await;
+    let mut phone = Socket::session(&bob.edge, &bob.token).await;
+    let mut desk = Socket::session(&bob.edge, &bob.token).await;
+    ann.say(json!({})).await;
+    phone.next_of("message.new").await;
+    bob.read(&mut phone, 1).await;
+    expect_read(&mut desk, &bob.name, 1).await;
+    // The edge holds this receipt until a second after the first.
+    bob.read(&mut phone, 999).await;
+    phone.send(json!({"type": "ping"})).await.unwrap();
+    phone.next_of("pong").await;
+    // This request follows the edge's query for the head on the same stream.
+    bob.get("receipts").await;
+    ann.say(json!({})).await;
+    bob.expect_counts([3, 2, 1, 0]).await;
+}
+
+async fn mentions_removed_by_edits_do_not_hide_an_older_one(mesh: &Mesh) {
+    let [ann, bob] = members(mesh, ["ann-edits", "bob-edits"]).await;
+    let mention = || ann.say(json!({"mentions": [bob.name]}));
+    let mention_and_edit = |_| async {
+        let seq = mention().await;
+        let edit = json!({"client_msg_id": format!("e{seq}"), "body": "hi", "mentions": []});
+        ann.ok("PATCH", &format!("messages/{seq}"), edit).await;
+    };
+    mention().await;
+    for _ in 0..16 {
+        join_all((0..20).map(mention_and_edit)).await;
+    }
+    ann.say(json!({})).await;
+    bob.expect_counts([322, 0, 322, 1]).await;
+}
+
+async fn a_centred_page_is_full_at_the_start_of_a_restricted_history(mesh: &Mesh) {
+    let [ann] = members(mesh, ["ann-joined"]).await;
+    let group = format!("/v1/groups/{}", ann.id);
+    ann.ok("PATCH", &group, json!({"history_visibility": "joined"})).await;
+    join_all((0..4).map(|_| ann.say(json!({})))).await;
+    ann.ok("POST", &format!("{group}/members"), json!({"add": ["bob-joined"]})).await;
+    join_all((0..6).map(|_| ann.say(json!({})))).await;
+    let bob = Member { token: token(&ann.edge, "bob-joined").await, ..ann.clone() };
+    bob.expect_counts([10, 4, 6, 0]).await;
+    for centre in ["around=1", "around=5", "around=6", "at_ms=0"] {
+        assert_eq!(bob.seqs(&format!("{centre}&limit=4")).await, [5, 6, 7, 8], "{centre}");
+    }
 }
 
 async fn read_positions_are_hidden_as_soon_as_the_setting_is_off(mesh: &Mesh) {

@@ -43,16 +43,16 @@ impl History<'_> {
             let Answer::History { messages, head_seq, has_more, .. } = &mut page else {
                 return Err(internal().into());
             };
-            // The centre is in the part of the history that is hidden from the user.
-            if messages.is_empty() && *head_seq > 0 {
+            let (first, last) =
+                (messages.first().and_then(seq_of), messages.last().and_then(seq_of));
+            let is_short = messages.len() < usize::from(limit);
+            // The page reaches into the part of the history that is hidden from the user.
+            if is_short && (!*has_more || last.is_none()) && last.unwrap_or(0) < *head_seq {
                 let after = Some(0);
                 return self.read(Query::History { before: None, after, limit, notes: true }).await;
             }
             // A page that is too large loses its oldest messages, which may include the centre.
-            let (first, last) =
-                (messages.first().and_then(seq_of), messages.last().and_then(seq_of));
-            let is_truncated = *has_more && messages.len() < usize::from(limit);
-            if is_truncated && limit > 1 && first.is_some_and(|first| first > seq) {
+            if is_short && *has_more && limit > 1 && first.is_some_and(|first| first > seq) {
                 limit = u16::try_from(messages.len()).unwrap_or(1);
                 continue;
             }

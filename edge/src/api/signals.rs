@@ -6,17 +6,16 @@ use std::sync::Arc;
 use axum::extract::State;
 use http::StatusCode;
 use limits::overload::Work;
+use wire::ErrorCode;
 use wire::client::event::{ReceiptKind, TypingState};
 use wire::client::read_state::{PostReceipt, PostTyping};
-use wire::command::{Actor, Answer, Query};
 use wire::signal::Signal;
-use wire::{ConversationId, ErrorCode};
 
 use super::people;
 use crate::admission::rates::RequestKind;
 use crate::client::receipts::{self, Marks};
 use crate::delivery::own_writes::Write;
-use crate::delivery::receipts::clear_mark;
+use crate::delivery::receipts::{clear_mark, read_head};
 use crate::extract::{Json, PathParam, User};
 use crate::problem::{Refused, internal};
 use crate::shared::Shared;
@@ -37,7 +36,8 @@ pub(crate) async fn receipt(
         let person = people::person(&shared, actor, actor.user.clone()).await?;
         Ok::<_, Refused>(Some(person.private.ok_or_else(internal)?))
     };
-    let (head_seq, private) = tokio::try_join!(read_head(&shared, actor, id), settings)?;
+    let head = async { Ok(read_head(&shared.route, actor, id).await?) };
+    let (head_seq, private) = tokio::try_join!(head, settings)?;
     let is_shared = private.as_ref().is_some_and(|private| private.settings.read_receipts);
     let seq = seq.min(head_seq);
     if kind == ReceiptKind::Read {
@@ -69,23 +69,10 @@ pub(crate) async fn typing(
     if shared.admission.shedding.sheds(Work::Typing) {
         return Ok(StatusCode::NO_CONTENT);
     }
-    read_head(&shared, &actor, id).await?;
+    read_head(&shared.route, &actor, id).await?;
     let active = state == TypingState::Start;
     if shared.typing.should_forward(&actor, id, active, shared.env.now_ms()) {
         shared.route.signal(actor, id, Signal::Typing { active });
     }
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Returns the head of a conversation, or an error if the user is not a member. The query also
-/// opens the stream to the owner and loads the conversation, which a signal alone does not.
-async fn read_head(
-    shared: &Arc<Shared>,
-    actor: &Actor,
-    id: ConversationId,
-) -> Result<u64, Refused> {
-    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
-    let answer = shared.route.query(id, Some(actor.clone()), empty_page).await?;
-    let Answer::History { head_seq, .. } = answer else { return Err(internal().into()) };
-    Ok(head_seq)
 }

@@ -4,17 +4,31 @@ use std::sync::Arc;
 
 use wire::ConversationId;
 use wire::client::event::ReceiptKind;
-use wire::command::{Answer, Refusal, UserCommand};
+use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::person::ConversationSettingsChange;
 
 use super::dispatcher::Dispatcher;
 use crate::client::{Session, receipts};
-use crate::route::OwnerRequest;
+use crate::problem::internal;
+use crate::route::{OwnerRequest, Route};
 
 /// Returns the command for a user stream that clears the `marked_unread` setting.
 pub(crate) fn clear_mark(conversation: ConversationId) -> UserCommand {
     let change = ConversationSettingsChange { marked_unread: Some(false), ..Default::default() };
     UserCommand::Configure { conversation, change }
+}
+
+/// Returns the head of a conversation, or an error if the user is not a member. The query also
+/// opens the stream to the owner and loads the conversation, which a signal alone does not.
+pub(crate) async fn read_head(
+    route: &Arc<Route<Dispatcher>>,
+    actor: &Actor,
+    id: ConversationId,
+) -> Result<u64, Refusal> {
+    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+    let answer = route.query(id, Some(actor.clone()), empty_page).await?;
+    let Answer::History { head_seq, .. } = answer else { return Err(internal()) };
+    Ok(head_seq)
 }
 
 impl Dispatcher {
@@ -40,10 +54,22 @@ impl Dispatcher {
             interest.conversations.get(&conversation).and_then(|entry| entry.watched.last_seq())
         });
         session.sent_receipts().record(conversation, (kind, seq), head_seq.unwrap_or(0));
-        let actor = session.stable_actor();
-        for signal in receipts::signals(kind, seq, receipts::shares_read_receipts(session)) {
-            self.route.receipt((Some(session.number), &actor), conversation, signal);
+        let (actor, number) = (session.stable_actor(), session.number);
+        let (route, is_shared) = (self.route.clone(), receipts::shares_read_receipts(session));
+        let send = move |route: &Arc<Route<Self>>, actor: &Actor, seq| {
+            for signal in receipts::signals(kind, seq, is_shared) {
+                route.receipt((Some(number), actor), conversation, signal);
+            }
+        };
+        if head_seq.is_none_or(|head_seq| seq <= head_seq) {
+            return send(&route, &actor, seq);
         }
+        // Receipts are delayed and resent, so one beyond the head would cover later messages. Only
+        // the owner knows the head, because this edge may lag behind it.
+        self.route.env.tasks.spawn_until_stop("receipt", async move {
+            let head_seq = read_head(&route, &actor, conversation).await;
+            send(&route, &actor, head_seq.map_or(seq, |head_seq| seq.min(head_seq)));
+        });
     }
 
     /// Clears a mark. If that fails temporarily, the session's next read receipt tries again.

@@ -5,13 +5,13 @@
 
 use std::collections::HashSet;
 
-use conversation::projection::{ClusteringKey, Kind, MentionRow, MessageRow, Partition};
+use conversation::projection::{ClusteringKey, Kind, MentionRow, Partition};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use wire::limits::MENTIONS_COUNTED;
 use wire::message::Message;
 use wire::{ConversationId, UserId};
 
-use super::{CONCURRENT_READS_MAX, ROWS_MAX, Rows, decode, read_one};
+use super::{CONCURRENT_READS_MAX, ROWS_MAX, Rows, decode};
 use crate::contract::{InboxLine, Projections as _, StoreError};
 
 /// Maximum number of messages searched for those that do not count.
@@ -22,8 +22,11 @@ const SCAN_BYTES_MAX: usize = 1024 * 1024;
 const SCAN_PAGE: u64 = 128;
 /// Number of buckets searched for mentions.
 const BUCKETS_MAX: usize = 4;
-/// Maximum number of messages that are read to check whether they still mention the user.
-const MENTION_CHECKS_MAX: usize = 256;
+/// Maximum number of reads that check whether messages still mention the user. Consecutive messages
+/// share a read.
+const MENTION_READS_MAX: usize = 256;
+/// Those checks also end once they have read this many bytes.
+const MENTION_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// See the fields of [`wire::command::InboxPreview`].
 pub(super) struct Counts {
@@ -41,6 +44,10 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn has_blocked(&self, user: &UserId) -> bool {
         self.blocked.binary_search(user).is_ok()
+    }
+
+    fn is_mentioned(&self, message: &Message) -> bool {
+        self.counts(message) && message.draft.mentions.contains(self.user)
     }
 
     fn counts(&self, message: &Message) -> bool {
@@ -96,22 +103,29 @@ async fn count_mentions(
     uncounted: &HashSet<u64>,
 ) -> Result<usize, StoreError> {
     let (id, after_seq) = (line.conversation, line.read_seq);
-    let (mut to, mut count, mut checked) = (line.head_seq().min(line.last_mention_seq), 0, 0);
+    let mut to = line.head_seq().min(line.last_mention_seq);
+    let (mut count, mut reads, mut bytes) = (0, 0, 0);
     for _ in 0..BUCKETS_MAX {
-        if to <= after_seq || count == MENTIONS_COUNTED || checked >= MENTION_CHECKS_MAX {
+        if to <= after_seq {
             break;
         }
         let from = Partition::first_of_bucket(to).max(after_seq + 1);
         let mut seqs = mentioning_seqs(rows, id, reader.user, (from, to)).await?;
         seqs.retain(|seq| !uncounted.contains(seq));
-        while !seqs.is_empty() && count < MENTIONS_COUNTED && checked < MENTION_CHECKS_MAX {
-            let newest = seqs.split_off(seqs.len().saturating_sub(MENTIONS_COUNTED - count));
-            checked += newest.len();
-            let checks: Vec<_> =
-                newest.into_iter().map(|seq| still_mentions(rows, reader, id, seq)).collect();
-            let checks: Vec<bool> =
-                stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
-            count += checks.into_iter().filter(|is_mentioned| *is_mentioned).count();
+        for batch in seqs.rchunks(MENTIONS_COUNTED) {
+            let runs = batch.chunk_by(|seq, next| seq + 1 == *next);
+            let pages: Vec<_> =
+                runs.map(|run| rows.messages(id, run[0], run[run.len() - 1])).collect();
+            reads += pages.len();
+            for change in stream::iter(pages).buffered(CONCURRENT_READS_MAX).try_concat().await? {
+                bytes += change.bytes().len();
+                count +=
+                    usize::from(change.event.message().is_some_and(|it| reader.is_mentioned(it)));
+            }
+            if count >= MENTIONS_COUNTED || reads >= MENTION_READS_MAX || bytes >= MENTION_BYTES_MAX
+            {
+                return Ok(count.min(MENTIONS_COUNTED));
+            }
         }
         to = from - 1;
     }
@@ -132,16 +146,4 @@ async fn mentioning_seqs(
     let bucket = Partition::bucket(id, to);
     let found = rows.range_by_key(Kind::Mention, &bucket, [from_key, to_key], ROWS_MAX).await?;
     found.iter().map(|value| Ok(decode::<MentionRow>(rows, value)?.seq)).collect()
-}
-
-async fn still_mentions(
-    rows: &impl Rows,
-    reader: &Reader<'_>,
-    id: ConversationId,
-    seq: u64,
-) -> Result<bool, StoreError> {
-    let (bucket, key) = (Partition::bucket(id, seq), ClusteringKey::Number(seq));
-    let change = read_one::<MessageRow>(rows, bucket, key).await?;
-    let message = change.as_ref().and_then(|change| change.event.message());
-    Ok(message.is_some_and(|it| reader.counts(it) && it.draft.mentions.contains(reader.user)))
 }
