@@ -118,13 +118,26 @@ debian_packages() { # PROGRAM=PACKAGE[,PACKAGE]...
         apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null
 }
 
+# Installs SeaweedFS into target/tools. Debian does not package it.
+install_seaweedfs() {
+    ! has weed || return 0
+    if ! has micromamba; then
+        skip "tests of S3 Object Lock: install SeaweedFS or micromamba"
+        return
+    fi
+    mkdir -p "$tools/bin"
+    micromamba create --quiet --yes --prefix "$tools/seaweedfs" -c conda-forge seaweedfs=4.18 &&
+        ln -sf ../seaweedfs/bin/weed "$tools/bin/"
+}
+
 # Installs the servers and clients that the ignored tests start. The tests fetch Cassandra, Kafka,
 # OpenSearch and S3Proxy from Maven Central themselves.
 install_servers() {
+    install_seaweedfs || return
     debian_packages clamd=clamav-daemon curl=curl firefox-esr=firefox-esr ip=iproute2 \
         javac=default-jdk-headless mkfs.ext4=e2fsprogs mvn=maven nats-server=nats-server \
         nginx=nginx-light npm=nodejs,npm openssl=openssl python3=python3-venv \
-        redis-server=redis-server valgrind=valgrind \
+        pkcs11-tool=opensc redis-server=redis-server softhsm2-util=softhsm2 valgrind=valgrind \
         "${HEARTH_CHROMIUM:-chromium}=chromium,fonts-noto-core,fonts-noto-color-emoji"
 }
 

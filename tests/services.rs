@@ -7,6 +7,8 @@ extern crate client as hearth_client;
 
 #[path = "services/clients.rs"]
 mod clients;
+#[path = "services/compliance.rs"]
+mod compliance;
 #[path = "services/export.rs"]
 mod export;
 #[path = "services/history_visibility.rs"]

@@ -79,6 +79,8 @@ mod rights;
 mod slow_reader;
 #[path = "stories/stale.rs"]
 mod stale;
+#[path = "stories/store_purge.rs"]
+mod store_purge;
 #[path = "stories/storm.rs"]
 mod storm;
 #[path = "stories/tls.rs"]

@@ -10,6 +10,7 @@
 //! After a failure some notes are sent twice. `since` makes the duplicate a no-op.
 
 mod activity;
+mod membership;
 mod pace;
 mod paced;
 
@@ -28,6 +29,7 @@ use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use self::activity::ActivityNotes;
+use self::membership::request;
 use self::pace::Pace;
 use self::paced::PacedFrames;
 use consumer::retry::retry_forever;
@@ -186,6 +188,9 @@ impl InboxNotifier {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_)
             | Event::Stored(_)
             | Event::Unknown(_) => return Ok(Vec::new()),
         };
@@ -196,7 +201,9 @@ impl InboxNotifier {
             };
             Some((stream, Actor { tenant: tenant.clone(), user, device: None }, command))
         };
-        Ok(commands(change, name.as_ref()).into_iter().filter_map(to_stream).collect())
+        // A change that was rebuilt from scrubbed rows may list `erased:`.
+        let commands = commands(change, name.as_ref()).into_iter();
+        Ok(commands.filter(|(user, _)| !user.is_erased()).filter_map(to_stream).collect())
     }
 
     /// Updates the cached name, so that users who join later receive the new one. Existing inboxes
@@ -263,17 +270,6 @@ impl InboxNotifier {
     }
 }
 
-fn request(
-    context: &ConsumerContext,
-    (stream, actor, command): Note,
-) -> impl Future<Output = ()> + Send + use<> {
-    context.request(stream, actor, command).map(move |answer| {
-        if let Err(refusal) = answer {
-            tracing::error!(?refusal, %stream, "notification rejected, skipping it");
-        }
-    })
-}
-
 /// The recipient of a note from a user stream.
 enum NoteTarget<'a> {
     /// The direct conversation with this user.
@@ -325,6 +321,9 @@ fn user_stream_notes(
         | Event::InvitesChanged(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Stored(_)
         | Event::Unknown(_) => Vec::new(),
     }
@@ -375,6 +374,9 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Stored(_)
         | Event::Unknown(_) => Vec::new(),
     }

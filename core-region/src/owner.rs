@@ -25,6 +25,7 @@
 //! | [`dedupe_preload`] | Preloads deduplication state, so that a sender's later sends need no store read |
 //! | [`dispatch`] | Routes a request to its handler |
 //! | [`decide`], [`query`], [`watch`] | The request handlers |
+//! | [`scrub`] | Reads and decides the steps of a scrub |
 //! | [`receipts`] | Schedules the commit and announcement of receipts |
 //! | [`relocation`], [`moves`] | Moves conversations into and out of this shard |
 //! | [`commit`] | Fills and writes frames |
@@ -48,6 +49,7 @@ mod receipts;
 mod relocation;
 mod requests;
 mod rights;
+mod scrub;
 mod shedding;
 mod task;
 mod trimmer;

@@ -207,15 +207,60 @@ fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
 }
 
 /// Writes all rows of the frames, retrying until it succeeds. A projection may be repeated but must
-/// never be skipped.
+/// never be skipped, unless a purge has found the frame projected already. Repeating that frame,
+/// as a replaced owner might, could bring removed rows back.
 pub(crate) async fn project_frames<F: Borrow<LogFrame>>(
     store: &Arc<dyn Store>,
     shard: ShardId,
     frames: &[F],
 ) {
-    while let Err(error) = store.project(shard, rows(frames)).await {
+    let unpurged_rows = || {
+        let purged = store.purged_before(shard);
+        let frames = frames.iter().map(Borrow::<LogFrame>::borrow);
+        rows(&frames.filter(|frame| frame.at() >= purged).collect::<Vec<_>>())
+    };
+    while let Err(error) = store.project(shard, unpurged_rows()).await {
         let first = frames.first().map(|frame| frame.borrow().slot.0);
         tracing::debug!(%error, first, "projection failed, retrying");
         tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store::conformance::{REGIONS, zones};
+    use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
+    use store::{Purge, SettledLog};
+    use wire::receipt::Receipt;
+    use wire::{ConversationId, ConversationKind, UserId, ZoneId};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replaced_owner_cannot_restore_a_row_whose_removal_was_purged() {
+        let (regions, fault_profile) = (REGIONS.to_vec(), FaultProfile::calm());
+        let options =
+            SimulatedOptions { seed: 1, regions, zones: zones(), fault_profile, sync_all: false };
+        let (simulated, home) = (Simulated::new(options), RegionId(1));
+        let shard = ShardId { zone: ZoneId(1), home, durability: Durability::MultiRegion, n: 0 };
+        let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
+        let frame = |epoch, slot| {
+            let (user, device) = (UserId::new("annabel").unwrap(), None);
+            let receipts =
+                vec![Receipt { conversation, user, read: true, device, seq: 1, private: false }];
+            LogFrame { epoch: Epoch(epoch), slot: Slot(slot), ts_ms: 0, changes: vec![], receipts }
+        };
+        let store = simulated.store(home);
+        let is_stored = || REGIONS.iter().any(|&it| simulated.contains_bytes(it, b"annabel"));
+        project_frames(&store, shard, &[frame(1, 0)]).await;
+        let remove = |row: StampedRow| StampedRow::removal(row.id, row.stamp);
+        store.project(shard, rows(&[frame(1, 0)]).into_iter().map(remove).collect()).await.unwrap();
+        assert!(is_stored());
+        let log = SettledLog { shard, starts: Default::default(), end: frame(2, 5).at() };
+        store.purge(&Purge::new(shard.zone, vec![log], true, 0)).await.unwrap();
+        project_frames(&store, shard, &[frame(1, 0), frame(1, 9), frame(2, 4)]).await;
+        assert!(!is_stored());
+        project_frames(&store, shard, &[frame(2, 5)]).await;
+        assert!(is_stored(), "later frames are projected");
     }
 }

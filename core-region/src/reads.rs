@@ -245,10 +245,17 @@ impl Pages {
         reader: Option<&UserId>,
         (head_seq, head_ver): (u64, u64),
     ) -> Result<Answer, StoreError> {
-        let Page { from, to, has_more, .. } = page;
+        let Page { from, to, has_more, first_seq, .. } = page;
         if from > to {
             let (messages, notes) = (Vec::new(), Vec::new());
-            return Ok(Answer::History { messages, head_seq, head_ver, has_more, notes });
+            return Ok(Answer::History {
+                messages,
+                head_seq,
+                head_ver,
+                has_more,
+                notes,
+                first_seq,
+            });
         }
         let messages = retry_within(READ_TIMEOUT, || self.store.messages(conversation, from, to));
         let notes = async {
@@ -257,7 +264,8 @@ impl Pages {
         };
         let (mut messages, mut notes) = tokio::try_join!(messages, notes)?;
         let truncated = truncate(page.bounds.forwards, &mut messages, &mut notes);
-        Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || truncated, notes })
+        let has_more = has_more || truncated;
+        Ok(Answer::History { messages, head_seq, head_ver, has_more, notes, first_seq })
     }
 }
 
@@ -325,10 +333,17 @@ pub(crate) struct Page {
     /// Whether there are more messages in the paging direction.
     has_more: bool,
     bounds: Bounds,
+    /// The retention floor.
+    first_seq: u64,
 }
 
 impl Page {
-    pub(crate) fn new(before: Option<u64>, after: Option<u64>, limit: u16, head_seq: u64) -> Self {
+    pub(crate) fn new(
+        before: Option<u64>,
+        after: Option<u64>,
+        limit: u16,
+        (first_seq, head_seq): (u64, u64),
+    ) -> Self {
         let limit = page_limit(limit);
         let bounds =
             Bounds { thread: None, before, limit: limit.into(), forwards: after.is_some() };
@@ -336,13 +351,14 @@ impl Page {
         let end = before.map_or(head_seq, |before| before.saturating_sub(1)).min(head_seq);
         match after {
             Some(after) => {
+                let after = after.max(first_seq - 1);
                 let from = after.saturating_add(1);
                 let to = end.min(after.saturating_add(limit));
-                Self { from, to, has_more: to < end && from <= end, bounds }
+                Self { from, to, has_more: to < end && from <= end, bounds, first_seq }
             }
             None => {
-                let from = end.saturating_sub(limit) + 1;
-                Self { from, to: end, has_more: from > 1 && end > 0, bounds }
+                let from = first_seq.max(end.saturating_sub(limit) + 1);
+                Self { from, to: end, has_more: from > first_seq, bounds, first_seq }
             }
         }
     }
@@ -369,7 +385,7 @@ mod tests {
     use super::*;
 
     fn page(before: Option<u64>, after: Option<u64>, head: u64) -> (u64, u64, bool) {
-        let page = Page::new(before, after, 10, head);
+        let page = Page::new(before, after, 10, (1, head));
         (page.from, page.to, page.has_more)
     }
 
@@ -379,6 +395,19 @@ mod tests {
         assert_eq!(page(None, None, 10), (1, 10, false));
         assert_eq!(page(None, None, 3), (1, 3, false));
         assert_eq!(page(None, None, 0), (1, 0, false));
+    }
+
+    #[test]
+    fn a_page_starts_at_the_retention_floor_or_later() {
+        let page = |before, after, first_seq| {
+            let page = Page::new(before, after, 10, (first_seq, 25));
+            (page.first(), page.to, page.has_more)
+        };
+        assert_eq!(page(None, None, 15), (Some(16), 25, true));
+        assert_eq!(page(None, None, 20), (Some(20), 25, false));
+        assert_eq!(page(None, None, 26), (None, 25, false));
+        assert_eq!(page(Some(5), None, 8), (None, 4, false));
+        assert_eq!(page(None, Some(0), 8), (Some(8), 17, true));
     }
 
     #[test]

@@ -23,7 +23,9 @@ mod core {
     mod receipts;
     mod replica;
     mod restart;
+    mod retention;
     mod salvage;
+    mod scrub;
     mod store_shim;
     mod stored_log;
     mod takeover;

@@ -755,8 +755,9 @@ components:
       description: "Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one."
       required: ["head_seq", "ver"]
       properties:
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired. Discard them with their reactions and pins.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
-        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing."}
+        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired."}
         ver: {"type": "integer", "description": "The `ver` of the latest change.", "minimum": 0}
       examples:
         - {"head_seq": 9042, "ver": 9977}
@@ -797,6 +798,7 @@ components:
         avatar_media_id: {"type": "string", "description": "The media id of the new avatar. Empty if it was cleared."}
         by: {"type": "string", "description": "The user who made the change. Absent if an operator moved the conversation."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired. Discard them with their reactions and pins.", "minimum": 0}
         history_visibility: {"$ref": "./openapi.yaml#/components/schemas/HistoryVisibility", "description": "The new history visibility."}
         home_region: {"type": "string", "description": "The new home region."}
         join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The new join policy."}
@@ -805,6 +807,7 @@ components:
         pins: {"type": "array", "description": "The new list of pinned messages.", "items": {"type": "integer", "minimum": 0}}
         post_policy: {"$ref": "./openapi.yaml#/components/schemas/PostPolicy", "description": "The new post policy."}
         removed: {"type": "array", "description": "Removed members.", "items": {"type": "string"}}
+        rewritten: {"type": "boolean", "description": "Whether an erased user's id was replaced in earlier messages and changes. Clients should reload what they have cached of the conversation."}
         roles: {"type": "object", "description": "Existing members whose role changed, with the new role.", "additionalProperties": {"$ref": "./openapi.yaml#/components/schemas/Role"}}
         topic: {"type": "string", "description": "The new topic. Empty if it was cleared."}
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}

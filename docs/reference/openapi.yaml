@@ -651,6 +651,17 @@ paths:
               schema: { $ref: "#/components/schemas/ConversationSettingsPayload" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/users/me:
+    delete:
+      operationId: eraseMe
+      tags: [compliance]
+      summary: Erase the caller's account permanently, if the tenant allows it
+      responses:
+        "202":
+          description: The erasure.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Erasure" }
+        default: { $ref: "#/components/responses/Problem" }
     get:
       operationId: readMe
       tags: [people]
@@ -1489,6 +1500,201 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/AuditPage" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/erasures:
+    post:
+      operationId: createErasure
+      tags: [compliance]
+      summary: Erase a user, a group or a channel permanently (tenant admins)
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateErasure" }
+      responses:
+        "202":
+          description: The new or existing erasure.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Erasure" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listErasures
+      tags: [compliance]
+      summary: List erasures, newest first (tenant admins, role compliance)
+      parameters:
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 200, default: 50 } }
+        - { name: cursor, in: query, schema: { type: string } }
+      responses:
+        "200":
+          description: The requested page.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ErasurePage" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/erasures/{id}:
+    get:
+      operationId: readErasure
+      tags: [compliance]
+      summary: Get an erasure (tenant admins, role compliance, the erased user)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: The erasure.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Erasure" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/retention:
+    get:
+      operationId: readRetention
+      tags: [compliance]
+      summary: Get the retention policy (tenant admins)
+      responses:
+        "200":
+          description: The policy that was set last.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Retention" }
+        default: { $ref: "#/components/responses/Problem" }
+    put:
+      operationId: setRetention
+      tags: [compliance]
+      summary: Replace the retention policy (tenant admins)
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RetentionPolicy" }
+      responses:
+        "200":
+          description: The new policy. Longer periods apply at once, and shorter ones at `effective_ms`.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Retention" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/legal-holds:
+    post:
+      operationId: placeLegalHold
+      tags: [compliance]
+      summary: Place a legal hold (role compliance)
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PlaceLegalHold" }
+      responses:
+        "202":
+          description: The hold, which is being placed.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LegalHold" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listLegalHolds
+      tags: [compliance]
+      summary: List legal holds (role compliance)
+      responses:
+        "200":
+          description: The holds that have not been released.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LegalHolds" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/legal-holds/{id}:
+    get:
+      operationId: readLegalHold
+      tags: [compliance]
+      summary: Read a legal hold (role compliance)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: The hold.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LegalHold" }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: releaseLegalHold
+      tags: [compliance]
+      summary: Release a legal hold (role compliance)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "204": { description: The hold was released. Its copy and its takeouts are being deleted. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/takeouts:
+    post:
+      operationId: createTakeout
+      tags: [compliance]
+      summary: Request a ZIP archive of a user's data or of a legal hold
+      description: A user can request their own data once per day.
+      requestBody:
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateTakeout" }
+      responses:
+        "202":
+          description: The takeout, which is being built.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Takeout" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/takeouts/{id}:
+    get:
+      operationId: readTakeout
+      tags: [compliance]
+      summary: Read a takeout that the caller requested
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: The takeout, with a URL if it is ready.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Takeout" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/takeout-files/{ticket}:
+    get:
+      operationId: downloadTakeout
+      tags: [compliance]
+      summary: Download a takeout with a signed URL
+      security: []
+      parameters:
+        - { name: ticket, in: path, required: true, schema: { type: string } }
+      responses:
+        "200": { description: The archive., content: { application/zip: {} } }
+        "206": { description: The requested range., content: { application/zip: {} } }
+        "416": { description: The range starts beyond the end of the file. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/audit:
+    get:
+      operationId: readAuditLog
+      tags: [compliance]
+      summary: Read the hash-chained audit log, oldest first (role compliance)
+      parameters:
+        - { name: after, in: query, schema: { type: integer, minimum: 0, maximum: 9007199254740991, default: 0 } }
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 1000, default: 1000 } }
+      responses:
+        "200":
+          description: The entries after `after`, with a signed head.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AuditLog" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/attestation-keys:
+    get:
+      operationId: readAttestationKeys
+      tags: [compliance]
+      summary: List the public keys that sign attestations and audit heads
+      responses:
+        "200":
+          description: A JWK Set with every key that the tenant's regions have used.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AttestationKeys" }
+        default: { $ref: "#/components/responses/Problem" }
   # admin
   /healthz:
     servers: &admin
@@ -1784,6 +1990,43 @@ paths:
                 required: [sessions]
                 properties:
                   sessions: { type: integer, description: Number of closed sessions. }
+        "401": *refused
+        "403": *refused
+        "409": *refused
+  /residency:
+    servers: *admin
+    post:
+      operationId: inspectResidency
+      tags: [admin]
+      summary: Search the storage that this node can reach for data outside its tenant's zone
+      security: *operators
+      responses:
+        "200":
+          description: One object for each tenant, as printed by `hearth admin residency --json`.
+          content:
+            application/json:
+              schema: { type: array, items: { type: object } }
+        "401": *refused
+        "403": *refused
+        "409": *refused
+  /compliance/{operation}:
+    servers: *admin
+    post:
+      operationId: runComplianceOperation
+      tags: [admin]
+      summary: Run an operator's operation of the compliance service, such as `purge`
+      security: *operators
+      parameters:
+        - { name: operation, in: path, required: true, schema: { type: string } }
+        - { name: zone, in: query, schema: { type: string } }
+        - { name: id, in: query, description: Identifies a purge. Repeat the request with the same value until it has a result., schema: { type: string } }
+        - { name: compacted, in: query, description: Confirms that the commands of the last purge were run., schema: { type: boolean } }
+      responses:
+        "200":
+          description: The result of the operation, or `null` while a purge is running.
+          content:
+            application/json:
+              schema: {}
         "401": *refused
         "403": *refused
         "409": *refused
@@ -2113,6 +2356,35 @@ components:
         width: {"type": "integer", "description": "Image width in pixels.", "maximum": 4294967295, "minimum": 0}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "height": 600, "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "width": 800}
+    Attestation:
+      type: "object"
+      description: "A region's signed statement that it has purged the data."
+      required: ["region", "jws"]
+      properties:
+        jws: {"type": "string", "description": "A compact JWS, signed with a key from `GET /v1/attestation-keys`."}
+        region: {"type": "string"}
+      examples:
+        - {"jws": "eyJhbGciOiJFZERTQSJ9.e30.c2ln", "region": "eu-west"}
+    AttestationKey:
+      type: "object"
+      description: "A region's public key as a JWK."
+      required: ["kty", "crv", "x", "kid", "region"]
+      properties:
+        crv: {"type": "string", "description": "Always `Ed25519`."}
+        kid: {"type": "string", "description": "The key's thumbprint (RFC 7638)."}
+        kty: {"type": "string", "description": "Always `OKP`."}
+        region: {"type": "string", "description": "The region that holds the private key."}
+        x: {"type": "string", "description": "The public key in base64url."}
+      examples:
+        - {"crv": "Ed25519", "kid": "kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k", "kty": "OKP", "region": "eu-west", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}
+    AttestationKeys:
+      type: "object"
+      description: "Response to `GET /v1/attestation-keys`."
+      required: ["keys"]
+      properties:
+        keys: {"type": "array", "items": {"$ref": "#/components/schemas/AttestationKey"}}
+      examples:
+        - {"keys": []}
     AuditEntry:
       type: "object"
       description: "An entry in a tenant's audit stream."
@@ -2124,6 +2396,25 @@ components:
         ts_ms: {"type": "integer", "description": "When the action was taken, in Unix milliseconds.", "minimum": 0}
       examples:
         - {"action": "user.reinstate", "by": "ada", "detail": {"user_id": "mal"}, "ts_ms": 1767225600000}
+    AuditLine:
+      type: "object"
+      description: "An entry of the hash-chained audit log."
+      required: ["n", "line", "hash"]
+      properties:
+        hash: {"type": "string", "description": "SHA-256, in hex, of the previous entry's `hash` followed by `line`."}
+        line: {"type": "string", "description": "JSON text with `ts_ms`, `action`, `detail` and optionally `by`. Users appear as subjects."}
+        n: {"type": "integer", "description": "The number of the entry. Starts at 1 and has no gaps.", "minimum": 0}
+      examples:
+        - {"hash": "5d0c7e3a91b24f68a7c1e09b3d4f6a825d0c7e3a91b24f68a7c1e09b3d4f6a82", "line": "{\"ts_ms\":1767225600000,\"action\":\"rules.set\",\"detail\":{\"rules\":[]}}", "n": 1}
+    AuditLog:
+      type: "object"
+      description: "Response to `GET /v1/audit`."
+      required: ["entries", "head"]
+      properties:
+        entries: {"type": "array", "description": "Oldest first.", "items": {"$ref": "#/components/schemas/AuditLine"}}
+        head: {"type": "string", "description": "A JWS of `tenant` and of `n` and `hash` of the page's last entry. The claims `after` and `after_hash` identify the entry before the page."}
+      examples:
+        - {"entries": [], "head": "eyJhbGciOiJFZERTQSJ9.e30.c2ln"}
     AuditPage:
       type: "object"
       description: "Response to `GET /v1/moderation/audit`."
@@ -2260,6 +2551,15 @@ components:
         pinned: {"type": "boolean", "description": "Whether the conversation is listed before unpinned ones."}
       examples:
         - {"archived": false, "marked_unread": false, "muted_until_ms": 1767312000000, "notify": "mentions", "pinned": true}
+    CreateErasure:
+      type: "object"
+      description: "Body of `POST /v1/erasures`. Exactly one field is required."
+      additionalProperties: false
+      properties:
+        conversation_id: {"type": ["string", "null"], "description": "The group or channel to erase."}
+        user_id: {"type": ["string", "null"], "description": "The user to erase, who need not exist."}
+      examples:
+        - {"user_id": "mallory"}
     CreateGroup:
       type: "object"
       description: "Request body of `POST /v1/groups`."
@@ -2319,12 +2619,22 @@ components:
         url: {"type": "string", "description": "The URL to POST events to.", "maxLength": 2048}
       examples:
         - {"events": ["message.new"], "url": "https://bot.example/events"}
+    CreateTakeout:
+      type: "object"
+      description: "Body of `POST /v1/takeouts`. Without a field, it requests the caller's own data."
+      additionalProperties: false
+      properties:
+        legal_hold_id: {"type": ["string", "null"], "description": "Requests the copy that this legal hold keeps. Requires the role `compliance`."}
+        user_id: {"type": ["string", "null"], "description": "Requests this user's data. Requires the role `tenant_admin`."}
+      examples:
+        - {"user_id": "alice"}
     DeadLetter:
       type: "object"
       description: "A range of undeliverable events in one conversation, with the result of the last attempt."
-      required: ["conversation_id", "from_ver", "to_ver", "failed_ms", "status", "error"]
+      required: ["from_ver", "to_ver", "failed_ms", "status", "error"]
       properties:
-        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased`."}
+        erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`. Both versions are then 0."}
         error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
         failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
         from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
@@ -2412,20 +2722,61 @@ components:
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
       examples:
         - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
+    Erasure:
+      type: "object"
+      description: "The erasure of a user or a conversation."
+      required: ["erasure_id", "state", "requested_ms", "waiting_for", "counts", "kept", "attestations"]
+      properties:
+        attestations: {"type": "array", "items": {"$ref": "#/components/schemas/Attestation"}}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The erased conversation."}
+        counts: {"$ref": "#/components/schemas/ErasureCounts"}
+        erasure_id: {"type": "string"}
+        hidden_ms: {"type": "integer", "description": "When it became `hidden`, in Unix milliseconds.", "minimum": 0}
+        kept: {"type": "array", "description": "What is kept on purpose: `audit`, `reports` or `legal_hold`.", "items": {"type": "string"}}
+        purged_ms: {"type": "integer", "description": "When the last region purged it, in Unix milliseconds.", "minimum": 0}
+        requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/ErasureState"}
+        subject: {"type": "string", "description": "The pseudonym of the erased user."}
+        waiting_for: {"type": "array", "description": "The regions that delay the next state.", "items": {"type": "string"}}
+      examples:
+        - {"attestations": [], "counts": {"conversations": 3, "messages": 120}, "erasure_id": "ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "kept": ["audit"], "requested_ms": 1767225600000, "state": "pending", "subject": "5d0c7e3a91b24f68a7c1e09b3d4f6a82", "waiting_for": ["ap-south"]}
+    ErasureCounts:
+      type: "object"
+      description: "The extent of an erasure. The numbers are final once it is `hidden`."
+      required: ["conversations", "messages"]
+      properties:
+        conversations: {"type": "integer", "description": "The conversations that the user is or was in, or 1 for the erasure of a conversation.", "minimum": 0}
+        messages: {"type": "integer", "description": "The erased messages, excluding those that were already deleted.", "minimum": 0}
+      examples:
+        - {"conversations": 3, "messages": 120}
+    ErasurePage:
+      type: "object"
+      description: "Response to `GET /v1/erasures`."
+      required: ["erasures", "next"]
+      properties:
+        erasures: {"type": "array", "description": "Newest first.", "items": {"$ref": "#/components/schemas/Erasure"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"erasures": [], "next": null}
+    ErasureState:
+      type: "string"
+      description: "`hidden` means that the API no longer returns the data, and `purged` that no region stores it."
+      enum: ["pending", "hidden", "purged"]
     ErrorCode:
       type: "string"
-      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation."
-      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported"]
+      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again."
+      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased"]
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
         epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "minimum": 0}
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
@@ -2440,18 +2791,19 @@ components:
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
     HistoryResponse:
       type: "object"
       description: "A page of messages."
-      required: ["messages", "head_seq", "ver", "has_more"]
+      required: ["messages", "head_seq", "first_seq", "ver", "has_more"]
       properties:
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "minimum": 0}
         has_more: {"type": "boolean", "description": "Whether more messages exist in the paging direction."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         messages: {"type": "array", "description": "The messages, oldest first.", "items": {"$ref": "#/components/schemas/MessagePayload"}}
         ver: {"type": "integer", "description": "The `ver` of the latest change. The page shows the messages as of this version.", "minimum": 0}
       examples:
-        - {"has_more": false, "head_seq": 0, "messages": [], "ver": 1}
+        - {"first_seq": 1, "has_more": false, "head_seq": 0, "messages": [], "ver": 1}
     HistoryVisibility:
       type: "string"
       description: "The messages that a member can see.\n\n- `all`: All messages.\n- `joined`: Only the messages sent since the member last joined."
@@ -2572,6 +2924,32 @@ components:
         ts_ms: {"type": "integer", "description": "When the message was ordered, in Unix milliseconds.", "minimum": 0}
       examples:
         - {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}
+    LegalHold:
+      type: "object"
+      description: "A legal hold."
+      required: ["legal_hold_id", "name", "state", "confidential", "placed_ms", "subjects", "conversation_ids"]
+      properties:
+        confidential: {"type": "boolean"}
+        conversation_ids: {"type": "array", "description": "The named conversations.", "items": {"type": "string"}}
+        legal_hold_id: {"type": "string"}
+        name: {"type": "string"}
+        placed_ms: {"type": "integer", "description": "When the hold was requested, in Unix milliseconds.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/LegalHoldState"}
+        subjects: {"type": "array", "description": "The subjects of the named users. Their ids are not stored.", "items": {"type": "string"}}
+      examples:
+        - {"confidential": false, "conversation_ids": [], "legal_hold_id": "lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "name": "Case 7", "placed_ms": 1767225600000, "state": "active", "subjects": ["5d0c7e3a91b24f68a7c1e09b3d4f6a82"]}
+    LegalHoldState:
+      type: "string"
+      description: "A hold is `placing` until it has copied the existing content."
+      enum: ["placing", "active"]
+    LegalHolds:
+      type: "object"
+      description: "Response to `GET /v1/legal-holds`."
+      required: ["legal_holds"]
+      properties:
+        legal_holds: {"type": "array", "description": "The holds that have not been released, oldest first.", "items": {"$ref": "#/components/schemas/LegalHold"}}
+      examples:
+        - {"legal_holds": []}
     LimitsResponse:
       type: "object"
       description: "The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period."
@@ -2756,6 +3134,18 @@ components:
         show_presence: {"description": "Who can see the user's presence and last-seen time.", "anyOf": [{"$ref": "#/components/schemas/ShowPresence"}, {"type": "null"}]}
       examples:
         - {"show_last_seen": false}
+    PlaceLegalHold:
+      type: "object"
+      description: "Body of `POST /v1/legal-holds`. It must name at least one user or conversation."
+      required: ["name"]
+      additionalProperties: false
+      properties:
+        confidential: {"type": "boolean", "description": "Whether the status of an erasure mentions this hold only to the role `compliance`."}
+        conversation_ids: {"type": "array", "description": "Up to 1,000 conversations.", "items": {"type": "string"}}
+        name: {"type": "string", "description": "The name of the matter, 1 to 255 bytes."}
+        user_ids: {"type": "array", "description": "Up to 1,000 users, all of whose past, present and future conversations are copied.", "items": {"type": "string"}}
+      examples:
+        - {"name": "Case 7", "user_ids": ["bob"]}
     PollResponse:
       type: "object"
       description: "Response to `GET /v1/poll`."
@@ -2971,6 +3361,27 @@ components:
       type: "string"
       description: "What a restricted user may not do.\n\n- `ban`: The user is removed, and can neither join nor be added.\n- `mute`: The user can read, but cannot send, edit, react or pin."
       enum: ["ban", "mute"]
+    Retention:
+      type: "object"
+      description: "The retention policy that was set last."
+      required: ["keep_s", "effective_ms"]
+      properties:
+        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "minimum": 0}}
+        effective_ms: {"type": "integer", "description": "When the whole policy applies, in Unix milliseconds, or 0 if none was ever set. The parts that keep messages longer than before apply at once.", "minimum": 0}
+        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "minimum": 0}
+        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "minimum": 0}}
+      examples:
+        - {"conversations": {}, "effective_ms": 1767484800000, "keep_s": 31536000, "kinds": {"direct": 7776000}}
+    RetentionPolicy:
+      type: "object"
+      description: "Retention periods in seconds. Null means indefinitely. The most specific entry applies."
+      additionalProperties: false
+      properties:
+        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "maximum": 18446744073709551615, "minimum": 0}}
+        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "maximum": 18446744073709551615, "minimum": 0}
+        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "maximum": 18446744073709551615, "minimum": 0}}
+      examples:
+        - {"keep_s": 31536000, "kinds": {"direct": 7776000}}
     Role:
       type: "string"
       description: "A member's role in a conversation.\n\n- `member`: Can read and post.\n- `admin`: Can also add and remove members.\n- `owner`: Can also assign roles."
@@ -3110,6 +3521,22 @@ components:
         suspensions: {"type": "array", "items": {"$ref": "#/components/schemas/Suspension"}}
       examples:
         - {"suspensions": []}
+    Takeout:
+      type: "object"
+      description: "A takeout."
+      required: ["takeout_id", "state"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "When the URL expires, in Unix milliseconds. Each request returns a new one.", "minimum": 0}
+        kept_until_ms: {"type": "integer", "description": "When the archive is deleted, in Unix milliseconds.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/TakeoutState"}
+        takeout_id: {"type": "string"}
+        url: {"type": "string", "description": "Downloads the ZIP archive without a token. Present once the takeout is ready."}
+      examples:
+        - {"state": "running", "takeout_id": "tko_5d0c7e3a91b24f68a7c1e09b3d4f6a82"}
+    TakeoutState:
+      type: "string"
+      description: "A takeout is `running` until its archive can be downloaded."
+      enum: ["running", "ready"]
     TypingState:
       type: "string"
       description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
@@ -3190,7 +3617,7 @@ components:
     WebhookEvent:
       type: "string"
       description: "An event type that a subscription can receive."
-      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated"]
+      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated", "user.erased"]
     WordsCondition:
       type: "object"
       description: "The text contains one of these words or phrases."

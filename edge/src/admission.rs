@@ -33,6 +33,7 @@ use pacing::{Paced, Pacing};
 use page_memory::{PageBudget, Reservation};
 use rates::{RateLimits, RequestKind};
 use requests::{OpensSession, RequestPermits, RequestPools};
+use residency::Residency;
 use sessions::{SESSIONS_RETRY, SessionPermit, SessionPools};
 use shedding::Shedding;
 
@@ -52,6 +53,7 @@ pub(crate) enum Endpoint {
 pub(crate) struct Admission {
     env: Arc<Env>,
     pub(crate) addresses: Arc<AddressLimiter>,
+    pub(crate) residency: Arc<Residency>,
     pub(crate) rates: RateLimits,
     pub(crate) page_memory: PageBudget,
     pub(crate) shedding: Arc<Shedding>,
@@ -68,6 +70,7 @@ impl Admission {
         Arc::new(Self {
             env: env.clone(),
             addresses: AddressLimiter::new(limits),
+            residency: Residency::new(env.clone()),
             rates: RateLimits::new(&env.world),
             page_memory: PageBudget::new(limits.page_memory_bytes),
             shedding,
@@ -89,7 +92,7 @@ impl Admission {
         endpoint: Endpoint,
         request: &http::Extensions,
     ) -> Result<(), Refused> {
-        residency::check(&self.env, endpoint, &actor.tenant)?;
+        self.residency.check(endpoint, &actor.tenant)?;
         if self.is_draining() {
             let alternatives = residency::alternatives(&self.env, &actor.tenant);
             let refused =

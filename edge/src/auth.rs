@@ -1,8 +1,10 @@
-//! Authentication: verifies tokens, rejects deleted bots and suspended users, prevents the replay
-//! of single-use credentials, and closes sessions whose credentials are revoked. The token formats
-//! are defined in the `auth` crate.
+//! Authentication: verifies tokens, rejects deleted bots and erased or suspended users, prevents
+//! the replay of single-use credentials, and closes sessions whose credentials are revoked. The
+//! token formats are defined in the `auth` crate.
 
 mod bots;
+pub(crate) mod erased;
+mod erasure_poll;
 pub(crate) mod issuers;
 mod roles;
 mod spent_tokens;
@@ -13,12 +15,14 @@ mod used_tickets;
 use std::sync::Arc;
 
 use auth::{Claims, DevIssuer, Verifier};
+use futures_util::future::join;
 use wire::command::{Actor, Refusal};
 
 use crate::client::registry::Registry;
 use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::env::Env;
 use bots::Bots;
+use erased::ErasedUsers;
 use issuers::{Fetch, Issuers};
 use roles::RoleReports;
 use spent_tokens::SpentTokens;
@@ -33,6 +37,7 @@ pub(crate) struct Auth {
     pub(crate) dev_login: Option<DevIssuer>,
     pub(crate) spent_tokens: SpentTokens,
     pub(crate) used_tickets: UsedTickets,
+    pub(crate) erased: Arc<ErasedUsers>,
     bots: Arc<Bots>,
     roles: Arc<RoleReports>,
     suspensions: Suspensions,
@@ -43,6 +48,7 @@ impl Auth {
     pub(crate) fn start(
         env: &Arc<Env>,
         sessions: &Arc<Registry>,
+        erased: Arc<ErasedUsers>,
         verifier: Arc<Verifier>,
         fetch: Option<Fetch>,
         dev_login: Option<DevIssuer>,
@@ -54,6 +60,7 @@ impl Auth {
             dev_login,
             spent_tokens: SpentTokens::default(),
             used_tickets: UsedTickets::default(),
+            erased,
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
             roles: RoleReports::new(),
             suspensions: Suspensions::default(),
@@ -64,12 +71,21 @@ impl Auth {
         self.issuers.verifier()
     }
 
-    /// Rejects deleted bots and suspended users. Call it after the token and the zone are checked.
+    /// Rejects deleted bots and erased or suspended users. Call it after the token and the zone are
+    /// checked.
     pub(crate) async fn check_account(self: &Arc<Self>, actor: &Actor) -> Result<(), Refusal> {
+        let Actor { tenant, user, .. } = actor;
+        // A tenant's first requests wait for both lists.
+        let (erasure, suspension) = join(
+            self.check_erasure(tenant, Some(user)),
+            suspension_poll::check(self, tenant, user),
+        )
+        .await;
+        erasure?;
         if actor.user.is_bot() {
             Box::pin(self.bots.check(actor)).await?;
         }
-        suspension_poll::check(self, &actor.tenant, &actor.user).await
+        suspension
     }
 
     /// Reports the token's roles to the service that acts on them while the user is away.
@@ -77,7 +93,7 @@ impl Auth {
         self.roles.observe(&self.env, claims);
     }
 
-    /// Returns whether a user is neither suspended nor a deleted bot. Unlike
+    /// Returns whether a user is not erased, suspended or a deleted bot. Unlike
     /// [`Self::check_account`], this queries the services and uses the caches only if that fails.
     ///
     /// # Errors
@@ -86,6 +102,9 @@ impl Auth {
         self: &Arc<Self>,
         actor: &Actor,
     ) -> Result<bool, Refusal> {
+        if actor.user.is_erased() || self.erased.contains(&actor.tenant, &actor.user) {
+            return Ok(false);
+        }
         if actor.user.is_bot() && !self.bots.exists_now(actor).await? {
             return Ok(false);
         }

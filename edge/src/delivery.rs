@@ -76,7 +76,7 @@ pub(crate) struct Entry {
     /// No delivered change after this version has replaced any text. `None` until the owner has
     /// responded.
     revised_ver: Option<u64>,
-    /// The version of the last edit or deletion that was delivered, or 0.
+    /// The version of the last edit, deletion or expiry that was delivered, or 0.
     last_revision_ver: u64,
     /// The seq of the last message, as last reported by the owner.
     head_seq: u64,
@@ -241,10 +241,17 @@ impl Interest {
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let ver = delivery.change.ver;
-        if matches!(delivery.change.event, Event::Revised(_) | Event::SettingsChanged(_)) {
+        if matches!(
+            delivery.change.event,
+            Event::Revised(_)
+                | Event::Expired(_)
+                | Event::SettingsChanged(_)
+                | Event::Scrubbed(_)
+                | Event::Closed(_)
+        ) {
             entry.revised_ver = entry.revised_ver.max(Some(ver));
         }
-        if matches!(delivery.change.event, Event::Revised(_)) {
+        if matches!(delivery.change.event, Event::Revised(_) | Event::Expired(_)) {
             entry.last_revision_ver = entry.last_revision_ver.max(ver);
         }
         let decisions = entry.watched.offer(encoder.encode(delivery), effects);

@@ -18,6 +18,9 @@ const STRIPES_PER_TICK: usize = 4;
 /// The eviction interval for long-lived state.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Interval at which presence forgets the users whose zone does not include this region.
+const TRANSIT_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
 const TICK: Duration = Duration::from_millis(1_000 / (STRIPES / STRIPES_PER_TICK) as u64);
 
 /// Runs until the edge stops.
@@ -32,7 +35,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge.clone()),
     );
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut evicted_at = Instant::now();
+    let (mut evicted_at, mut swept_at) = (Instant::now(), Instant::now());
     let mut load_monitor = LoadMonitor::new(&shared.admission);
     loop {
         for first in (0..STRIPES).step_by(STRIPES_PER_TICK) {
@@ -45,9 +48,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         shared.sessions.end_expired_parked();
         shared.dispatcher.own_writes.evict_expired();
         shared.admission.evict_expired();
+        if swept_at.elapsed() >= TRANSIT_SWEEP_INTERVAL {
+            swept_at = Instant::now();
+            shared.presences.forget_transit_users();
+        }
         if evicted_at.elapsed() >= EVICTION_INTERVAL {
             evicted_at = Instant::now();
             shared.admission.rates.evict_expired();
+            shared.typing.evict_expired(shared.env.now_ms());
             shared.auth.evict_expired(unix_ms());
         }
         pages.set(shared.admission.page_memory.evict_expired() as f64);

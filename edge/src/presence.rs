@@ -9,6 +9,7 @@
 //! sessions. The full state is resent on every new stream, so a lost stream or node needs no
 //! repair.
 
+mod forget;
 mod hub;
 mod link;
 mod lookup;
@@ -32,6 +33,7 @@ use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
 use wire::{NodeId, RegionId, UserId};
 
+use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::env::Env;
@@ -48,6 +50,7 @@ pub(crate) struct Presences {
     answered: Notify,
     route: Arc<Route<Dispatcher>>,
     hub: Arc<HubService>,
+    erased: Arc<ErasedUsers>,
     started: Instant,
     world: Arc<World>,
     region: RegionId,
@@ -71,7 +74,7 @@ fn user_key(actor: &Actor) -> TenantUser {
 }
 
 impl Presences {
-    pub(crate) fn start(route: &Arc<Route<Dispatcher>>) -> Arc<Self> {
+    pub(crate) fn start(route: &Arc<Route<Dispatcher>>, erased: Arc<ErasedUsers>) -> Arc<Self> {
         let Env { node, world, mesh, limits, tasks, .. } = &*route.env;
         let (rechecks, requested) = mpsc::channel(lookup::RECHECKS_MAX);
         let state = State {
@@ -91,6 +94,7 @@ impl Presences {
             answered: Notify::new(),
             route: route.clone(),
             hub,
+            erased,
             started: Instant::now(),
             world: world.clone(),
             region: node.region,
@@ -262,12 +266,14 @@ impl link::HubClient for Presences {
         let mut state = self.state.lock();
         let State { subscription, watchers, .. } = &mut *state;
         for (number, privacy) in privacy {
-            if let Some(user) = subscription.user(number) {
+            if let Some(user) = subscription.user(number).filter(|user| !self.is_erased(user)) {
                 watchers.set_privacy(user, privacy);
             }
         }
         for (number, presence) in users {
             if let Some(user) = subscription.user(number) {
+                // A hub may not know of the erasure yet.
+                let presence = if self.is_erased(user) { Presence::UNKNOWN } else { presence };
                 watchers.on_changed(user, presence);
             }
         }

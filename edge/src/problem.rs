@@ -86,3 +86,7 @@ impl IntoResponse for Refused {
 pub(crate) fn internal() -> Refusal {
     Refusal::new(ErrorCode::Internal, "unexpected response from the conversation's home")
 }
+
+pub(crate) fn erased() -> Refusal {
+    Refusal::new(ErrorCode::Erased, "this user has been erased")
+}

@@ -63,7 +63,11 @@ impl Region {
         let served = world.zones.iter().map(|zone| zone.id);
         let served =
             served.filter(|zone| world.edge_serves(node.region, *zone) == ServeDecision::Yes);
-        let zone = |id| (id, Zone { state: regional.zone(id), live_edges: Mutex::default() });
+        let zone = |id| {
+            let is_inside = world.zones_of(node.region).any(|zone| zone.id == id);
+            let state = if is_inside { regional.zone(id) } else { regional.transit_zone(id) };
+            (id, Zone { state, live_edges: Mutex::default() })
+        };
         Arc::new(Self {
             run: EdgeRun { edge: node.clone(), number: rand::random() },
             zones: served.map(zone).collect(),

@@ -8,6 +8,7 @@
 //! last queued position.
 
 pub(crate) mod devices;
+pub(crate) mod erasure;
 mod parked;
 pub(crate) mod peers;
 pub(crate) mod requests;
@@ -145,6 +146,7 @@ impl Sessions {
         self.region.note_opened(session);
         start::start(self, session, on_progress).await;
         drop(handshake);
+        self.end_if_erased(session);
         self.auth.recheck_suspension(session);
         self.presences.begin(session);
     }
@@ -199,5 +201,10 @@ impl Observer for Sessions {
 
     fn on_settings_loaded(&self, session: &Session) {
         self.presences.apply_privacy(session);
+    }
+
+    fn on_erased(&self, session: &Session) {
+        self.auth.erased.insert(&session.actor.tenant, &session.actor.user);
+        self.end_if_erased(session);
     }
 }

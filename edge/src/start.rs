@@ -13,6 +13,7 @@ use wire::NodeId;
 use crate::admission::Admission;
 use crate::admission::shedding::Shedding;
 use crate::auth::Auth;
+use crate::auth::erased::ErasedUsers;
 use crate::auth::issuers::Fetch;
 use crate::client::registry::Registry;
 use crate::client::typing::HttpTyping;
@@ -24,7 +25,7 @@ use crate::listener::{self, Listener};
 use crate::options::Limits;
 use crate::presence::Presences;
 use crate::region::{self, Region};
-use crate::session::{Sessions, peers};
+use crate::session::{Sessions, erasure, peers};
 use crate::shared::{Origins, Shared};
 use crate::{api, maintenance, transport};
 
@@ -99,11 +100,12 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
 
     let shedding = Arc::<Shedding>::default();
     let dispatcher = Dispatcher::new(&env, owners, &shedding);
-    let presences = Presences::start(&dispatcher.route);
+    let erased = Arc::<ErasedUsers>::default();
+    let presences = Presences::start(&dispatcher.route, erased.clone());
     let registry = Arc::<Registry>::default();
     let admission = Admission::new(&env, shedding);
     let region = Region::new(&env, &admission, &registry, &regional);
-    let auth = Auth::start(&env, &registry, verifier, fetch, dev_login);
+    let auth = Auth::start(&env, &registry, erased, verifier, fetch, dev_login);
     let sessions =
         Sessions::new(&env, &auth, &admission, &region, &dispatcher, &presences, registry);
     let listener = Listener::new(&env, &admission, tls, proxies);
@@ -129,5 +131,6 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     tasks.spawn_until_stop("clocks", maintenance::run(shared.clone()));
     tasks.spawn_until_stop("region", region::run(shared.region.clone()));
     tasks.spawn_until_stop("listener", listener::accept(listener.clone(), socket, router));
+    tasks.spawn_until_stop("erased users", erasure::run(shared.sessions.clone()));
     (shared, listener)
 }

@@ -5,8 +5,18 @@ AddedPayload:
   - {user_id: dave, role: member}
 AttachmentPayload:
   - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, name: lamp.jpg, content_type: image/jpeg, bytes: 48213, width: 800, height: 600}
+Attestation:
+  - {region: eu-west, jws: eyJhbGciOiJFZERTQSJ9.e30.c2ln}
+AttestationKey:
+  - {kty: OKP, crv: Ed25519, x: 11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo, kid: kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k, region: eu-west}
+AttestationKeys:
+  - {keys: []}
 AuditEntry:
   - {ts_ms: 1767225600000, by: ada, action: user.reinstate, detail: {user_id: mal}}
+AuditLine:
+  - {'n': 1, line: '{"ts_ms":1767225600000,"action":"rules.set","detail":{"rules":[]}}', hash: 5d0c7e3a91b24f68a7c1e09b3d4f6a825d0c7e3a91b24f68a7c1e09b3d4f6a82}
+AuditLog:
+  - {entries: [], head: eyJhbGciOiJFZERTQSJ9.e30.c2ln}
 AuditPage:
   - {entries: [], next: null}
 BanEntry:
@@ -39,6 +49,8 @@ ConversationId:
   - cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
 ConversationSettingsPayload:
   - {muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true, marked_unread: false}
+CreateErasure:
+  - {user_id: mallory}
 CreateGroup:
   - {name: lighthouse keepers, members: [bob, carol], kind: group, home_region: us-east, durability: multi-region}
 CreateInvite:
@@ -49,6 +61,8 @@ CreateReport:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, reason: harassment}
 CreateSubscription:
   - {url: 'https://bot.example/events', events: [message.new]}
+CreateTakeout:
+  - {user_id: alice}
 DeadLetter:
   - {conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}
 DeadLetterList:
@@ -77,18 +91,24 @@ EditedPayload:
   - {seq: 42, ver: 46, epoch: 3, sender: alice, ts_ms: 1767225610000, body: The lamp is lit again.}
 Envelope:
   - {type: pong, re: '7', payload: {server_time_ms: 1767225600123}}
+Erasure:
+  - {erasure_id: ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82, subject: 5d0c7e3a91b24f68a7c1e09b3d4f6a82, state: pending, requested_ms: 1767225600000, waiting_for: [ap-south], counts: {conversations: 3, messages: 120}, kept: [audit], attestations: []}
+ErasureCounts:
+  - {conversations: 3, messages: 120}
+ErasurePage:
+  - {erasures: [], next: null}
 ErrorPayload:
   - {code: not_a_member, message: you are not a member of this conversation}
 GoawayPayload:
   - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
 GroupPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
 Hello:
   - {session_id: ses_1, user_id: alice, tenant: demo, device_id: phone-1, region: eu-west, edge: r1/edge/1, server_time_ms: 1767225600000, heartbeat_ms: 20000, resume: rsm_7kq2, limits: {frame_bytes: 65536, body_bytes: 16384}}
 HelloLimits:
   - {frame_bytes: 65536, body_bytes: 16384}
 HistoryResponse:
-  - {messages: [], head_seq: 0, ver: 1, has_more: false}
+  - {messages: [], head_seq: 0, first_seq: 1, ver: 1, has_more: false}
 Hook:
   - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}
 HookList:
@@ -113,6 +133,10 @@ LastEntry:
   - {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}
 LeftPayload:
   - {ver: 44, epoch: 3, by: alice}
+LegalHold:
+  - {legal_hold_id: lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82, name: Case 7, state: active, confidential: false, placed_ms: 1767225600000, subjects: [5d0c7e3a91b24f68a7c1e09b3d4f6a82], conversation_ids: []}
+LegalHolds:
+  - {legal_holds: []}
 LimitsResponse:
   - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144}
 LinksCondition:
@@ -139,6 +163,8 @@ PatchMe:
   - {display_name: Alice Moreau, status_text: null}
 PatchUserSettings:
   - {show_last_seen: false}
+PlaceLegalHold:
+  - {name: Case 7, user_ids: [bob]}
 PollResponse:
   - {events: [], cursor: gq3kZ7i4G6m2B5d7}
 PongPayload:
@@ -194,6 +220,10 @@ ResolveReport:
   - {action: suspend_user, reason: threats, duration_s: 86400}
 ResumePayload:
   - {ticket: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, after: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40}}
+Retention:
+  - {keep_s: 31536000, kinds: {direct: 7776000}, conversations: {}, effective_ms: 1767484800000}
+RetentionPolicy:
+  - {keep_s: 31536000, kinds: {direct: 7776000}}
 Rule:
   - {name: scams, action: hold, when: {kind: words, words: [free money]}}
 RuleList:
@@ -227,6 +257,8 @@ SyncPayload:
 SyncResetPayload:
   - {head_seq: 9042, ver: 9977}
   - {head_seq: 40, ver: 44, reason: ahead}
+Takeout:
+  - {takeout_id: tko_5d0c7e3a91b24f68a7c1e09b3d4f6a82, state: running}
 TokenRenewedPayload:
   - {expires_at_ms: 1767229200000}
 TypingPayload:

@@ -395,7 +395,10 @@ fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix(
             );
             world.session.query_unpaged(altered, ()).await.unwrap();
         };
+        assert_eq!(schema.foreign_replicas(ZoneId(2)).await.unwrap(), []);
         replicate(format!("'{}': 1, '{}': 1", first.datacenter, third.datacenter)).await;
+        let foreign = (keyspace.clone(), third.datacenter.to_string(), Some(RegionId(3)));
+        assert_eq!(schema.foreign_replicas(ZoneId(2)).await.unwrap(), [foreign]);
         let slow =
             format!("ALTER TABLE {}z_1.shard_log WITH speculative_retry = '99p'", world.prefix);
         world.session.query_unpaged(slow, ()).await.unwrap();

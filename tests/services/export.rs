@@ -150,7 +150,7 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     ann.until_in_file(&file).await;
     assert_refused(export(&mesh, dir, arguments), "another export");
     assert_refused(export(&mesh, dir, "file x --zone mars --cursor c"), "no zone");
-    assert_refused(export(&mesh, dir, "nats 127.0.0.1:1 --zone eu --cursor c"), "[egress.zones]");
+    assert_refused(export(&mesh, dir, "nats 192.0.2.1:1 --zone eu --cursor c"), "[egress.zones]");
     assert_refused(
         export(&mesh, dir, "file x --zone eu --cursor chats"),
         "not a valid cursor file",

@@ -5,6 +5,8 @@
 mod bots;
 #[path = "hooks/creators.rs"]
 mod creators;
+#[path = "hooks/erasures.rs"]
+mod erasures;
 #[path = "hooks/incoming.rs"]
 mod incoming;
 #[path = "hooks/outages.rs"]

@@ -2,8 +2,6 @@
 
 #[path = "search/conformance.rs"]
 mod conformance;
-#[path = "search/opensearch.rs"]
-mod opensearch;
 #[path = "search/user.rs"]
 mod user;
 
@@ -11,10 +9,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use hearth_stories::mesh::Mesh;
+use hearth_stories::opensearch::OpenSearch;
 use hearth_stories::{eventually, http};
 use serde_json::json;
 
-use self::opensearch::OpenSearch;
 use self::user::User;
 
 const EU: &str = "eu-west";

@@ -112,7 +112,7 @@ impl Deployment {
         if healthy.shared.deployment.is_none() {
             let start = move || {
                 servers.heal();
-                Self::start_on(servers)
+                Self::start_on(servers, &world(), None)
             };
             let started = tokio::task::spawn_blocking(start).await.expect("startup must not panic");
             healthy.shared.deployment = Some(started);
@@ -128,10 +128,27 @@ impl Deployment {
     /// Panics if a server or node fails to start.
     #[must_use]
     pub fn start() -> Option<Self> {
-        Servers::start().map(Self::start_on)
+        Servers::start().map(|servers| Self::start_on(servers, &world(), None))
     }
 
-    fn start_on(servers: Servers) -> Self {
+    /// Starts a deployment on loopback with its own cluster, which accepts `nodetool`. Each region
+    /// has one core, which runs `services`. Blocks the thread, and requires Java and Maven.
+    #[must_use]
+    pub fn with_services(services: &str) -> Self {
+        Self::with_world(&world(), services)
+    }
+
+    /// Like [`Deployment::with_services`], with a variant of [`world`].
+    #[must_use]
+    pub fn with_world(world: &str, services: &str) -> Self {
+        let reaper = Arc::new(Reaper::start());
+        let hosts = Arc::new(Hosts::loopback(REGIONS.len(), reaper.clone()));
+        let cluster = Arc::new(Cluster::start_for_maintenance(&hosts, &reaper));
+        let world = world.replacen("\nshards = 2", "\nshards = 1", 1);
+        Self::start_on(Servers { cluster, hosts, reaper }, &world, Some(services))
+    }
+
+    fn start_on(servers: Servers, world: &str, services: Option<&str>) -> Self {
         let prefix = fresh_prefix();
         let Servers { cluster, hosts, reaper } = servers.clone();
         let dir = tempfile::Builder::new()
@@ -145,7 +162,16 @@ impl Deployment {
             reaper.add_dir(&dir);
         }
         let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
-        deployment.prepare(&reaper);
+        deployment.set_world(world);
+        deployment.prepare(&reaper, if services.is_some() { 1 } else { CORES });
+        if let Some(services) = services {
+            fs::write(deployment.file("services.toml"), services)
+                .expect("the directory is writable");
+            for core in deployment.nodes_with(NodeRole::Core) {
+                let store = deployment.store_section(core.region);
+                core.configure(&format!("{store}[services]\nfile = \"../services.toml\"\n"));
+            }
+        }
         for node in &deployment.nodes {
             node.start();
         }
@@ -153,16 +179,20 @@ impl Deployment {
     }
 
     /// Performs the setup steps from docs/guides/deploy.md.
-    fn prepare(&mut self, reaper: &Arc<Reaper>) {
-        fs::write(self.file("world.toml"), world()).expect("the directory is writable");
-        let token = self.file(ADMIN_TOKEN);
-        fs::write(&token, "what operators show").expect("the directory is writable");
-        fs::set_permissions(&token, fs::Permissions::from_mode(0o600))
-            .expect("it is owned by this process");
+    fn prepare(&mut self, reaper: &Arc<Reaper>, cores: u8) {
+        for (name, text) in [
+            (ADMIN_TOKEN, "what operators show"),
+            ("kms.toml", "[[key]]\nzone = 'global'\nkms = { kind = 'file', path = 'global.key' }"),
+            ("global.key", &"5a".repeat(32)),
+        ] {
+            fs::write(self.file(name), text).expect("the directory is writable");
+            fs::set_permissions(self.file(name), fs::Permissions::from_mode(0o600))
+                .expect("it is owned by this process");
+        }
         self.admin(1, &["ca", "init", "--dir", "ca"]);
         self.admin(1, &["keys", "init", "--dev", "--dir", "keys"]);
         for region in 1..=REGIONS.len() {
-            for n in 1..=CORES {
+            for n in 1..=cores {
                 self.nodes.push(Node::new(
                     &self.dir,
                     &self.hosts,
@@ -234,7 +264,7 @@ impl Deployment {
             )
         });
         format!(
-            "[store]\ncontact_points = [{}]\ndatacenters = {{ {} }}\ncopies = 1\nprefix = {prefix:?}\n{}",
+            "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\ncopies = 1\nprefix = {prefix:?}\n{}",
             points.join(", "),
             datacenters.join(", "),
             access.unwrap_or_default()

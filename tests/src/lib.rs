@@ -8,6 +8,8 @@
 //! - [`replay`] replays and verifies real chat logs.
 //! - [`terminal`] runs a program in a pseudo-terminal.
 //! - [`cut`] kills a process between two file system modifications.
+//! - [`markers`] searches a data directory for values that should have been purged.
+//! - [`erasure`] fills an account with markers and erases it.
 //! - [`media`] is a raw client for the media routes.
 //! - [`push`] runs push receivers and collects their notifications.
 //! - [`silent_server`] accepts connections and never responds.
@@ -24,11 +26,14 @@
 mod chat_logs;
 pub mod cut;
 pub mod deployment;
+pub mod erasure;
 pub mod events;
 pub mod http;
 pub mod load;
+pub mod markers;
 pub mod media;
 pub mod mesh;
+pub mod opensearch;
 pub mod push;
 pub mod replay;
 pub mod silent_server;

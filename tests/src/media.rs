@@ -24,6 +24,12 @@ impl User {
         Self { edge: mesh.edge(region), token: mesh.tenant_token(tenant, name) }
     }
 
+    /// Returns a user in `eu-west` whose token has these roles.
+    #[must_use]
+    pub fn with_roles(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> Self {
+        Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
+    }
+
     /// Sends a request, and retries on 503 as a client would.
     pub async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };

@@ -73,6 +73,21 @@ pub fn load_world(name: &str) -> String {
     text.replace("[[tenant]]\n", &format!("[[tenant]]\n{limits}"))
 }
 
+/// Returns [`load_world`] for three regions, with one core per region and one shard per home and
+/// durability. It starts, erases and purges with much less work.
+#[must_use]
+pub fn small_world() -> String {
+    load_world("three-regions")
+        .replace("[[region]]\n", "[[region]]\ncores = 1\n")
+        .replace("[[zone]]\n", "[[zone]]\nshards = 1\n")
+}
+
+/// Turns on encryption for the first zone of a world.
+#[must_use]
+pub fn with_encryption(world: &str) -> String {
+    world.replacen("[[zone]]\n", "[[zone]]\nencryption = \"on\"\n", 1)
+}
+
 /// A local mesh with its own data directory. It is killed when dropped.
 pub struct Mesh {
     process: Option<Child>,
@@ -82,6 +97,7 @@ pub struct Mesh {
     files: Vec<tempfile::NamedTempFile>,
     /// The file that receives the mesh's log, instead of the test's stderr.
     log: Option<PathBuf>,
+    log_filter: Option<&'static str>,
     /// The JSON line that `hearth up` prints when it is ready.
     pub ready: Value,
 }
@@ -91,6 +107,14 @@ impl Mesh {
     #[must_use]
     pub fn up() -> Self {
         Self::up_with(&[])
+    }
+
+    /// Starts a mesh with `world` as the content of its world file.
+    #[must_use]
+    pub fn in_world(world: &str) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("world.toml"), world).expect("a world");
+        Self::up_on(dir)
     }
 
     /// Starts a shipped world with very high rate limits, for tests that send as fast as possible.
@@ -141,11 +165,33 @@ impl Mesh {
         Self::started(dir, Vec::new(), Some(log.to_owned()))
     }
 
-    fn started(dir: TempDir, args: Vec<String>, log: Option<PathBuf>) -> Self {
-        let mut mesh =
-            Self { process: None, dir, args, files: Vec::new(), log, ready: Value::Null };
+    /// Like [`Mesh::up_with`], and writes the log of every level to `log`.
+    #[must_use]
+    pub fn up_tracing_to(log: &Path, args: &[&str]) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let args = args.iter().map(ToString::to_string).collect();
+        let mut mesh = Self::stopped(dir, args, Some(log.to_owned()));
+        mesh.log_filter = Some("trace");
         mesh.start();
         mesh
+    }
+
+    fn started(dir: TempDir, args: Vec<String>, log: Option<PathBuf>) -> Self {
+        let mut mesh = Self::stopped(dir, args, log);
+        mesh.start();
+        mesh
+    }
+
+    fn stopped(dir: TempDir, args: Vec<String>, log: Option<PathBuf>) -> Self {
+        Self {
+            process: None,
+            dir,
+            args,
+            files: Vec::new(),
+            log,
+            log_filter: None,
+            ready: Value::Null,
+        }
     }
 
     /// Starts the mesh on its existing data directory.
@@ -156,6 +202,7 @@ impl Mesh {
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
             .args(&self.args)
+            .envs(self.log_filter.map(|filter| ("HEARTH_LOG", filter)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log.map_or_else(Stdio::inherit, Stdio::from))
@@ -267,6 +314,12 @@ impl Mesh {
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "hearth {args:?}: {}: {stderr}", output.status);
         String::from_utf8(output.stdout).expect("UTF-8")
+    }
+
+    /// Runs `hearth admin purge`, which must succeed, and returns its report.
+    pub fn purge(&self, zone: &str) -> Value {
+        let report = self.run_ok(&["admin", "purge", "--zone", zone, "--json"]);
+        serde_json::from_str(&report).expect("JSON")
     }
 
     /// Issues an identity token for a user of the first tenant.

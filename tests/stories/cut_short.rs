@@ -18,8 +18,8 @@ use hearth_stories::mesh::{self, Mesh};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
-use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, Finding};
+use store::{Purge, Store};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 /// Environment variable that passes the data directory to a child process.
@@ -111,6 +111,52 @@ fn run_child(dir: &Path, from: u64, crash_at: u64) -> Outcome {
     child.args(["--nocapture", "--test-threads=1"]);
     child.env(CHILD, dir).env("HEARTH_CUT_FROM", from.to_string());
     cut::run(&child, dir, crash_at, never)
+}
+
+/// The workload of a child process that purges an existing store while it writes.
+#[test]
+fn the_child_purges_while_it_writes() {
+    let Ok(dir) = std::env::var(CHILD) else { return };
+    runtime().block_on(async {
+        let (embedded, _) = Embedded::open(options(Path::new(&dir))).unwrap();
+        println!("\nopened");
+        let (store, request) =
+            (embedded.store(RegionId(1)), Purge::new(ZoneId(1), vec![], true, 0));
+        let (outcome, ()) = tokio::join!(store.purge(&request), append(&store, 5..25));
+        assert_eq!(outcome.unwrap().purged.len(), 3);
+        append(&store, 25..27).await;
+    });
+}
+
+#[test]
+#[ignore = "soak: compliance"]
+fn a_store_killed_during_a_purge_reopens_with_all_acknowledged_data_and_one_database() {
+    if !can_trace() {
+        return;
+    }
+    let run = |crash_at| {
+        let dir = tempfile::tempdir().unwrap();
+        let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
+        runtime().block_on(append(&embedded.store(RegionId(1)), 0..5));
+        embedded.close();
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", "cut_short::the_child_purges_while_it_writes", "--nocapture"]);
+        let outcome = cut::run(child.env(CHILD, dir.path()), dir.path(), crash_at, never);
+        let mut expected = acknowledged(&outcome);
+        expected.extend((0..5).flat_map(|slot| [(0, slot), (1, slot)]));
+        check(dir.path(), &expected, crash_at);
+        for (_, name) in REGIONS {
+            let exists = |database| dir.path().join(name).join(database).exists();
+            assert_ne!(exists("store"), exists("store-1"), "killed before change {crash_at}");
+        }
+        outcome
+    };
+    let full_run = run(u64::MAX);
+    assert_eq!(acknowledged(&full_run).len(), 44);
+    println!("a purge makes {} file changes", full_run.changes);
+    for crash_at in crash_points(full_run.changes, 24) {
+        run(crash_at);
+    }
 }
 
 fn acknowledged(outcome: &Outcome) -> BTreeSet<(u16, u64)> {

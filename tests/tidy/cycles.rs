@@ -9,18 +9,8 @@ use super::shape::{Paths, product_sources};
 use super::tree::{Member, files, members};
 
 /// Crates whose top-level modules still form a cycle. Do not add to this list.
-const CYCLIC_CRATES: &[&str] = &[
-    "bench",
-    "client",
-    "config",
-    "consumer",
-    "conversation",
-    "hooks",
-    "media",
-    "mesh",
-    "topology",
-    "wire",
-];
+const CYCLIC_CRATES: &[&str] =
+    &["bench", "client", "config", "consumer", "conversation", "hooks", "mesh", "topology", "wire"];
 
 /// The maximum number of files in one cycle, in any crate.
 const CYCLE_FILES_MAX: usize = 3;

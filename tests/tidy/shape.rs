@@ -54,6 +54,10 @@ const STDIN: (&str, &str) = (
 );
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
+const PURGE: (&str, &str) = (
+    "crates/store/src/embedded/region_replica/transport.rs",
+    "copies the replicas of all regions, which must not delay the shutdown of one region's runtime",
+);
 
 const PURE_CRATES: &[&str] = &["wire", "conversation", "topology", "limits"];
 
@@ -88,7 +92,7 @@ const BANS: &[Ban] = &[
     ban(("thread", "spawn"), &[], &[], "a supervised task, or `spawn_blocking` for blocking work"),
     ban(
         ("thread", "Builder"),
-        &[COMMITTER, REPAIR, SIMULATOR, STDIN],
+        &[COMMITTER, REPAIR, PURGE, SIMULATOR, STDIN],
         &[],
         "a supervised task, or `spawn_blocking` for blocking work",
     ),

@@ -81,6 +81,12 @@ pub struct Zone {
     pub max_rpo: Option<Duration>,
     /// Retention of shard log rows that every consumer has read.
     pub log_kept: Duration,
+    /// The time within which hidden data is removed from every file.
+    pub purge_within: Duration,
+    /// The retention period of backups.
+    pub backups_kept: Duration,
+    /// Whether the zone's data is encrypted at rest. This must not change once it stores data.
+    pub is_encrypted: bool,
     /// The regions over which derived IDs (direct conversations and user streams) are spread,
     /// sorted by ID regardless of their order in the file. This must not change once the zone
     /// stores data, because two users must always map to the same conversation.
@@ -151,6 +157,12 @@ pub struct Tenant {
     pub edit_window_s: Option<u32>,
     /// The reactions that are accepted in addition to emoji, each in the form `:name:`.
     pub custom_reactions: Arc<[String]>,
+    /// Whether users can erase their own account.
+    pub self_erasure: bool,
+    /// Seconds before a shorter retention period takes effect.
+    pub retention_grace_s: u32,
+    /// Seconds between retention sweeps.
+    pub sweep_s: u32,
 }
 
 /// The configured properties of the link between two regions. They apply in both directions.

@@ -20,7 +20,11 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             Ok(NodeRequest::Handover { rid, shard }) => {
                 NodeReply::Done { rid, result: handover(&intake, &peer, shard) }
             }
-            Ok(NodeRequest::EndSession { rid, .. } | NodeRequest::RemoveDevice { rid, .. }) => {
+            Ok(
+                NodeRequest::EndSession { rid, .. }
+                | NodeRequest::RemoveDevice { rid, .. }
+                | NodeRequest::PurgeCaches { rid, .. },
+            ) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "a core has no sessions");
                 NodeReply::Done { rid, result: Err(refusal) }
             }

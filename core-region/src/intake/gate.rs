@@ -5,7 +5,7 @@
 use topology::World;
 use topology::world::ServeDecision;
 use wire::codec::Unknown;
-use wire::command::{Actor, Command, MeshCommand, Query, Refusal, UserCommand};
+use wire::command::{Actor, Command, MeshCommand, Query, Refusal, ScrubTarget, UserCommand};
 use wire::stream::ToOwner;
 use wire::version::Features;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, NodeRole, ShardId};
@@ -320,7 +320,14 @@ fn check_mesh_command(
             check_tenant_zone(world, shard, actor)?;
             id.kind.has_roles()
         }
-        MeshCommand::Remove { .. } => {
+        MeshCommand::Close => {
+            check_tenant_zone(world, shard, actor)?;
+            id.kind.has_roles() || id.kind == ConversationKind::User
+        }
+        // This changes nothing that a reader can see, so it needs no tenant.
+        MeshCommand::Scrub { target: ScrubTarget::Superseded { .. }, .. } => true,
+        MeshCommand::Scrub { .. } => return check_tenant_zone(world, shard, actor),
+        MeshCommand::Remove { .. } | MeshCommand::Expire { .. } => {
             check_tenant_zone(world, shard, actor)?;
             id.kind.is_chat()
         }

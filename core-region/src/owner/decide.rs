@@ -143,7 +143,7 @@ impl Decider {
     }
 
     /// Applies the changes to the conversation and adds them to the open frame.
-    fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
+    pub(super) fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
         // Changes are encoded only here. The log, the feed and the projections reuse these bytes.
         let changes: Vec<Recorded> = changes.into_iter().map(Recorded::from).collect();
         let slot = self.pending.reserve(&changes);

@@ -5,7 +5,7 @@ use conversation::log::LogFrame;
 use conversation::moving::redirects::Redirect;
 use conversation::shard::Term;
 use tokio::sync::mpsc;
-use wire::command::{Answer, Query, Refusal};
+use wire::command::{Answer, Command, MeshCommand, Query, Refusal};
 use wire::{ConversationId, Durability, ErrorCode, Slot};
 
 use super::OwnerOptions;
@@ -22,6 +22,7 @@ use super::query::Queries;
 use super::receipts::Receipts;
 use super::relocation::Relocation;
 use super::rights;
+use super::scrub::Scrubs;
 use super::watch::{self, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
@@ -38,6 +39,7 @@ pub(super) struct Dispatch {
     pub(super) preloads: DedupePreloads,
     pub(super) messages: MessageLookups,
     pub(super) conflicts: ConflictLookups,
+    pub(super) scrubs: Scrubs,
     pub(super) queries: Queries,
     pub(super) watches: Watches,
     pub(super) receipts: Receipts,
@@ -69,6 +71,7 @@ impl Dispatch {
                 progress: options.progress.clone(),
                 world: options.world.clone(),
             },
+            scrubs: Scrubs::new(store.clone(), projected.clone(), relocation.watermark()),
             relocation,
             feed: Feed::new(region, limits.deliveries_behind_replay),
             loader: Loader::new(store.clone(), *shard, term.starts.clone(), limits.loads_at_once),
@@ -228,6 +231,17 @@ impl Dispatch {
             refuse_unreadable(input, "failed to check whether the request is a duplicate");
             return Ok(());
         }
+        if let OwnerRequest::Command { rid, actor, command, .. } = &input.request
+            && let Command::Mesh(MeshCommand::Scrub { target, cursor }) = command
+        {
+            let parts = (&mut self.decider, &self.loader, &mut self.receipts);
+            let served = self.scrubs.serve(parts, entry, actor, (target, &cursor[..]));
+            let Some(outcome) = served.transpose() else {
+                return Err(QueuedRequest { input, lookup });
+            };
+            self.decider.reply(entry, ReplyTo { outbox: input.from, rid: *rid }, outcome);
+            return Ok(());
+        }
         if conflict_lookup::required_batch(entry, &input.request).is_some()
             || message_lookup::required_message(entry, &input.request).is_some()
         {
@@ -239,6 +253,10 @@ impl Dispatch {
         };
         let Input { from: outbox, request, .. } = input;
         match request {
+            OwnerRequest::Command { rid, command, .. } if self.expires_early(entry, &command) => {
+                let message = "the expiring messages have not reached every region yet";
+                outbox.reply(rid, Err(Refusal::new(ErrorCode::HomeUnavailable, message)));
+            }
             OwnerRequest::Command { rid, actor, command, .. } => {
                 let to = ReplyTo { outbox, rid };
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
@@ -255,6 +273,14 @@ impl Dispatch {
             | OwnerRequest::Signal { .. } => {}
         }
         Ok(())
+    }
+
+    /// Returns whether a command would raise the retention floor above a message that can still be
+    /// lost with a region. The floor would then hide the next message that gets the same seq.
+    fn expires_early(&self, entry: &Entry, command: &Command) -> bool {
+        let Command::Mesh(MeshCommand::Expire { last_stamp, .. }) = command else { return false };
+        let slot = entry.conversation.watermark_to_expire(*last_stamp);
+        !self.relocation.is_behind_watermark(slot.min(self.decider.pending.committed()))
     }
 
     /// Starts the store reads that the request with this ticket will need.

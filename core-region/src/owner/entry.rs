@@ -1,7 +1,10 @@
 //! A conversation in memory. It includes all decided changes, and tracks which of them are
 //! committed and projected.
 
+use std::sync::Arc;
+
 use conversation::dedupe::DEDUPE_RECENT;
+use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
 use wire::change::{Change, Event};
 use wire::command::View;
@@ -30,6 +33,12 @@ pub(super) struct Entry {
     pub(super) moved_before: Slot,
     /// Whether this owner moved the conversation to another shard.
     has_moved_out: bool,
+    /// The snapshot for the scrubs in progress, and the slot before which its changes lie.
+    pub(super) horizon: Option<(Slot, Arc<Horizon>)>,
+    /// The rows that were read for the scrub at the front of the queue, unless they are unreadable.
+    pub(super) scrub_page: Option<Box<(Scrub, Option<Page>)>>,
+    /// The last change of a scrub, until it is projected.
+    unprojected_scrub: Option<u64>,
 }
 
 impl Entry {
@@ -50,6 +59,9 @@ impl Entry {
             projected_seq,
             moved_before: committed,
             has_moved_out: false,
+            horizon: None,
+            scrub_page: None,
+            unprojected_scrub: None,
         }
     }
 
@@ -84,12 +96,20 @@ impl Entry {
         if let Event::Message(message) = &change.event {
             self.projected_seq = message.seq;
         }
+        self.unprojected_scrub.take_if(|ver| *ver <= change.ver);
         self.conversation.evict_messages(change.ver);
+    }
+
+    /// Makes requests that need a message read it again, once the change `ver` is projected. An edit
+    /// would otherwise restore what a scrub has just removed.
+    pub(super) fn reload_messages_after(&mut self, ver: u64) {
+        self.conversation.clear_messages();
+        self.unprojected_scrub = Some(ver);
     }
 
     /// Returns whether the message with this seq is projected.
     pub(super) fn has_projected(&self, seq: u64) -> bool {
-        seq <= self.projected_seq
+        seq <= self.projected_seq && self.unprojected_scrub.is_none()
     }
 
     /// Returns how many of the changes applied since loading are projected.

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::scrub::{Page, Scrub};
 use conversation::sequencer::{
     Conflicts, Conversation, LoadedConversation, LoadedMessage, Replayed, RequiredMessage,
 };
@@ -52,6 +53,15 @@ pub(super) enum Fetched {
     Preloaded(Preloaded),
     Message(Box<FoundMessage>),
     Conflicts(Box<FoundConflicts>),
+    Page(Box<FoundPage>),
+}
+
+/// The rows for one step of a [scrub](super::scrub).
+pub(super) struct FoundPage {
+    pub(super) id: ConversationId,
+    pub(super) scrub: Scrub,
+    /// `None` if the rows are unreadable.
+    pub(super) page: Option<Page>,
 }
 
 /// The result of a [conflict lookup](super::conflict_lookup).

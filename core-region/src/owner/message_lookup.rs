@@ -87,7 +87,7 @@ impl MessageLookups {
 /// Reads a message. If a row from the lost side of a fork has overwritten its reactions or replies,
 /// they are recounted from the changes up to `head_ver`. Salvage would otherwise apply a stranded
 /// change on top of its own effect.
-async fn read(
+pub(super) async fn read(
     store: &Arc<dyn Store>,
     (id, head_ver): (ConversationId, u64),
     needed: &RequiredMessage,

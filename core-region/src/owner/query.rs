@@ -73,6 +73,7 @@ enum Plan {
 fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, from: u64) -> Plan {
     let (conversation, now_ms) = (entry.conversation.id(), decider.now_ms);
     let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
+    let first_seq = entry.conversation.first_seq();
     let read = match query {
         Query::Membership => return Plan::Reply(Ok(membership(entry, actor.as_ref()))),
         Query::View { members_after } => {
@@ -84,22 +85,21 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         // stale.
         Query::History { after: Some(after), .. } if after > head_seq => {
             let (messages, notes, has_more) = (Vec::new(), Vec::new(), false);
-            let empty = Answer::History { messages, head_seq, head_ver, has_more, notes };
+            let empty =
+                Answer::History { messages, head_seq, head_ver, has_more, notes, first_seq };
             return Plan::Confirm(Ok(empty));
         }
         Query::History { before, after, limit, notes } => {
             let reader = actor.filter(|_| notes).map(|actor| actor.user);
-            let page = Page::new(before, after, limit, head_seq);
+            let page = Page::new(before, after, limit, (first_seq, head_seq));
             Read::History { conversation, page, reader, head_seq, head_ver }
         }
         Query::Thread { root, before, after, limit } => {
             let page = actor.and_then(|actor| {
                 let (scope, bounds) = ((conversation, actor.user), (before, after, limit));
-                ThreadPage::new(scope, root, bounds, (head_seq, head_ver))
+                ThreadPage::new(scope, root, bounds, (first_seq, head_seq, head_ver))
             });
-            let Some(page) = page else {
-                return Plan::Confirm(Err(no_message()));
-            };
+            let Some(page) = page else { return Plan::Confirm(Err(no_message())) };
             Read::Thread(Box::new(page))
         }
         Query::Changes { after_ver, limit } => {
@@ -202,7 +202,8 @@ fn check_readable(conversation: &Conversation, actor: Option<&Actor>) -> Result<
     match actor {
         Some(actor) => conversation.readable_by(&actor.tenant, &actor.user),
         None if conversation.facts().is_none()
-            && conversation.id().kind != ConversationKind::User =>
+            && ![ConversationKind::User, ConversationKind::Registry]
+                .contains(&conversation.id().kind) =>
         {
             Err(Refusal::new(ErrorCode::NotFound, "no such conversation"))
         }

@@ -44,6 +44,15 @@ impl Relocation {
         Some(self.redirects.on_request(id, local_shard, elsewhere, may_redirect, confirmed))
     }
 
+    /// Returns whether every region has the slots before `slot`. If not, this can be retried.
+    pub(super) fn is_behind_watermark(&self, slot: Slot) -> bool {
+        self.watermark.wait_for(slot)
+    }
+
+    pub(super) fn watermark(&self) -> ReplicationWatermark {
+        self.watermark.clone()
+    }
+
     pub(super) fn reloaded(&mut self, id: &ConversationId) {
         self.redirects.on_reloaded(id);
     }

@@ -158,6 +158,11 @@ impl Requests {
                 dispatch.conflicts.on_result(self.cache.peek(&id), *found);
                 id
             }
+            Fetched::Page(found) => {
+                let id = found.id;
+                dispatch.scrubs.on_result(self.cache.entry(&id), *found);
+                id
+            }
             Fetched::Message(found) => {
                 let id = found.id;
                 dispatch.messages.on_result(self.cache.peek(&id), *found);

@@ -20,6 +20,7 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
     let members = entry.conversation.members();
     let is_direct = entry.conversation.id().kind == ConversationKind::Direct;
     let pair = members.keys().filter(|_| is_direct).cloned().collect();
+    let users = if entry.conversation.is_closed() { &[] } else { users };
     let confirmed =
         users.iter().filter_map(|user| Some((user.clone(), members.get(user)?.joined_seq)));
     let (members, joined_seqs) = confirmed.unzip();

@@ -150,14 +150,17 @@ impl Pages {
         &self,
         user: &UserId,
         blocked: &[UserId],
-        items: &mut [InboxItem],
+        items: &mut Vec<InboxItem>,
         mut read: ReadLines,
     ) -> Result<(), StoreError> {
+        // The user stream learns of an erased conversation later.
+        items.retain(|item| read.lines.get(&item.conversation).is_none_or(|it| !it.is_closed));
         let (mut filled, mut lines) = (Vec::new(), Vec::new());
         for item in items {
             let Some(mut line) = read.lines.remove(&item.conversation) else { continue };
             if let Some(heads) = &line.heads {
-                item.name = heads.new_name.clone().or(item.name.take());
+                item.name =
+                    heads.new_name.clone().or(item.name.take()).or(line.created_name.take());
                 if let Some(last) = heads.last_message {
                     (item.head_seq, item.last_ts_ms) = (last.seq, item.last_ts_ms.max(last.ts_ms));
                 }

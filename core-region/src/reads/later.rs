@@ -131,7 +131,10 @@ fn find(messages: &[Recorded], seq: u64) -> Option<usize> {
 /// Applies consecutive changes to a page. Each is idempotent, so it does not matter which of
 /// them the page already shows.
 fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: &[Recorded]) {
-    let Answer::History { messages, head_seq, head_ver, has_more, notes } = answer else { return };
+    let Answer::History { messages, head_seq, head_ver, has_more, notes, first_seq } = answer
+    else {
+        return;
+    };
     for change in changes {
         *head_ver = change.ver;
         if let Event::Message(message) = &change.event {
@@ -157,6 +160,9 @@ fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: 
             }
         } else if let Event::Reacted(reacted) = &change.event {
             react(&mut annotations_of(notes, reacted.seq).reactions, reacted, reader);
+        } else if let Event::Expired(expired) = &change.event {
+            *first_seq = expired.first_seq;
+            messages.retain(|it| it.event.message().is_some_and(|it| it.seq >= expired.first_seq));
         }
     }
     let surplus = messages.len().saturating_sub(bounds.limit);

@@ -29,6 +29,8 @@ pub(crate) struct ThreadPage {
     before: Option<u64>,
     limit: usize,
     pub(super) reader: UserId,
+    /// The retention floor. The root may be below it.
+    first_seq: u64,
     head_seq: u64,
     head_ver: u64,
 }
@@ -39,7 +41,7 @@ impl ThreadPage {
         (conversation, reader): (ConversationId, UserId),
         root: u64,
         (before, after, limit): (Option<u64>, Option<u64>, u16),
-        (head_seq, head_ver): (u64, u64),
+        (first_seq, head_seq, head_ver): (u64, u64, u64),
     ) -> Option<Self> {
         let end = before.map_or(head_seq, |before| before.saturating_sub(1)).min(head_seq);
         let limit = usize::from(page_limit(limit));
@@ -47,11 +49,12 @@ impl ThreadPage {
         exists.then_some(Self {
             conversation,
             root,
-            after,
+            after: after.map(|after| after.max(first_seq - 1)),
             end,
             before,
             limit,
             reader,
+            first_seq,
             head_seq,
             head_ver,
         })
@@ -65,12 +68,13 @@ impl ThreadPage {
 
 impl Pages {
     pub(super) async fn thread(&self, thread: &ThreadPage) -> Result<Answer, StoreError> {
-        let ThreadPage { conversation, after, limit, head_seq, head_ver, .. } = *thread;
+        let ThreadPage { conversation, after, limit, first_seq, head_seq, head_ver, .. } = *thread;
         // Read one extra message to determine whether there are more.
         let mut seqs = match after {
             Some(after) => self.seqs_forward(thread, after.saturating_add(1), limit + 1).await?,
             None => self.seqs_backward(thread, limit + 1).await?,
         };
+        seqs.retain(|seq| *seq >= first_seq);
         let has_more = seqs.len() > limit;
         if has_more {
             seqs.remove(if after.is_some() { limit } else { 0 });
@@ -90,6 +94,7 @@ impl Pages {
             head_ver,
             has_more: has_more || is_truncated,
             notes,
+            first_seq,
         })
     }
 

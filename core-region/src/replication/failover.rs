@@ -449,8 +449,9 @@ async fn replicated_end(
         let before = end;
         let rows = store.read_log(shard, end, ROWS_PER_READ).await?;
         for row in &rows {
-            if row.at.slot == end && lease.starts.owns(row.at) {
-                end = end.next();
+            // A purge trims the row before `from` too.
+            if (end..=end.max(from)).contains(&row.at.slot) && lease.starts.owns(row.at) {
+                end = row.at.slot.next();
                 last_ts_ms = LogFrame::from_row(row).ok().map(|frame| frame.ts_ms).or(last_ts_ms);
             }
         }

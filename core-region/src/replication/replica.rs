@@ -15,7 +15,7 @@ mod streams;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use conversation::completeness::{ChangeRange, Revisions};
+use conversation::completeness::{Anonymized, ChangeRange, Revisions};
 use conversation::inbox::search::Search;
 use conversation::visibility;
 use lru::LruCache;
@@ -171,12 +171,13 @@ impl Replica {
         as_of: AsOf,
     ) -> Result<Option<(Read, ExpectedContent)>, StoreError> {
         let (head_seq, head_ver) = (as_of.seq, as_of.ver);
-        let heads = (head_seq, head_ver);
+        let floor = self.pages.store.first_seq(conversation).await?;
+        let heads = (floor, head_seq, head_ver);
         Ok(match query {
             Query::History { before, after, limit, notes } => {
-                let page = Page::new(before, after, limit, head_seq);
+                let page = Page::new(before, after, limit, (floor, head_seq));
                 if let Some(first) = page.first()
-                    && !self.has_all_since(conversation, first, as_of).await?
+                    && !self.has_all_since(conversation, first, as_of, floor).await?
                 {
                     return Ok(None);
                 }
@@ -187,15 +188,12 @@ impl Replica {
             Query::Thread { root, before, after, limit } => {
                 let bounds = (before, after, limit);
                 let page = ThreadPage::new((conversation, reader.user), root, bounds, heads);
-                match page {
-                    Some(page) if self.has_all_since(conversation, root, as_of).await? => {
-                        Some((Read::Thread(Box::new(page)), ExpectedContent::Others))
-                    }
-                    Some(_) | None => None,
-                }
+                let Some(page) = page else { return Ok(None) };
+                let is_complete = self.has_all_since(conversation, root, as_of, floor).await?;
+                is_complete.then(|| (Read::Thread(Box::new(page)), ExpectedContent::Others))
             }
             Query::Changes { after_ver, limit } => {
-                let is_complete = self.has_all(conversation, after_ver, as_of).await?;
+                let is_complete = self.has_all(conversation, after_ver, as_of, floor).await?;
                 let read = Read::Changes { conversation, after_ver, limit, head_ver, view: None };
                 is_complete.then_some((read, ExpectedContent::Changes { after_ver }))
             }
@@ -241,23 +239,27 @@ impl Replica {
         conversation: ConversationId,
         seq: u64,
         as_of: AsOf,
+        floor: u64,
     ) -> Result<bool, StoreError> {
         if skips_completeness_check() {
             return Ok(true);
         }
         match self.pages.store.messages(conversation, seq, seq).await?.first() {
-            Some(sent) => self.has_all(conversation, sent.ver.saturating_sub(1), as_of).await,
+            Some(sent) => {
+                self.has_all(conversation, sent.ver.saturating_sub(1), as_of, floor).await
+            }
             None => Ok(false),
         }
     }
 
     /// Returns whether all changes after `after_ver` that the edge knows of are in this region, and
-    /// the message rows reflect them.
+    /// the message rows and the retention `floor` reflect them.
     async fn has_all(
         &self,
         conversation: ConversationId,
         after_ver: u64,
         as_of: AsOf,
+        floor: u64,
     ) -> Result<bool, StoreError> {
         let wanted = ChangeRange { after_ver, to_ver: as_of.ver };
         if wanted.count() == 0 {
@@ -268,7 +270,7 @@ impl Replica {
         let (missing, merged) =
             cached.and_then(|cached| cached.join(wanted)).unwrap_or(([wanted, empty], wanted));
         for part in missing {
-            if part.count() > 0 && !self.has_part(conversation, part, as_of.epoch).await? {
+            if part.count() > 0 && !self.has_part(conversation, part, as_of.epoch, floor).await? {
                 return Ok(false);
             }
         }
@@ -289,6 +291,7 @@ impl Replica {
         conversation: ConversationId,
         part: ChangeRange,
         epoch: Epoch,
+        floor: u64,
     ) -> Result<bool, StoreError> {
         let store = &self.pages.store;
         let starts = match conversation.shard.durability {
@@ -303,9 +306,18 @@ impl Replica {
         };
         let entries = store.change_entries(conversation, part.after_ver, count).await?;
         let valid = starts.as_ref().map(|starts| (starts, epoch));
-        let Some(revisions) = Revisions::from_entries(&entries, count, valid) else {
+        let revisions = Revisions::from_entries(&entries, count, valid);
+        let Some(revisions) = revisions.and_then(|it| it.above_floor(&entries, floor)) else {
             return Ok(false);
         };
+        // A single-region scrub completes only after every region has projected it.
+        for entry in &entries {
+            let Some(scrub) = Anonymized::of(entry).filter(|_| starts.is_none()) else { continue };
+            let (after_ver, count) = (scrub.range.after_ver, scrub.range.count() as usize);
+            if !scrub.is_applied_to(&store.changes(conversation, after_ver, count).await?) {
+                return Ok(false);
+            }
+        }
         let seqs = revisions.seqs();
         if seqs.len() > REVISED_MAX {
             return Ok(false);

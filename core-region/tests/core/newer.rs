@@ -144,6 +144,9 @@ fn newer_change(change: &Change) -> Vec<u8> {
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Stored(_) => append_new_fields(&mut fields),
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;

@@ -17,7 +17,7 @@ const FAR: RegionId = RegionId(3);
 
 /// Creates a group of ann and bob in which ann has sent "1" to "3". The returned edge is in a
 /// region that does not serve the group.
-async fn setup_group(
+pub(crate) async fn setup_group(
     tenant: &str,
     durability: Durability,
 ) -> (Harness, Edge, Actor, ConversationId) {
@@ -34,7 +34,7 @@ async fn setup_group(
 }
 
 /// Returns the conversation's head at the owner.
-async fn head(edge: &Edge, actor: &Actor, id: ConversationId) -> AsOf {
+pub(crate) async fn head(edge: &Edge, actor: &Actor, id: ConversationId) -> AsOf {
     match edge.query(actor, id, Query::View { members_after: None }).await.unwrap() {
         Answer::View { view, .. } => {
             AsOf { ver: view.head_ver, seq: view.head_seq, epoch: view.epoch }
@@ -43,7 +43,7 @@ async fn head(edge: &Edge, actor: &Actor, id: ConversationId) -> AsOf {
     }
 }
 
-async fn read_replica(
+pub(crate) async fn read_replica(
     edge: &Edge,
     core: &NodeId,
     reader: &Actor,
@@ -80,7 +80,7 @@ async fn read_with_retry(
 }
 
 /// Returns the `client_msg_id`s of the newest messages, read from the replica.
-async fn replica_history(
+pub(crate) async fn replica_history(
     edge: &Edge,
     reader: &Actor,
     id: ConversationId,

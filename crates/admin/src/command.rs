@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -15,7 +15,7 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::Value;
 use topology::World;
-use wire::{ConversationId, NodeId, RegionId, TenantId, UserId};
+use wire::{ConversationId, NodeId, RegionId, TenantId, UserId, ZoneId};
 
 use crate::access::problem;
 
@@ -35,6 +35,11 @@ pub enum AdminCommand {
     Move { conversation: ConversationId, to: RegionId },
     /// Closes the sessions of one user, or of a whole tenant.
     EndSessions { tenant: TenantId, user: Option<UserId> },
+    /// Calls an operator's operation of the compliance service, such as `purge`, in the given zone
+    /// or in any zone. `query` holds its URL-encoded parameters.
+    Compliance { zone: Option<ZoneId>, operation: String, query: String },
+    /// Searches the storage that the process can reach for data outside its tenant's zone.
+    Residency,
     /// Simulates a crash. Local mesh only.
     Kill(Target),
     /// Restarts killed or drained nodes. Local mesh only.
@@ -107,11 +112,20 @@ impl CommandRoutes {
             .route("/conversations/{id}/move/{region}", post(move_conversation))
             .route("/regions/{region}/failover", post(fail_over))
             .route("/regions/{region}/failback", post(fail_back))
+            .route("/compliance/{operation}", post(compliance))
+            .route("/residency", post(residency))
             .with_state(self)
     }
 
     async fn execute(&self, command: AdminCommand) -> Reply {
         self.handler.execute(&command).await.map(Json).map_err(Problem::conflict)
+    }
+
+    fn zone(&self, name: &str) -> Result<ZoneId, Problem> {
+        self.world.zone_by_name(name).map(|zone| zone.id).ok_or_else(|| {
+            let known: Vec<_> = self.world.zones.iter().map(|zone| &*zone.name).collect();
+            Problem::conflict(format!("no zone {name:?}; known zones: {}", known.join(", ")))
+        })
     }
 
     fn region(&self, name: &str) -> Result<RegionId, Problem> {
@@ -146,6 +160,10 @@ async fn fail_over(
     routes.execute(AdminCommand::Failover { region: routes.region(&region)?, accept_loss }).await
 }
 
+async fn residency(State(routes): State<CommandRoutes>) -> Reply {
+    routes.execute(AdminCommand::Residency).await
+}
+
 async fn fail_back(State(routes): State<CommandRoutes>, Path(region): Path<String>) -> Reply {
     routes.execute(AdminCommand::Failback(routes.region(&region)?)).await
 }
@@ -164,4 +182,20 @@ async fn end_sessions(
     let tenant = TenantId::new(&tenant).map_err(Problem::conflict)?;
     let user = user.as_deref().map(UserId::new).transpose().map_err(Problem::conflict)?;
     routes.execute(AdminCommand::EndSessions { tenant, user }).await
+}
+
+#[derive(Deserialize)]
+struct ZoneQuery {
+    zone: Option<String>,
+}
+
+async fn compliance(
+    State(routes): State<CommandRoutes>,
+    Path(operation): Path<String>,
+    Query(ZoneQuery { zone }): Query<ZoneQuery>,
+    RawQuery(query): RawQuery,
+) -> Reply {
+    let zone = zone.map(|name| routes.zone(&name)).transpose()?;
+    let query = query.unwrap_or_default();
+    routes.execute(AdminCommand::Compliance { zone, operation, query }).await
 }

@@ -76,7 +76,11 @@ async fn audit(
     request: Request,
     next: Next,
 ) -> Response {
-    tracing::info!(target: "audit", what = %request.uri(), %who, "order.started");
+    // The edge logs the user's subject instead.
+    let uri = request.uri();
+    let what =
+        if uri.path().ends_with("/sessions/end") { uri.path().into() } else { uri.to_string() };
+    tracing::info!(target: "audit", %what, %who, "order.started");
     next.run(request).await
 }
 

@@ -7,7 +7,11 @@ use std::sync::OnceLock;
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde::Deserialize;
+use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::console::meters::MirrorRecorder;
 
@@ -49,12 +53,28 @@ pub fn init(format: LogFormat, default_filter: &str) -> bool {
         .parse_lossy(format!("{QUIET_DIRECTIVE},{AUDIT_DIRECTIVE},{directives}"));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let installed = match format {
-        LogFormat::Text => {
-            lines.with_target(false).with_ansi(std::io::stderr().is_terminal()).try_init()
+        LogFormat::Text => lines
+            .with_target(false)
+            .with_ansi(std::io::stderr().is_terminal())
+            .finish()
+            .with(filter_fn(is_safe))
+            .try_init(),
+        LogFormat::Json => {
+            lines.json().flatten_event(true).finish().with(filter_fn(is_safe)).try_init()
         }
-        LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
     installed.is_ok()
+}
+
+/// Returns whether an event may be logged. At their verbose levels, libraries print frames, headers,
+/// keys and rows, so no filter can enable those.
+fn is_safe(metadata: &Metadata<'_>) -> bool {
+    let most_verbose = match metadata.target().split([':', '_']).next() {
+        Some("hearth") => Level::TRACE,
+        Some("quinn" | "rustls") => Level::DEBUG,
+        _ => Level::INFO,
+    };
+    *metadata.level() <= most_verbose
 }
 
 /// Returns the handle to this process's metrics. The first call installs the recorder; metrics

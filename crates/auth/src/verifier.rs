@@ -392,7 +392,8 @@ impl Verifier {
     ) -> Result<Claims, AuthError> {
         let user = mapping.user(claims)?;
         let is_bot_issuer = claims["iss"] == BOT_ISSUER;
-        if user.is_hook() || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
+        let is_reserved = user.is_hook() || user.as_str().starts_with(UserId::ERASED);
+        if is_reserved || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
             return Err(AuthError::Claim("sub"));
         }
         let roles = if user.is_bot() { Vec::new() } else { mapping.granted_roles(claims) };

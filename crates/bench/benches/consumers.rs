@@ -44,7 +44,7 @@ pub(crate) fn run() {
 
 /// Returns ten words from a vocabulary of 4,096, which is about the mean length of a real chat
 /// message.
-fn sentence(number: u64) -> String {
+pub(crate) fn sentence(number: u64) -> String {
     let word = |position: u64| format!("w{:03x}", number.wrapping_mul(position * 2 + 31) % 4_096);
     (0..10).map(word).collect::<Vec<_>>().join(" ")
 }

@@ -5,7 +5,7 @@
 //! cargo bench -p hearth-bench -- NAME [ARGS] [NAME [ARGS]]...
 //! ```
 //!
-//! Without a name, all benchmarks run. The first nine start the `hearth` binary; the others run a
+//! Without a name, all benchmarks run. Those up to `deployed` start the `hearth` binary; the others run a
 //! component in this process and document their arguments in their own modules.
 //!
 //! | name | measures |
@@ -17,6 +17,8 @@
 //! | `receipts` | delivery to 100 readers, with and without receipts |
 //! | `push` | notifications to 3,000 offline users, against a bare HTTP/2 client |
 //! | `consumers` | throughput with all services, against none |
+//! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
+//! | `encryption` | throughput with encryption at rest, against without |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
 //! | `commit` | sends acknowledged per second by one core, and bytes stored per message |
@@ -39,6 +41,8 @@ mod channel;
 mod commit;
 mod consumers;
 mod deployed;
+mod encryption;
+mod erasure;
 mod frames;
 mod handshakes;
 mod inbox;
@@ -70,6 +74,8 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("receipts", |_| receipts::run()),
     ("push", |_| push::run()),
     ("consumers", |_| consumers::run()),
+    ("erasure", erasure::run),
+    ("encryption", encryption::run),
     ("channel", |_| channel::run()),
     ("deployed", |_| deployed::run()),
     ("commit", |args| commit::run(args).unwrap()),

@@ -118,12 +118,20 @@ pub enum Event {
     Presence(PresencePayload),
     /// The user joined a conversation.
     Joined(Box<JoinedPayload>),
-    /// Members, roles, settings or pins changed, or the conversation moved to another home.
+    /// Members, roles, settings or pins changed, or the conversation moved to another home. If
+    /// `rewritten` is set, a user was erased: reload any copies of the conversation's messages.
     Updated {
         /// The conversation that changed.
         conversation: ConversationId,
         /// The changes. For a slow application, several updates are merged into one.
         update: Box<UpdatedPayload>,
+    },
+    /// Messages have expired under the retention policy. Drop any copies of them.
+    Expired {
+        /// The conversation that contained the messages.
+        conversation: ConversationId,
+        /// The first message that remains.
+        first_seq: u64,
     },
     /// The user left a conversation or was removed from it.
     Left {
@@ -260,6 +268,10 @@ impl Inner {
                 **new = merged(std::mem::take(&mut **old), std::mem::take(&mut **new));
                 false
             }
+            (
+                Event::Expired { conversation: old_id, first_seq: old },
+                Event::Expired { conversation: new_id, first_seq: new },
+            ) => old_id != new_id || old > new,
             (Event::Presence(old), Event::Presence(new)) => old.user_id != new.user_id,
             (
                 Event::Connected(_) | Event::Disconnected { .. },
@@ -306,6 +318,8 @@ fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
         join_policy: new.join_policy.or(old.join_policy),
         history_visibility: new.history_visibility.or(old.history_visibility),
         pins: new.pins.or(old.pins),
+        first_seq: new.first_seq.max(old.first_seq),
+        rewritten: new.rewritten || old.rewritten,
         ver: new.ver,
         epoch: new.epoch,
         ..UpdatedPayload::default()

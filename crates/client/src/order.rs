@@ -29,6 +29,8 @@ pub(crate) struct MessageOrder<M> {
     /// Set while checking whether the message after this `seq` is still the one that was delivered.
     /// All other messages are ignored until the check completes.
     verifying_after: Option<u64>,
+    /// The `seq` of the last message that is known to have expired.
+    expired: u64,
     /// Buffered messages and their epochs, by `seq`.
     buffered: BTreeMap<u64, (u64, M)>,
     repair: Repair,
@@ -53,6 +55,7 @@ impl<M> MessageOrder<M> {
             previous_epoch: None,
             may_fork: durability == Durability::Region,
             verifying_after: None,
+            expired: 0,
             buffered: BTreeMap::new(),
             repair: Repair::Complete,
         }
@@ -72,7 +75,7 @@ impl<M> MessageOrder<M> {
             if seq != after + 1 {
                 return;
             }
-            if is_newer && after > 0 {
+            if is_newer && after > self.expired {
                 self.verify_after(after / 2);
                 return;
             }
@@ -139,8 +142,8 @@ impl<M> MessageOrder<M> {
             && head <= after
         {
             self.verify_after(head.saturating_sub(1));
-            if head == 0 {
-                (self.last, self.epoch, self.verifying_after) = (Some(0), None, None);
+            if head <= self.expired {
+                (self.last, self.epoch, self.verifying_after) = (Some(head), None, None);
             }
         }
         let is_behind = head.is_some_and(|head| self.last.is_some_and(|last| last < head));
@@ -161,6 +164,15 @@ impl<M> MessageOrder<M> {
         }
     }
 
+    /// Skips the messages before `first_seq`, which have expired, and drops those that are buffered.
+    pub(crate) fn expire_before(&mut self, first_seq: u64) {
+        let expired = self.expired.max(first_seq.saturating_sub(1));
+        self.expired = expired;
+        self.buffered.retain(|seq, _| *seq > expired);
+        self.last = self.last.map(|last| last.max(expired));
+        self.verifying_after = self.verifying_after.map(|after| after.max(expired));
+    }
+
     /// Handles a failed sync by marking the repair as needed again.
     pub(crate) fn retry_repair(&mut self) {
         self.repair = Repair::Needed;
@@ -171,14 +183,14 @@ impl<M> MessageOrder<M> {
     pub(crate) fn begin_session(&mut self) {
         self.repair = Repair::Needed;
         if let Some(last) =
-            self.last.filter(|last| *last > 0 && self.may_fork && self.epoch.is_some())
+            self.last.filter(|last| *last > self.expired && self.may_fork && self.epoch.is_some())
         {
             self.verify_after(last - 1);
         }
     }
 
     fn verify_after(&mut self, after: u64) {
-        self.verifying_after = Some(after);
+        self.verifying_after = Some(after.max(self.expired));
         self.buffered.clear();
         self.repair = Repair::Needed;
     }
@@ -201,6 +213,22 @@ mod tests {
                 drain(order)
             })
             .collect()
+    }
+
+    #[test]
+    fn delivery_continues_after_messages_that_expired_during_a_disconnect() {
+        for durability in [Durability::Region, Durability::MultiRegion] {
+            let mut order = MessageOrder::new(durability, Some(0));
+            assert_eq!(receive(&mut order, &[1, 2, 4]), [1, 2]);
+            order.begin_session();
+            order.request_repair();
+            order.expire_before(6);
+            order.finish_repair(Some(7));
+            assert_eq!(order.request_repair(), Some(5));
+            assert_eq!(receive(&mut order, &[6, 7]), [6, 7]);
+            order.finish_repair(Some(7));
+            assert!(!order.needs_repair());
+        }
     }
 
     #[test]

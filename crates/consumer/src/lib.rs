@@ -60,6 +60,16 @@ pub trait Consumer: Send {
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError>;
+
+    /// Processes a frame that was [rebuilt](rebuild) because the log no longer has it. Its messages
+    /// have their current content instead of the original.
+    async fn on_rebuilt_frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        context: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        self.on_frame(frame, context).await
+    }
 }
 
 /// When the work for a frame completes. The cursor moves past the frame only after that.
@@ -144,6 +154,12 @@ impl ConsumerContext {
     #[must_use]
     pub fn directory(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
         self.shard_client.directory(tenant, letter)
+    }
+
+    /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.
+    #[must_use]
+    pub fn table(&self, tenant: &TenantId, name: &str) -> Option<ConversationId> {
+        self.shard_client.table(tenant, name)
     }
 
     /// Like [`ConsumerContext::request`], but follows redirects to the conversation's current shard

@@ -256,7 +256,9 @@ impl LogTail {
     async fn on_missing_row(&mut self, slot: Slot) {
         let projected = self.log.projected.slot();
         let since = *self.missing_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= REBUILD_AFTER && slot < projected {
+        let trimmed = self.log.store.trimmed(self.log.shard).await.ok().flatten();
+        let is_trimmed = trimmed.is_some_and(|before| slot < before);
+        if (is_trimmed || since.elapsed() >= REBUILD_AFTER) && slot < projected {
             let gap = Gap {
                 shard: self.log.shard,
                 starts: self.log.starts.clone(),
@@ -264,6 +266,13 @@ impl LogTail {
                 until: projected,
             };
             self.rebuild = Some(Rebuild::new(self.log.store.clone(), gap));
+        } else if is_trimmed {
+            // Only the checkpoint has yet to be read.
+            let mut projected = self.log.projected.clone();
+            let wait = tokio::time::timeout(GAP_BACKOFF, projected.wait_for(slot.next()));
+            if matches!(wait.await, Ok(Err(_))) {
+                tokio::time::sleep(GAP_BACKOFF).await;
+            }
         } else {
             tracing::warn!(
                 shard = %self.log.shard,

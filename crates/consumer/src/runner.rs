@@ -178,6 +178,12 @@ impl Runner {
     }
 }
 
+/// The source of a frame.
+enum Origin {
+    Log,
+    Rebuilt,
+}
+
 /// A running consumer instance and its progress.
 struct ActiveConsumer<'a> {
     runner: &'a Runner,
@@ -203,7 +209,7 @@ impl ActiveConsumer<'_> {
                 next = tail.next(has_room) => match next {
                     Next::Frame(frame) => if tail.is_next(frame.slot) {
                         let at = frame.at();
-                        self.process_frame(frame, tail.cursor()).await?;
+                        self.process_frame(frame, Origin::Log, tail.cursor()).await?;
                         tail.advance_past(at);
                         self.advance_cursor(tail.cursor());
                     },
@@ -223,12 +229,14 @@ impl ActiveConsumer<'_> {
         match tail.read_page().await {
             Page::Rows(rows) => {
                 for (at, frame) in rows {
-                    self.process_frame(Arc::new(frame?), tail.cursor()).await?;
+                    self.process_frame(Arc::new(frame?), Origin::Log, tail.cursor()).await?;
                     tail.advance_past(at);
                     self.advance_cursor(tail.cursor());
                 }
             }
-            Page::Rebuilt(frame) => self.process_frame(Arc::new(frame), tail.cursor()).await?,
+            Page::Rebuilt(frame) => {
+                self.process_frame(Arc::new(frame), Origin::Rebuilt, tail.cursor()).await?
+            }
             Page::RebuiltAll => self.advance_cursor(tail.cursor()),
         }
         tokio::task::coop::consume_budget().await;
@@ -240,6 +248,7 @@ impl ActiveConsumer<'_> {
     async fn process_frame(
         &mut self,
         frame: Arc<LogFrame>,
+        origin: Origin,
         before: Position,
     ) -> Result<(), Failure> {
         let Self { runner, consumer, window, cursor, failed_at, tick } = self;
@@ -250,7 +259,10 @@ impl ActiveConsumer<'_> {
             }
             **cursor = window.first().unwrap_or(before);
         }
-        let frame = consumer.on_frame(frame, &runner.context);
+        let frame = match origin {
+            Origin::Log => consumer.on_frame(frame, &runner.context),
+            Origin::Rebuilt => consumer.on_rebuilt_frame(frame, &runner.context),
+        };
         tokio::pin!(frame);
         let done = loop {
             tokio::select! {

@@ -5,14 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::client::http::Plain;
+use ::client::http::{Plain, encode};
 use anyhow::Context as _;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use wire::ConversationId;
 
-use crate::discovery::LocalMesh;
-use crate::{ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus};
+use crate::discovery::{DataDir, LocalMesh};
+use crate::{
+    ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus,
+    TenantResidency,
+};
 
 /// Timeout for control API requests. It allows for draining or restoring a region.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -82,6 +85,14 @@ impl Control {
         self.call(Method::POST, &format!("/v1/sessions/end?{query}")).await
     }
 
+    /// Searches all regions for data of tenants whose zone does not include them.
+    ///
+    /// # Errors
+    /// Fails if the mesh does not respond.
+    pub async fn residency(&self) -> anyhow::Result<Vec<TenantResidency>> {
+        self.call(Method::POST, "/v1/residency").await
+    }
+
     /// Moves a conversation to a region, and waits until it is served there.
     ///
     /// # Errors
@@ -134,6 +145,26 @@ pub struct AdminEndpoint {
 }
 
 impl AdminEndpoint {
+    /// Calls an operation of the compliance service, through the node if `--admin` was given and
+    /// otherwise through the local mesh. `query` must be URL-encoded.
+    ///
+    /// # Errors
+    /// Fails if the node or mesh does not respond, or the operation fails.
+    pub async fn compliance<T: DeserializeOwned>(
+        &self,
+        data: &DataDir,
+        zone: Option<&str>,
+        operation: &str,
+        query: &str,
+    ) -> anyhow::Result<T> {
+        let zone = zone.map(|zone| format!("zone={}&", encode(zone))).unwrap_or_default();
+        let path = format!("/compliance/{operation}?{zone}{query}");
+        if let Some(response) = self.execute(&path).await? {
+            return Ok(response);
+        }
+        Control::open(&data.path()?)?.call(Method::POST, &format!("/v1{path}")).await
+    }
+
     /// Sends a command to the node and waits for completion. Returns `None` if `--admin` was not
     /// given.
     ///

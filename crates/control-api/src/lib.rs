@@ -13,6 +13,8 @@
 //! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], summed over all running edges |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |
 //! | `POST /v1/links/{a}/{b}/cut`, `/heal` | 200, [`LinkStatus`] |
+//! | `POST /v1/compliance/{operation}?zone=` | 200, the reply of the compliance service |
+//! | `POST /v1/residency` | 200, a [`TenantResidency`] for each tenant |
 //! | `POST /v1/export` | 200, the log of a zone: see `ExportRequest` in the `server` crate |
 //! | any request that fails | 4xx or 5xx, [`ControlProblem`] |
 //!
@@ -181,6 +183,46 @@ pub struct FailoverShard {
     /// The start of that window, in Unix milliseconds. Every missing change was sequenced at or
     /// after this time.
     pub since_ms: Option<u64>,
+}
+
+/// The result of purging a zone.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PurgeStatus {
+    pub zone: String,
+    /// The regions whose files hold nothing that was hidden before the purge.
+    pub purged: Vec<String>,
+    /// The regions that keep the purge from completing.
+    pub waiting_for: Vec<String>,
+    /// The shell commands that the operator of a CQL database must run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<String>,
+    /// Descriptions of the steps that failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
+}
+
+/// A tenant's permitted regions, and its data that was found outside them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TenantResidency {
+    pub tenant: wire::TenantId,
+    pub zone: String,
+    /// The names of the zone's regions.
+    pub regions: Vec<String>,
+    /// The patterns of the hosts that may receive the zone's data.
+    pub egress: Vec<String>,
+    /// Data in regions outside the zone.
+    pub foreign: Vec<Place>,
+    /// Places outside the zone that could not be inspected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<Place>,
+}
+
+/// A table, directory or bucket prefix in a region.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Place {
+    pub region: String,
+    pub place: String,
 }
 
 /// The body of an error response.

@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 
 use wire::Epoch;
-use wire::change::{Event, HistoryVisibility, Recorded};
+use wire::change::{Change, Event, HistoryVisibility, Recorded};
 use wire::command::Actor;
 
 use crate::projection::{ChangeContent, ChangeEntry};
+use crate::scrub::erased_count;
 use crate::shard::Starts;
 
-/// A range of consecutive changes of a conversation. Rows are never deleted, so once a region has
-/// the whole range, the range stays complete.
+/// A range of consecutive changes of a conversation. Change rows are never removed, so once a
+/// region has the whole range, the range stays complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeRange {
     /// Start of the range, exclusive.
@@ -93,6 +94,10 @@ impl Reader {
                     } else if let Event::SettingsChanged(changed) = &change.event {
                         self.visibility =
                             HistoryVisibility::find(&changed.settings).unwrap_or(self.visibility);
+                    } else if matches!(change.event, Event::Closed(_)) {
+                        self.is_member = false;
+                    } else if change.event.is_hidden() {
+                        self.seq = change.event.expired_seq().unwrap_or(self.seq);
                     } else if matches!(change.event, Event::Unknown(_)) {
                         break;
                     }
@@ -101,6 +106,43 @@ impl Reader {
             (self.ver, self.epoch) = (self.ver + 1, entry.at.epoch);
         }
         self
+    }
+}
+
+/// The earlier changes in which one scrub replaced a user id.
+#[derive(Clone, Copy, Debug)]
+pub struct Anonymized<'a> {
+    /// A range that contains all of them.
+    pub range: ChangeRange,
+    counts: &'a [(u64, u32)],
+    ts_ms: u64,
+}
+
+impl<'a> Anonymized<'a> {
+    /// Returns `None` unless the entry is such a scrub.
+    #[must_use]
+    pub fn of(entry: &'a ChangeEntry) -> Option<Self> {
+        let ChangeContent::Change(change) = &entry.content else { return None };
+        let Event::Scrubbed(scrubbed) = &change.event else { return None };
+        let counts = scrubbed.anonymized.as_slice();
+        let range = ChangeRange { after_ver: counts.first()?.0 - 1, to_ver: counts.last()?.0 };
+        Some(Self { range, counts, ts_ms: change.ts_ms })
+    }
+
+    /// Returns whether `changes`, which were read for [`Anonymized::range`], reflect the scrub.
+    #[must_use]
+    pub fn is_applied_to(&self, changes: &[Recorded]) -> bool {
+        let is_rewritten = |Change { event, .. }: &Change, count| {
+            let revision = event.message().and_then(|message| message.revision.as_ref());
+            erased_count(event) >= count
+                || revision.is_some_and(|revision| revision.ts_ms > self.ts_ms)
+                || matches!(event, Event::Scrubbed(_))
+                || event.is_hidden()
+        };
+        self.counts.iter().all(|(ver, count)| {
+            let index = changes.binary_search_by_key(ver, |change| change.ver);
+            index.is_ok_and(|index| is_rewritten(&changes[index], *count))
+        })
     }
 }
 
@@ -133,11 +175,28 @@ impl Revisions {
         }
         let mut last_ms = BTreeMap::new();
         for entry in entries {
+            // Only the owner responds for a closed conversation.
+            if matches!(&entry.content, ChangeContent::Change(it) if matches!(it.event, Event::Closed(_)))
+            {
+                return None;
+            }
             if let ChangeContent::Revised(seq, change) = &entry.content {
                 last_ms.insert(*seq, change.ts_ms);
             }
         }
         Some(Self { last_ms })
+    }
+
+    /// Omits the messages below `first_seq`, the retention floor in this region's rows. Returns
+    /// `None` if that floor does not reflect an expiry among `entries`.
+    #[must_use]
+    pub fn above_floor(mut self, entries: &[ChangeEntry], first_seq: u64) -> Option<Self> {
+        let is_missing = |entry: &ChangeEntry| {
+            let ChangeContent::Change(change) = &entry.content else { return false };
+            matches!(&change.event, Event::Expired(expired) if expired.first_seq > first_seq)
+        };
+        self.last_ms.retain(|seq, _| *seq >= first_seq);
+        (!entries.iter().any(is_missing)).then_some(self)
     }
 
     /// Returns the seqs of the edited or deleted messages in ascending order.

@@ -33,6 +33,10 @@ pub struct DedupeEntry {
     pub ver: u64,
 }
 
+/// The fingerprint of text that was deleted or edited away, which could otherwise be guessed from
+/// its hash. It matches every retry.
+pub const FORGOTTEN: u64 = 0;
+
 impl DedupeEntry {
     /// Returns whether the entry is still within the deduplication window.
     #[must_use]
@@ -222,6 +226,25 @@ impl Dedupe {
     pub fn find(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> Option<&DedupeEntry> {
         let (entry_sender, id, entry) = self.recent.get(&key_hash(sender, client_msg_id))?;
         (entry_sender == sender && id == client_msg_id).then_some(entry)
+    }
+
+    /// Clears the fingerprint of a cached send, or drops the send if its row `is_removed`.
+    pub(crate) fn forget(
+        &mut self,
+        sender: &UserId,
+        client_msg_id: &ClientMsgId,
+        is_removed: bool,
+    ) {
+        if self.find(sender, client_msg_id).is_none() {
+            return;
+        }
+        let hash = key_hash(sender, client_msg_id);
+        if is_removed {
+            self.recent.remove(&hash);
+            self.order.retain(|other| *other != hash);
+        } else if let Some((_, _, entry)) = self.recent.get_mut(&hash) {
+            entry.fingerprint = FORGOTTEN;
+        }
     }
 
     /// Caches a send, replacing any earlier one with the same key, and evicts the oldest entry if

@@ -86,6 +86,9 @@ impl Deliverable for Change {
 
     fn seqs(&self) -> Option<Seqs> {
         let same = |seq| Some(Seqs { before: seq, after: seq });
+        if let Some(seq) = self.event.expired_seq() {
+            return Some(Seqs { before: seq.saturating_sub(1), after: seq });
+        }
         match &self.event {
             Event::Message(message) => {
                 Some(Seqs { before: message.seq.saturating_sub(1), after: message.seq })
@@ -107,6 +110,9 @@ impl Deliverable for Change {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_)
             | Event::Stored(_)
             | Event::Unknown(_) => None,
         }
@@ -115,6 +121,7 @@ impl Deliverable for Change {
     fn removes(&self, user: &UserId) -> bool {
         // The list is sorted.
         matches!(&self.event, Event::MembersChanged(changed) if changed.removed.binary_search(user).is_ok())
+            || (matches!(self.event, Event::Closed(_)) && self.conversation.kind.is_chat())
     }
 
     fn replaces_text_of(&self, earlier: &Self) -> bool {
@@ -123,6 +130,12 @@ impl Deliverable for Change {
         {
             let mut content = old.settings.iter().filter(|old| old.is_content());
             return content.any(|old| new.settings.iter().any(|new| new.kind() == old.kind()));
+        }
+        if self.event.rewrites_users() {
+            return true;
+        }
+        if let Event::Expired(expired) = &self.event {
+            return crate::visibility::expired_placeholder(earlier, expired.first_seq).is_some();
         }
         let Event::Revised(revised) = &self.event else { return false };
         let seq = revised.message.seq;

@@ -45,8 +45,16 @@ impl PeopleIndex {
 
     pub(crate) fn insert(&mut self, listed: &Listed) {
         let Listed { letter, user, display_name, since } = listed;
-        let before = self.people.insert(user.clone(), (display_name.clone(), *since));
-        for term in before.iter().flat_map(|(name, _)| terms(*letter, user, name)) {
+        self.remove(user);
+        self.people.insert(user.clone(), (display_name.clone(), *since));
+        for term in terms(*letter, user, display_name) {
+            self.by_term.entry(term).or_default().insert(user.clone());
+        }
+    }
+
+    pub(crate) fn remove(&mut self, user: &UserId) {
+        let Some((name, _)) = self.people.remove(user) else { return };
+        for term in [fold_case(user.as_str()), fold_case(&name)] {
             if let Some(users) = self.by_term.get_mut(&term) {
                 users.remove(user);
                 if users.is_empty() {
@@ -54,9 +62,10 @@ impl PeopleIndex {
                 }
             }
         }
-        for term in terms(*letter, user, display_name) {
-            self.by_term.entry(term).or_default().insert(user.clone());
-        }
+    }
+
+    pub(crate) fn positions(&self) -> BTreeMap<UserId, StreamPosition> {
+        self.people.iter().map(|(user, (_, since))| (user.clone(), *since)).collect()
     }
 
     pub(crate) fn since(&self, user: &UserId) -> Option<StreamPosition> {

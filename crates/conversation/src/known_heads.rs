@@ -26,7 +26,7 @@ pub fn heads_to_announce(changes: &[Recorded]) -> Vec<AnnouncedHead> {
         let head = heads.entry(conversation).or_insert(new);
         head.ver = ver;
         head.has_moved_out = matches!(change.event, Event::MovedOut(_));
-        if matches!(change.event, Event::Message(_) | Event::Revised(_)) {
+        if crate::projection::replaces_preview(&change.event) {
             head.preview_ver = Some(ver);
         } else if ver == 1 {
             head.preview_ver = Some(0);

@@ -26,6 +26,7 @@
 //! | [`known_heads`] | Whether a region's rows are current |
 //! | [`consumer`] | The log rows that a consumer may read |
 //! | [`request_queue`] | The order in which a conversation's requests are served |
+//! | [`scrub`] | How changes and rows are forgotten |
 //! | [`trim`] | How far the log may be trimmed |
 //! | [`rebuild`] | Reconstructs frames for a consumer whose position has been trimmed from the log |
 //! | [`edge_cursor`] | The next change that an edge delivers |
@@ -54,6 +55,7 @@ pub mod receipts;
 mod redact;
 pub mod request_queue;
 pub mod roles;
+pub mod scrub;
 pub mod sequencer;
 pub mod shard;
 pub mod trim;

@@ -121,6 +121,10 @@ impl Person {
         self.blocks.insert(user, Block { active, since });
     }
 
+    pub(crate) fn remove_block(&mut self, user: &UserId) {
+        self.blocks.remove(user);
+    }
+
     #[must_use]
     pub fn profile(&self) -> &Profile {
         &self.profile

@@ -5,7 +5,7 @@
 //! the key and the value of its rows. A store holds them as untyped [`StampedRow`]s. For each
 //! [`RowId`], the row with the highest [`stamp`] wins. Stamps are ordered by epoch first, so a late
 //! projection from a lost term never wins (R5). The stamp of a [receipt](stamp_of_receipt) is its
-//! seq. Rows are never deleted: a member who leaves gets a row that records the departure. The rows
+//! seq. Only scrubs remove rows: a member who leaves gets a row that records the departure. The rows
 //! of one frame have distinct IDs.
 //!
 //! Several frames can be projected together with [`project_all`]. Each row keeps its own stamp, and
@@ -18,6 +18,7 @@ mod activity;
 mod change;
 mod dedupe;
 mod facts;
+mod floor;
 mod head;
 mod home;
 mod inbox;
@@ -35,6 +36,8 @@ mod receipt;
 mod restriction;
 mod role;
 mod row;
+mod scrub_mark;
+mod scrubbed;
 mod setting;
 mod summary;
 mod table;
@@ -62,9 +65,12 @@ use crate::redact::without_content;
 use crate::roles;
 
 pub use self::activity::ActivityRow;
-pub use self::change::{ChangeContent, ChangeEntry, ChangeRow, Content, with_messages};
+pub use self::change::{
+    ChangeContent, ChangeEntry, ChangeRow, Content, with_messages, with_unexpired_messages,
+};
 pub use self::dedupe::DedupeRow;
 pub use self::facts::FactsRow;
+pub use self::floor::FloorRow;
 pub use self::head::HeadRow;
 pub use self::home::HomeRow;
 pub use self::inbox::InboxRow;
@@ -81,8 +87,10 @@ pub use self::receipt::{DeliveredRow, ReadReceiptRow, ReceiptVisibility, stamp_o
 pub use self::restriction::RestrictionRow;
 pub use self::role::RoleRow;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
+pub use self::scrub_mark::ScrubMarkRow;
+pub use self::scrubbed::ClosedRow;
 pub use self::setting::SettingRow;
-pub use self::summary::{LastMentionRow, PreviewRow, SummaryRow, preview_of};
+pub use self::summary::{LastMentionRow, PreviewRow, SummaryRow, preview_of, replaces_preview};
 pub use self::table::EntryRow;
 pub use self::thread::{ReplyRow, ThreadRow};
 pub use self::uncounted::{DeletedReplyRow, LastDeletedRow, LastReplyRow};
@@ -102,6 +110,7 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         position: Position::default(),
         rows: Vec::with_capacity(6 * changes + 4),
         index: HashMap::new(),
+        has_scrubs: false,
     };
     // Only the newest preview of each conversation is encoded.
     let mut previews = BTreeMap::new();
@@ -110,29 +119,20 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         for change in &frame.changes {
             let at = stamp(change, frame.at());
             rows.change(change, at);
-            if let Some(message) = previewed(change) {
-                let newest = previews.entry(change.conversation).or_insert((at, message));
+            if replaces_preview(&change.event) {
+                let newest = previews.entry(change.conversation).or_insert((at, change));
                 if newest.0 <= at {
-                    *newest = (at, message);
+                    *newest = (at, change);
                 }
             }
         }
         frame.receipts.iter().for_each(|receipt| rows.receipt(receipt));
     }
-    for (conversation, (at, (message, ts_ms, ver))) in previews {
-        let row = PreviewRow { conversation, message: preview_of(message, ts_ms), ver };
+    for (at, change) in previews.into_values() {
+        let row = PreviewRow::after(change);
         rows.rows.push(StampedRow::new(&row, at));
     }
-    rows.rows
-}
-
-/// Returns the message that a change sends or revises, the time at which it was sent, and the
-/// change's `ver`.
-fn previewed(change: &Change) -> Option<(&Message, u64, u64)> {
-    if let Event::Revised(revised) = &change.event {
-        return Some((&revised.message, revised.sent_ts_ms, change.ver));
-    }
-    change.event.message().map(|message| (message, change.ts_ms, change.ver))
+    rows.finish()
 }
 
 /// Accumulates the rows of one or more frames.
@@ -142,6 +142,7 @@ struct RowBuilder {
     rows: Vec<StampedRow>,
     /// Indexes into `rows` of the rows that a later change may replace.
     index: HashMap<RowId, usize>,
+    has_scrubs: bool,
 }
 
 impl RowBuilder {
@@ -227,9 +228,16 @@ impl RowBuilder {
                 self.put(&EntryRow { conversation, stored: stored.clone(), at }, at);
             }
             Event::Listed(listed) => self.put(&ListedRow::new(conversation, listed, at), at),
+            Event::Scrubbed(scrubbed) => self.scrubbed(conversation, scrubbed, at),
+            Event::Closed(closed) => self.put(&ClosedRow::new(conversation, closed, at), at),
+            Event::Expired(expired) => self.expired(conversation, expired, at),
             // An event from a newer node. It is stored for readers that catch up by `ver`, and it
             // advances the head.
             Event::Unknown(_) => {}
+        }
+        // A frame that was rebuilt from rows has placeholders, which still advance the head seq.
+        if let Some(seq) = change.event.expired_seq() {
+            self.put(&LastMessageRow { conversation, seq, ts_ms: change.ts_ms, at }, at);
         }
         let content = change_content(change);
         self.put(&ChangeRow { conversation, ver: change.ver, at: self.position, content }, at);
@@ -251,7 +259,7 @@ impl RowBuilder {
         let is_direct = conversation.kind == ConversationKind::Direct;
         let pair = created.members.iter().filter(|_| is_direct).map(|(user, _)| user.clone());
         self.put(&SummaryRow { conversation, pair: pair.collect() }, at);
-        for (user, role) in &created.members {
+        for (user, role) in created.members.iter().filter(|(user, _)| !user.is_erased()) {
             self.member(conversation, user, 1, at);
             self.role(conversation, user, *role, at);
         }
@@ -347,7 +355,7 @@ impl RowBuilder {
 
     fn members_changed(&mut self, change: &Change, changed: &MembersChanged, at: Position) {
         let conversation = change.conversation;
-        for (user, role) in &changed.added {
+        for (user, role) in changed.added.iter().filter(|(user, _)| !user.is_erased()) {
             self.member(conversation, user, changed.head_seq + 1, at);
             self.role(conversation, user, *role, at);
         }
@@ -407,9 +415,12 @@ impl RowBuilder {
 }
 
 /// Returns what the row of a change stores.
-fn change_content(change: &Recorded) -> Content {
+pub(crate) fn change_content(change: &Recorded) -> Content {
     match &change.event {
         Event::Message(message) => Content::Message(message.seq),
+        Event::Scrubbed(_) => {
+            Content::Change(change.bare().as_ref().unwrap_or(change).to_bytes().into())
+        }
         Event::Revised(revised) => {
             Content::Revised(revised.message.seq, encode_without_content(change, revised))
         }
@@ -428,6 +439,8 @@ fn change_content(change: &Recorded) -> Content {
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Stored(_)
         | Event::Unknown(_) => Content::Change(change.bytes().clone()),
     }

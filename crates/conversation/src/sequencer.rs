@@ -8,9 +8,11 @@
 //! speculative state is discarded when the term ends.
 
 mod amend;
+mod closed;
 mod conflicts;
 mod decide;
 mod draft;
+mod expiry;
 mod facts;
 mod final_revisions;
 mod footprint;
@@ -24,10 +26,12 @@ mod recover;
 mod relocate;
 mod removals;
 mod restrictions;
+mod scrub;
 mod settings;
 mod table;
 mod targets;
 mod view;
+mod withdraw;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +74,10 @@ pub struct Conversation {
     id: ConversationId,
     location: Location,
     facts: Option<Facts>,
+    is_closed: bool,
     members: BTreeMap<UserId, Member>,
+    /// The messages before this seq have expired.
+    first_seq: u64,
     head_seq: u64,
     head_ver: u64,
     last_epoch: Epoch,
@@ -198,6 +205,9 @@ impl Outcome {
             | Event::Left(_)
             | Event::Active(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_)
             | Event::Stored(_)
             | Event::Unknown(_) => Self::Noted,
         }
@@ -224,7 +234,9 @@ impl Conversation {
             id,
             location: Location::initial(id.shard),
             facts: None,
+            is_closed: false,
             members: BTreeMap::new(),
+            first_seq: 1,
             head_seq: 0,
             head_ver: 0,
             last_epoch: Epoch(0),
@@ -261,13 +273,18 @@ impl Conversation {
                 .placement
                 .map_or_else(|| Location::initial(id.shard), |row| row.location),
             facts: rows.facts.map(|row| Facts { tenant: row.tenant, name: row.name, by: row.by }),
+            is_closed: rows.closed.is_some(),
             members: members.collect(),
+            first_seq: rows.floor.map_or(1, |row| row.first_seq),
             head_seq,
             head_ver: head.head_ver,
             last_epoch: head.epoch,
             last_ts_ms: head.ts_ms,
             inbox: Arc::new(Inbox::load(rows.inbox, &rows.activity, &rows.configured)),
-            person: person::load(rows.profile, rows.blocks),
+            person: match rows.closed {
+                Some(_) => Person::default(),
+                None => person::load(rows.profile, rows.blocks),
+            },
             directory: PeopleIndex::load(rows.listed.iter().map(|row| &row.listed)),
             table: Table::load(rows.entries.into_iter().map(|row| row.stored)),
             dedupe,
@@ -328,6 +345,7 @@ impl Conversation {
             return Err(Gap { conversation: self.id, head: self.head_ver, found: change.ver });
         }
         self.head_ver = change.ver;
+        self.apply_placeholder(&change.event);
         self.last_epoch = self.last_epoch.max(change.epoch);
         self.last_ts_ms = self.last_ts_ms.max(change.ts_ms);
         if let Some(conflicts) = &mut self.conflicts {
@@ -373,6 +391,9 @@ impl Conversation {
             }
             Event::Listed(listed) => self.directory.insert(listed),
             Event::Stored(stored) => self.table.apply(stored.clone()),
+            Event::Scrubbed(scrubbed) => self.apply_scrubbed(scrubbed),
+            Event::Closed(_) => self.close(),
+            Event::Expired(expired) => self.apply_expired(expired),
             // An event from a newer node still advances `ver`.
             Event::Unknown(_) => {}
         }
@@ -388,6 +409,7 @@ impl Conversation {
         let members = created
             .members
             .iter()
+            .filter(|(user, _)| !user.is_erased())
             .map(|(user, role)| (user.clone(), Member { role: *role, joined_seq: 1 }));
         self.members = members.collect();
     }
@@ -414,7 +436,7 @@ impl Conversation {
             self.members.remove(user);
             self.removals.set(user, removed_ver);
         }
-        for (user, role) in &changed.added {
+        for (user, role) in changed.added.iter().filter(|(user, _)| !user.is_erased()) {
             self.removals.set(user, 0);
             self.members
                 .insert(user.clone(), Member { role: *role, joined_seq: changed.head_seq + 1 });
@@ -442,7 +464,7 @@ impl Conversation {
     pub fn readable_by(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
         if self.id.kind == ConversationKind::User {
             let is_own = self.id.unique == ConversationId::user_key(tenant, user);
-            return if is_own { Ok(()) } else { Err(not_found()) };
+            return if is_own { self.check_open() } else { Err(not_found()) };
         }
         self.facts_for(tenant)?;
         self.check_not_third_party(user)?;
@@ -450,15 +472,8 @@ impl Conversation {
     }
 
     fn facts_for(&self, tenant: &TenantId) -> Result<&Facts, Refusal> {
+        self.check_open()?;
         self.facts.as_ref().filter(|facts| facts.tenant == *tenant).ok_or_else(not_found)
-    }
-
-    /// Checks that the owner of `shard` serves the conversation.
-    ///
-    /// # Errors
-    /// Returns the home that the conversation is in or is moving to.
-    pub fn check_served_by(&self, shard: ShardId) -> Result<(), Home> {
-        if self.location.serves(shard) { Ok(()) } else { Err(self.location.placement) }
     }
 
     #[must_use]

@@ -4,7 +4,7 @@
 //! The setting is applied when reading, so changing it affects existing members too. Every function
 //! takes `first_seq`, the first message that the reader may see.
 
-use wire::change::{Change, Event, Pinned, Revised};
+use wire::change::{Change, Event, Expired, Pinned, Revised};
 use wire::command::{Answer, Query};
 
 /// Moves the start of a forward page past the hidden messages.
@@ -58,6 +58,10 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
             let pins = filter_pins(pinned.pins.as_slice())?;
             Some(Event::Pinned(Pinned { pins, ..pinned.clone() }))
         }),
+        Event::Expired(expired) => {
+            let pins = filter_pins(expired.pins.as_deref()?)?;
+            Some(Event::Expired(Expired { pins: Some(pins), ..expired.clone() }))
+        }
         Event::Unknown(_) => change.event.deleted_reaction_seq().and_then(hidden_if),
         Event::Created(_)
         | Event::MembersChanged(_)
@@ -72,10 +76,22 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
         | Event::Stored(_) => None,
     }?;
     let Change { conversation, ver, epoch, ts_ms, .. } = *change;
     Some(Change { conversation, ver, epoch, ts_ms, event })
+}
+
+/// Returns the placeholder for a change that sends or amends a message below the retention floor.
+#[must_use]
+pub fn expired_placeholder(change: &Change, first_seq: u64) -> Option<Change> {
+    let hidden = replacement(change, first_seq).filter(|it| it.event.is_hidden())?;
+    Some(match change.event.message() {
+        Some(message) => Change { event: Event::expired_message(message.seq), ..hidden },
+        None => hidden,
+    })
 }
 
 /// Returns whether the query pages towards newer messages.
@@ -149,7 +165,14 @@ mod tests {
 
     fn history(seqs: &[u64], has_more: bool) -> Answer {
         let messages = seqs.iter().map(|seq| sent(*seq).into()).collect();
-        Answer::History { messages, head_seq: 9, head_ver: 9, has_more, notes: Vec::new() }
+        Answer::History {
+            messages,
+            head_seq: 9,
+            head_ver: 9,
+            has_more,
+            notes: Vec::new(),
+            first_seq: 1,
+        }
     }
 
     #[test]

@@ -27,6 +27,7 @@ pub async fn suite(state: &dyn SoftState) {
     a_device_is_remembered_until_it_is_forgotten(state).await;
     a_run_receives_each_end_request_once(state).await;
     concurrent_charges_are_all_counted(state).await;
+    a_purge_removes_pages_and_only_the_selected_users(state).await;
     history_pages_are_cached_within_bounds(state).await;
 }
 
@@ -201,4 +202,37 @@ async fn history_pages_are_cached_within_bounds(state: &dyn SoftState) {
         cached += usize::from(state.page(&key(1, page)).await.expect("call succeeds").is_some());
     }
     assert!((1..=PAGES_MAX).contains(&cached), "{cached}");
+}
+
+async fn a_purge_removes_pages_and_only_the_selected_users(state: &dyn SoftState) {
+    let shard =
+        ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 2 };
+    let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [9; 16] };
+    let page = PageKey { tenant: tenant_id("demo"), conversation, page: "first".to_owned() };
+    state.put_page(&page, Bytes::from_static(b"text")).await.expect("write succeeds");
+    assert!(state.page(&page).await.expect("call succeeds").is_some());
+    let charge = |user: &UserKey, cost_s| Charge {
+        tenant: user.tenant.clone(),
+        user: Some(user.user.clone()),
+        kind: "send",
+        cost: Duration::from_secs(cost_s),
+        burst: Duration::from_secs(30),
+    };
+    // Enough users for every server of a cluster.
+    let users: Vec<_> = (0..24).map(|n| user(&format!("é/{{{n}}}%"))).collect();
+    for user in &users {
+        state.register(&[session(user, "phone", 1, 1)]).await.expect("write succeeds");
+        state.charge(&[charge(user, 90)]).await.expect("write succeeds");
+    }
+    let is_erased = |user: &UserKey| users[..20].contains(user);
+    state.purge(&is_erased).await.expect("purge succeeds");
+    for user in &users {
+        let is_gone = [
+            state.sessions(user).await.expect("call succeeds").is_empty(),
+            state.devices(user).await.expect("call succeeds").is_empty(),
+            state.charge(&[charge(user, 20)]).await.expect("call succeeds")[0].is_zero(),
+        ];
+        assert_eq!(is_gone, [is_erased(user); 3], "{user:?}");
+    }
+    assert_eq!(state.page(&page).await.expect("call succeeds"), None);
 }

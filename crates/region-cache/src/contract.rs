@@ -14,6 +14,9 @@ pub const SESSION_TTL: Duration = Duration::from_secs(90);
 pub const RUN_TTL: Duration = Duration::from_secs(5);
 /// Retention of a device's last-seen time.
 pub const SEEN_TTL: Duration = Duration::from_secs(90 * 24 * 3_600);
+/// Retention of a last-seen time in a region outside the user's zone, which must know nothing of a
+/// user two minutes after their last session.
+pub const TRANSIT_SEEN_TTL: Duration = Duration::from_secs(100);
 /// Lifetime of cached pages, counted from the first cached page of the conversation. A deleted
 /// message may remain in a cached page for this long.
 pub const PAGE_TTL: Duration = Duration::from_secs(60);
@@ -45,6 +48,9 @@ pub struct UserKey {
     /// The user's id within the tenant.
     pub user: UserId,
 }
+
+/// Selects users for [`SoftState::purge`].
+pub type UserFilter<'a> = &'a (dyn Fn(&UserKey) -> bool + Sync);
 
 /// One run of an edge process. A restart begins a new run, and the sessions of the previous run are
 /// gone.
@@ -193,4 +199,8 @@ pub trait SoftState: Send + Sync {
 
     /// Caches a page for other edges, for at most [`PAGE_TTL`].
     async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable>;
+
+    /// Removes all cached pages and all state of the selected users, also from any files in which
+    /// the state is persisted. Unlike the other calls, it is not atomic and visits every entry.
+    async fn purge(&self, users: UserFilter<'_>) -> Result<(), Unavailable>;
 }

@@ -12,13 +12,14 @@ use wire::DeviceId;
 
 use crate::{
     Charge, Device, EdgeRun, HeartbeatResponse, PageKey, SessionEntry, SessionLimit, SoftState,
-    Unavailable, UserKey,
+    Unavailable, UserFilter, UserKey,
 };
 
 /// Timeout of a latency-sensitive call.
 const TIMEOUT: Duration = Duration::from_millis(250);
 /// Timeout of a call that covers many users.
 const BULK_TIMEOUT: Duration = Duration::from_secs(2);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Number of consecutive failures that open the circuit.
 const FAILURE_THRESHOLD: u32 = 3;
 /// Initial time for which the circuit stays open. It doubles with each trial call.
@@ -166,5 +167,11 @@ impl<S: SoftState> SoftState for Guarded<S> {
 
     async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
         self.call("keep_page", TIMEOUT, self.inner.put_page(key, page)).await
+    }
+
+    async fn purge(&self, users: UserFilter<'_>) -> Result<(), Unavailable> {
+        // Bypass the circuit: a server that cannot rewrite its files can still serve sessions.
+        let purged = tokio::time::timeout(PURGE_TIMEOUT, self.inner.purge(users)).await;
+        purged.unwrap_or_else(|_| Err(Unavailable("the purge timed out".to_owned())))
     }
 }

@@ -2,6 +2,7 @@
 //! server.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use wire::{ConversationId, DeviceId, TenantId, UserId};
 use crate::contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SessionLimit, SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, Unavailable, UserFilter, UserKey,
 };
 
 /// Maximum number of users whose devices are remembered. Beyond it, the least recently seen users
@@ -38,6 +39,7 @@ struct State {
     /// Each user's sessions with their expiry times.
     sessions: BTreeMap<UserKey, BTreeMap<SessionEntry, Duration>>,
     seen: LruCache<UserKey, BTreeMap<Option<DeviceId>, Duration>>,
+    seen_ttl: Duration,
     /// For each bucket, the time at which it is full again.
     buckets: LruCache<BucketKey, Duration>,
     runs: BTreeMap<EdgeRun, Duration>,
@@ -63,10 +65,17 @@ impl Pages {
 
 impl Default for InProcess {
     fn default() -> Self {
+        Self::new(SEEN_TTL)
+    }
+}
+
+impl InProcess {
+    pub(crate) fn new(seen_ttl: Duration) -> Self {
         Self(Mutex::new(State {
             now: Duration::ZERO,
             sessions: BTreeMap::new(),
             seen: LruCache::new(SEEN_USERS),
+            seen_ttl,
             buckets: LruCache::new(BUCKETS),
             runs: BTreeMap::new(),
             end_requests: BTreeMap::new(),
@@ -74,17 +83,23 @@ impl Default for InProcess {
             pages_bytes: 0,
         }))
     }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.0.lock();
+        state.now = state.now.max(unix_time());
+        state
+    }
 }
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl InProcess {
-    fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock();
-        state.now = state.now.max(unix_time());
-        state
+fn remove_where<K: Clone + Eq + Hash, V>(cache: &mut LruCache<K, V>, matches: impl Fn(&K) -> bool) {
+    let keys: Vec<K> =
+        cache.iter().map(|(key, _)| key).filter(|key| matches(key)).cloned().collect();
+    for key in keys {
+        cache.pop(&key);
     }
 }
 
@@ -122,7 +137,7 @@ impl State {
 
     fn seen_devices(&self, user: &UserKey) -> Vec<(Option<DeviceId>, Duration)> {
         let seen = self.seen.peek(user).into_iter().flatten();
-        let recent = seen.filter(|(_, seen)| **seen + SEEN_TTL > self.now);
+        let recent = seen.filter(|(_, seen)| **seen + self.seen_ttl > self.now);
         recent.map(|(device, seen)| (device.clone(), *seen)).collect()
     }
 
@@ -136,7 +151,7 @@ impl State {
         full_at.saturating_sub(burst_end)
     }
 
-    /// Removes expired runs, sessions and pages.
+    /// Removes expired runs, sessions, devices, buckets and pages.
     fn evict_expired(&mut self) {
         let now = self.now;
         self.runs.retain(|_, expiry| *expiry > now);
@@ -145,6 +160,14 @@ impl State {
             sessions.retain(|_, expiry| *expiry > now);
             !sessions.is_empty()
         });
+        while let Some((_, devices)) = self.seen.peek_lru()
+            && devices.values().all(|seen| *seen + self.seen_ttl <= now)
+        {
+            self.seen.pop_lru();
+        }
+        while self.buckets.peek_lru().is_some_and(|(_, full_at)| *full_at <= now) {
+            self.buckets.pop_lru();
+        }
         while self.pages.peek_lru().is_some_and(|(_, pages)| pages.until <= now) {
             self.drop_oldest_pages();
         }
@@ -283,5 +306,38 @@ impl SoftState for InProcess {
             state.drop_oldest_pages();
         }
         Ok(())
+    }
+
+    async fn purge(&self, users: UserFilter<'_>) -> Result<(), Unavailable> {
+        let mut state = self.state();
+        state.sessions.retain(|user, _| !users(user));
+        remove_where(&mut state.seen, users);
+        remove_where(&mut state.buckets, |(tenant, user, _)| {
+            user.clone().is_some_and(|user| users(&UserKey { tenant: tenant.clone(), user }))
+        });
+        state.pages.clear();
+        state.pages_bytes = 0;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TRANSIT_SEEN_TTL;
+    use crate::tests::session;
+
+    #[test]
+    fn only_a_region_inside_the_zone_remembers_a_user_after_two_minutes() {
+        for (ttl, remembered) in [(SEEN_TTL, 1), (TRANSIT_SEEN_TTL, 0)] {
+            let cache = InProcess::new(ttl);
+            let mut state = cache.state();
+            state.register(&session("demo"));
+            for expected in [(1, 1), (0, remembered)] {
+                state.now += Duration::from_secs(59);
+                state.evict_expired();
+                assert_eq!((state.sessions.len(), state.seen.len()), expected);
+            }
+        }
     }
 }

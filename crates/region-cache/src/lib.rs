@@ -35,7 +35,7 @@ use wire::{RegionId, ZoneId};
 pub use contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SessionLimit, SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, TRANSIT_SEEN_TTL, Unavailable, UserFilter, UserKey,
 };
 pub use guarded::Guarded;
 pub use in_process::InProcess;
@@ -81,5 +81,13 @@ impl RegionCache {
         }
         let mut local = self.local.lock();
         local.entry(zone).or_default().clone()
+    }
+
+    /// Returns the state of a zone that does not include this region. It is always held in memory,
+    /// and forgets a user after [`TRANSIT_SEEN_TTL`].
+    #[must_use]
+    pub fn transit_zone(&self, zone: ZoneId) -> Arc<dyn SoftState> {
+        let mut local = self.local.lock();
+        local.entry(zone).or_insert_with(|| Arc::new(InProcess::new(TRANSIT_SEEN_TTL))).clone()
     }
 }

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`connect`] | options, TLS, and the connection that all calls share |
 //! | [`keys`] | key names and the encoding of a session |
+//! | [`purge`] | removes erased users from the keys and the files of each server |
 //! | [`scripts`] | Lua scripts that Redis runs atomically |
 //!
 //! All keys of a user hash to the same cluster slot. Every key has an expiry.
 
 mod connect;
 mod keys;
+mod purge;
 mod scripts;
 
 use std::collections::BTreeSet;
@@ -24,7 +26,7 @@ use wire::{DeviceId, RegionId, ZoneId};
 use crate::contract::{
     Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
     PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
-    SessionLimit, SoftState, Unavailable, UserKey,
+    SessionLimit, SoftState, Unavailable, UserFilter, UserKey,
 };
 use connect::Connector;
 pub use connect::{OptionsError, RedisOptions, RedisTls};
@@ -212,5 +214,9 @@ impl SoftState for Redis {
         call.key(self.keys.pages(key)).arg(&key.page).arg(&page[..]);
         call.arg(PAGES_MAX).arg(millis(PAGE_TTL));
         self.invoke(&call).await
+    }
+
+    async fn purge(&self, users: UserFilter<'_>) -> Result<(), Unavailable> {
+        purge::run(self, users).await
     }
 }

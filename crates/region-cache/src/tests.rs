@@ -25,7 +25,7 @@ fn run() -> EdgeRun {
     EdgeRun { edge: "r1/edge/1".parse().unwrap(), number: 1 }
 }
 
-fn session(tenant: &str) -> SessionEntry {
+pub(crate) fn session(tenant: &str) -> SessionEntry {
     SessionEntry {
         user: UserKey { tenant: TenantId::new(tenant).unwrap(), user: UserId::new("ann").unwrap() },
         device: DeviceId::new("phone").ok(),
@@ -50,7 +50,8 @@ async fn a_real_redis_passes_the_conformance_suite_and_all_keys_expire() {
     assert!(keys.lines().count() > 10);
     for key in keys.lines() {
         assert!(key.starts_with("hearth:{r1/z1"), "{key}");
-        assert!(server.cli(&["pttl", key]).trim().parse::<i64>().unwrap() > 0, "{key}");
+        // -1 means no expiry. A short-lived key may have expired since it was listed.
+        assert_ne!(server.cli(&["pttl", key]).trim().parse::<i64>().unwrap(), -1, "{key}");
     }
 }
 
@@ -136,6 +137,29 @@ async fn the_circuit_opens_when_redis_is_killed_and_closes_after_a_restart() {
         [session("demo")],
         "registered again on an empty server without cached scripts"
     );
+}
+
+#[tokio::test]
+#[ignore = "ci: redis"]
+async fn a_purge_rewrites_the_append_only_file_and_the_snapshot() {
+    let Some(server) = Server::start() else { return };
+    let dir = server.cli(&["config", "get", "dir"]).lines().nth(1).unwrap().to_owned();
+    let files_with = |text: &str| {
+        let found = std::process::Command::new("grep").args(["-rl", text, &dir]).output();
+        String::from_utf8(found.unwrap().stdout).unwrap().lines().count()
+    };
+    let state = Redis::new(REGION, ZONE, options_for(&server)).unwrap();
+    state.register(&[session("berlin"), session("boston")]).await.unwrap();
+    state.purge(&|_| false).await.unwrap();
+    assert_eq!(files_with("berlin"), 0, "a server without persistence writes no file");
+
+    assert_eq!(server.cli(&["config", "set", "rdbcompression", "no"]).trim(), "OK");
+    assert_eq!(server.cli(&["save"]).trim(), "OK");
+    assert_eq!(server.cli(&["config", "set", "appendonly", "yes"]).trim(), "OK");
+    state.purge(&|_| false).await.unwrap();
+    assert_eq!([files_with("berlin"), files_with("boston")], [2, 2]);
+    state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
+    assert_eq!([files_with("berlin"), files_with("boston")], [0, 2]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod verifier;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -14,7 +15,7 @@ use control_api::ShardStatus;
 use core_region::{Core, CoreOptions, InboxNotifier};
 use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls};
 use mesh::{Mesh, MeshOptions};
-use service::Worker;
+use service::{ServiceContext, Worker};
 use store::Store;
 use topology::World;
 pub(crate) use verifier::{fetch, verifier};
@@ -63,8 +64,8 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) component: Component,
-    /// The tasks of the node's services. `None` for an edge.
-    services: Option<tasks::Tasks>,
+    /// The context of the node's services. `None` for an edge.
+    pub(crate) services: Option<ServiceContext>,
 }
 
 /// The role-specific part of a node.
@@ -95,7 +96,7 @@ impl Node {
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
                 (
                     Component::Core(Core::start(CoreOptions { limits, ..options })),
-                    Some(service_context.tasks),
+                    Some(service_context),
                 )
             }
             ComponentPlan::Worker(CorePlan { store, services, .. }) => {
@@ -103,7 +104,7 @@ impl Node {
                     services.start(world, mesh.clone(), store, net).await?;
                 (
                     Component::Worker(Box::new(Worker::start(&service_context, &consumers))),
-                    Some(service_context.tasks),
+                    Some(service_context),
                 )
             }
             ComponentPlan::Edge(EdgePlan { bind, edges, options }) => {
@@ -150,7 +151,7 @@ impl Node {
             Component::Worker(_) => {}
         }
         if let Some(services) = &self.services {
-            services.stop(wait).await;
+            services.tasks.stop(wait).await;
         }
         self.mesh.shutdown(LEAVE_WAIT).await;
     }
@@ -158,6 +159,11 @@ impl Node {
     /// Returns the number of other nodes that this node considers alive.
     pub(crate) fn peers_up(&self) -> usize {
         self.mesh.membership().borrow().nodes.len().saturating_sub(1)
+    }
+
+    /// Returns whether the node may still have to repeat erasures after a restore.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.services.as_ref().is_some_and(|services| services.is_restoring.load(Ordering::Relaxed))
     }
 
     /// Returns the number of open sessions, or `None` if the node is not an edge.
@@ -198,7 +204,7 @@ impl Node {
     /// Returns the reasons why the node is not ready, based on its own state.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
-        panicked.extend(self.services.iter().flat_map(tasks::Tasks::panicked));
+        panicked.extend(self.services.iter().flat_map(|services| services.tasks.panicked()));
         let mut problems = Vec::new();
         if let Some(reason) = self.mesh.superseded_reason() {
             problems.push(format!("mesh: every other node rejects this one: {reason}"));

@@ -167,7 +167,9 @@ async fn open_deployment(file: &Path, zone: &str, hosts: &[String]) -> anyhow::R
         );
     }
     let cluster = store::connect_once(&store::options(&config, &world, region)?, &config).await?;
-    Ok(ZoneLog { zone: zone.id, store: cluster.store().await?, world, tasks: Tasks::new("export") })
+    let kms = store::kms(&config, &world)?;
+    let store = store::unlock(cluster.store().await?, &world, region, &kms).await?;
+    Ok(ZoneLog { zone: zone.id, store, world, tasks: Tasks::new("export") })
 }
 
 impl Destination {

@@ -15,6 +15,7 @@ pub(crate) mod export;
 mod node;
 mod region;
 mod replica;
+mod residency;
 mod resources;
 
 use std::path::{Path, PathBuf};
@@ -126,7 +127,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let ports = control.block_on(data.ports(&world))?;
     let limits = options.limits.as_deref().map(UpLimits::read).transpose()?.unwrap_or_default();
     let Options { wan, tls, accept_loss, redis, .. } = &options;
-    let services = Services::read(options.services.as_deref())?;
+    let mut services = Services::read(options.services.as_deref())?;
+    services.egress.is_local_mesh = true;
     let services = if options.no_services { services } else { services.with_defaults() };
     let settings = ResourceOptions {
         limits,
@@ -138,8 +140,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         accept_loss,
         redis,
     };
-    let (resources, report) = Resources::open(&data, world, ports, &settings)?;
+    let (mut resources, report) = Resources::open(&data, world, ports, &settings)?;
     print_recovery_findings(&report);
+    control.block_on(resources.unlock())?;
     let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
@@ -339,10 +342,13 @@ impl LocalWorld {
         loop {
             let served: usize =
                 self.regions.iter().map(|region| region.status().shards.len()).sum();
-            if served >= total {
+            // Edges withhold a restored tenant anyway, so a long restore does not fail the start.
+            let is_restoring = self.regions.iter().any(|region| region.is_restoring());
+            let is_late = started.elapsed() > SERVING_WAIT;
+            if served >= total && (is_late || !is_restoring) {
                 return Ok(());
             }
-            if started.elapsed() > SERVING_WAIT {
+            if is_late {
                 bail!(
                     "only {served} of {total} shards had an owner after {} s",
                     SERVING_WAIT.as_secs()

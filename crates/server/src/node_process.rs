@@ -159,6 +159,8 @@ struct Shared {
     lifecycle: Lifecycle,
     /// The store connection of a core or worker. Unset until it is established.
     store: OnceLock<Scylla>,
+    /// The service configuration that a core or worker started with.
+    services: OnceLock<Services>,
     health: Arc<Health>,
     outages: Arc<Outages>,
     recorder: Arc<Recorder>,
@@ -229,6 +231,7 @@ impl Process {
             node,
             lifecycle: Lifecycle::default(),
             store: OnceLock::new(),
+            services: OnceLock::new(),
             health: Arc::default(),
             outages: Arc::default(),
             recorder,
@@ -326,7 +329,7 @@ impl Process {
             Arc::clone(&shared.outages),
         );
         shared.tasks.spawn_until_stop("datacenters", datacenters);
-        if shared.store.set(connection).is_err() {
+        if shared.store.set(connection).is_err() || shared.services.set(services.clone()).is_err() {
             bail!("the node was started twice");
         }
         Ok(CorePlan { store, limits: config.limits.clone(), services })

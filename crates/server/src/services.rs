@@ -31,6 +31,7 @@ config::section! {
         media: Option<media::Config> = nested(),
         hooks: Option<hooks::Config> = nested(),
         moderation: Option<moderation::Config> = nested(),
+        compliance: Option<compliance::Config> = nested(),
     }
     internal {
         config_dir: PathBuf = PathBuf::new(),
@@ -64,6 +65,7 @@ impl Services {
         self.media.get_or_insert_default();
         self.hooks.get_or_insert_default();
         self.moderation.get_or_insert_default();
+        self.compliance.get_or_insert_default();
         self
     }
 
@@ -76,6 +78,9 @@ impl Services {
         store_reserve_bytes: u64,
     ) -> Self {
         let mut services = self.clone();
+        if let Some(compliance) = &mut services.compliance {
+            compliance.ledger_parent = dir.parent().map(Path::to_owned);
+        }
         services.dir = Some(dir);
         services.search = services.search.take().filter(|_| is_first);
         if let Some(media) = &mut services.media {
@@ -120,6 +125,11 @@ impl Services {
             consumers = consumers.and(service.consumers);
             handlers.extend(service.handler.map(|handler| (name, handler)));
         }
+        for zone in &context.world.zones {
+            if let Some(keys) = context.store.zone_keys(zone.id) {
+                context.tasks.spawn_until_stop("data keys", kms::follow_rotations(zone.id, keys));
+            }
+        }
         service::server::start(&context, handlers);
         Ok((context, consumers))
     }
@@ -135,15 +145,19 @@ impl Services {
             let known: Vec<_> = world.zones.iter().map(|zone| zone.name.as_str()).collect();
             format!("no zone {name:?}; known zones: {}", known.join(", "))
         })?;
-        let egress =
-            Egress::new(self.egress.clone(), &self.config_dir, world, Arc::new(net::OsNet))
-                .context("[egress]")?;
+        let egress = self.egress_client(world)?;
         for host in hosts {
             egress
                 .check_host(zone.id, host)
                 .with_context(|| format!("[egress.zones] {name} does not list {host}"))?;
         }
         Ok(zone)
+    }
+
+    /// Returns a client with the configured egress rules, for use outside the services.
+    pub(crate) fn egress_client(&self, world: &World) -> anyhow::Result<Egress> {
+        Egress::new(self.egress.clone(), &self.config_dir, world, Arc::new(net::OsNet))
+            .context("[egress]")
     }
 
     fn enabled(&self) -> impl Iterator<Item = (&'static str, Start)> {
@@ -153,6 +167,7 @@ impl Services {
             ("media", bind(self.media.clone(), media::start)),
             ("hooks", bind(self.hooks.clone(), hooks::start)),
             ("moderation", bind(self.moderation.clone(), moderation::start)),
+            ("compliance", bind(self.compliance.clone(), compliance::start)),
         ];
         all.into_iter().filter_map(|(name, start)| Some((name, start?)))
     }
@@ -182,7 +197,7 @@ mod tests {
         let lines = example.lines().filter(|line| !line.starts_with("# "));
         let all_keys: Vec<_> = lines.map(|line| line.trim_start_matches('#')).collect();
         for text in [&example, &all_keys.join("\n")] {
-            assert_eq!(parse(text).unwrap().enabled().count(), 5);
+            assert_eq!(parse(text).unwrap().enabled().count(), 6);
         }
         assert_eq!(parse("").unwrap().enabled().count(), 0);
     }

@@ -23,6 +23,8 @@ const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for sending or receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the reply to [`call_long`] and [`call_node`]. A lost link ends the wait earlier.
+const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 
 /// The streamed body of a call or reply. An error ends the stream early.
 pub type Body = BoxStream<'static, Result<Bytes, Refusal>>;
@@ -77,10 +79,53 @@ pub async fn call(
     // Read the first chunk before opening the call, so that a client that sends a small body slowly
     // holds no resources at the service.
     let first = chunks.next_frame().await?;
-    let (mut sender, mut receiver) = open(world, mesh, &head).await?.split();
+    let channel = open(world, mesh, &head).await?;
+    exchange(channel, head, (first, chunks), FRAME_TIMEOUT).await
+}
+
+/// Like [`call`], for maintenance work that may take hours.
+///
+/// # Errors
+/// Same as [`call`].
+pub async fn call_long(
+    world: &World,
+    mesh: &Mesh,
+    head: CallHead,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let mut chunks = Chunks::new(body);
+    let first = chunks.next_frame().await?;
+    exchange(open(world, mesh, &head).await?, head, (first, chunks), MAINTENANCE_TIMEOUT).await
+}
+
+/// Like [`call_long`], but calls this particular node.
+///
+/// # Errors
+/// Same as [`call`].
+pub async fn call_node(
+    mesh: &Mesh,
+    node: &NodeId,
+    head: CallHead,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let mut chunks = Chunks::new(body);
+    let first = chunks.next_frame().await?;
+    let opened = timeout(OPEN_TIMEOUT, mesh.open(node, Purpose::Service)).await;
+    let channel = opened.ok().and_then(Result::ok).ok_or_else(unavailable)?;
+    exchange(channel, head, (first, chunks), MAINTENANCE_TIMEOUT).await
+}
+
+async fn exchange(
+    channel: Channel,
+    head: CallHead,
+    (first, mut chunks): (CallFrame, Chunks),
+    reply_timeout: Duration,
+) -> Result<Response, Refusal> {
+    let (mut sender, mut receiver) = channel.split();
     send(&mut sender, &CallFrame::Call(Box::new(head))).await?;
     send(&mut sender, &first).await?;
-    let mut frame = receive(&mut receiver).await?;
+    let mut frame =
+        timeout(reply_timeout, next_frame(&mut receiver)).await.map_err(|_| unavailable())??;
     while frame == CallFrame::Next {
         send(&mut sender, &chunks.next_frame().await?).await?;
         frame = receive(&mut receiver).await?;

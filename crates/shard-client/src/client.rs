@@ -136,6 +136,12 @@ impl ShardClient {
         self.shared.world.directory_id(tenant, letter)
     }
 
+    /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.
+    #[must_use]
+    pub fn table(&self, tenant: &TenantId, name: &str) -> Option<ConversationId> {
+        self.shared.world.table_id(tenant, name)
+    }
+
     /// Sends a command to the owner of a shard and waits for the response, without a timeout.
     /// Dropping the future does not cancel the request.
     pub async fn request(

@@ -15,6 +15,7 @@
 //! | log | shard, slot 8, epoch 8 | (epoch, slot) | the frame |
 //! | lease | shard | (boot, count): the version of the conditional write | [`Lease`](conversation::shard::Lease) |
 //! | lease | zone 2, region 2, 2, incarnation 16 | as above | [`CoreLease`](conversation::shard::CoreLease) |
+//! | lease | zone 2, 0, 0, 4 | as above | the wrapped encryption keys |
 //! | fence | shard | (epoch, 0) | empty |
 //! | mark | shard, kind 1, consumer name or region | the mark itself | empty |
 //! | mark | shard, 4, region 2 | (0, Unix time in milliseconds) | the same time 8 |
@@ -106,9 +107,10 @@ impl Stored {
     }
 }
 
-/// Returns whether `a` wins the merge of two values of the same key.
+/// Returns whether `a` wins the merge of two values of the same key. As in CQL, the empty value of
+/// a removed row wins a tie.
 pub(crate) fn beats(a: (Position, &[u8]), b: (Position, &[u8])) -> bool {
-    a > b
+    (a.0, a.1.is_empty(), a.1) > (b.0, b.1.is_empty(), b.1)
 }
 
 /// A stored value is corrupt.
@@ -228,6 +230,11 @@ pub(crate) fn failed_over_key(zone: ZoneId, region: RegionId) -> Vec<u8> {
     key.extend_from_slice(&region.0.to_be_bytes());
     key.push(3);
     key
+}
+
+/// Returns the key of the record with a zone's wrapped encryption keys.
+pub(crate) fn key_record_key(zone: ZoneId) -> Vec<u8> {
+    [&zone.0.to_be_bytes()[..], &[0, 0, 4]].concat()
 }
 
 /// Extracts the incarnation from the key of a core lease.

@@ -6,9 +6,11 @@
 mod channels;
 mod control;
 mod dedupe;
+mod floors;
 mod log;
 mod projections;
 mod regions;
+mod removals;
 mod residency;
 
 use std::sync::Arc;
@@ -60,7 +62,9 @@ pub async fn suite(subject: &dyn Subject) {
     log::cases(&fixture).await;
     projections::cases(&fixture).await;
     dedupe::a_send_is_recorded_with_its_log_position(&fixture).await;
+    floors::cases(&fixture).await;
     channels::cases(&fixture).await;
+    removals::cases(&fixture).await;
     residency::cases(&fixture).await;
 }
 

@@ -23,10 +23,13 @@ mod leases;
 mod log;
 mod marks;
 mod projections;
+mod purge;
+mod rows;
 
 use std::sync::Arc;
 
-use wire::{RegionId, ShardId, ZoneId};
+use encryption::ZoneKeys;
+use wire::{Position, RegionId, ShardId, ZoneId};
 
 pub use self::leases::{CoreKey, Leases};
 pub use self::log::Log;
@@ -34,6 +37,8 @@ pub use self::marks::{Mark, Marks};
 pub use self::projections::{
     ConversationRef, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
 };
+pub use self::purge::{Purge, PurgeOutcome, SettledLog};
+pub(crate) use self::rows::Rows;
 
 /// One region's view of a store.
 ///
@@ -58,7 +63,22 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     fn rejects_writes(&self, _shard: ShardId) -> Option<String> {
         None
     }
+
+    /// Returns the position before which frames must not be projected again, because a
+    /// [purge](Log::purge) may have dropped the removals that hide their rows. Performs no I/O.
+    fn purged_before(&self, shard: ShardId) -> Position;
+
+    /// Returns the keys with which this handle [encrypts](crate::encrypted()) a zone's data, or
+    /// `None` if it stores plaintext. Services use them for the zone's files.
+    fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>>;
+
+    /// Returns the untyped rows beneath all layers.
+    #[doc(hidden)]
+    fn stored_rows(self: Arc<Self>) -> StoredRows;
 }
+
+/// An opaque handle that lets the encryption layer sit below the decoding of rows.
+pub struct StoredRows(pub(crate) Arc<dyn Rows>);
 
 /// An error from a store operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! DIR/<region>/store/     fjall database: tables log, lease, fence, mark, projection (keys: `cell`), and commit
+//! DIR/<region>/store-N/   replaces `store` after the Nth purge, as recorded in the file `generation`
 //! DIR/<region>/format     format version (`format`)
 //! DIR/<region>/commits    high-water file with the last synced commit (`highwater`)
 //! DIR/<region>/damaged/   data that recovery truncated or moved aside, if any
@@ -35,6 +36,7 @@ mod commit;
 mod committer;
 mod engine;
 mod format;
+mod generation;
 mod health;
 mod highwater;
 mod journal;
@@ -46,7 +48,9 @@ mod region_replica;
 mod removal;
 mod repair;
 mod report;
+mod residency;
 mod tables;
+mod target;
 mod trims;
 mod versions;
 

@@ -1,6 +1,6 @@
 //! Middleware for a store.
 //!
-//! Tests and the simulator intercept a few operations of a store and forward the rest. [`Layer`]
+//! Encryption, tests and the simulator intercept a few operations and forward the rest. [`Layer`]
 //! has a method for every operation of the contract, which forwards the operation by default. A
 //! layer overrides the methods that it wants to change, and [`Layered`] turns it into a [`Store`].
 //! Every forwarded operation passes through [`Layer::run`].
@@ -12,10 +12,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
-use conversation::projection::{ChangeEntry, InboxRow, StampedRow};
+use conversation::projection::{ChangeEntry, InboxRow, ScrubMarkRow, StampedRow};
+use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
+use encryption::ZoneKeys;
 use futures_util::future::BoxFuture;
+use smol_str::SmolStr;
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
@@ -24,8 +27,8 @@ use wire::{
 };
 
 use crate::contract::{
-    CoreKey, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey, ReactorPage, ScanPage,
-    Store, StoreError,
+    CoreKey, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome, ReactionKey,
+    ReactorPage, ScanPage, Store, StoreError, StoredRows,
 };
 
 /// Adapts a [`Layer`] to the [`Store`] trait.
@@ -40,8 +43,20 @@ impl<L: Layer> Store for Layered<L> {
         Arc::new(Self(self.0.over(self.0.below().local())))
     }
 
+    fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>> {
+        self.0.zone_keys(zone)
+    }
+
+    fn stored_rows(self: Arc<Self>) -> StoredRows {
+        Arc::clone(self.0.below()).stored_rows()
+    }
+
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
         self.0.below().rejects_writes(shard)
+    }
+
+    fn purged_before(&self, shard: ShardId) -> Position {
+        self.0.below().purged_before(shard)
     }
 }
 
@@ -51,7 +66,7 @@ pub type Operation<T> = BoxFuture<'static, Result<T, StoreError>>;
 /// Generates [`Layer`] from one list of the contract's operations, which are documented on their
 /// traits. A borrowed argument is written `ref &`, and the operation takes an owned copy of it.
 macro_rules! layer {
-    ($( $group:ident { $(
+    ($( $group:ident to $target:ident { $(
         fn $name:ident($( $arg:ident: $(ref $amp:tt)? $ty:ty ),*) -> $out:ty;
     )* } )*) => {
         /// Middleware between a store and its callers. By default, every method forwards the
@@ -68,6 +83,16 @@ macro_rules! layer {
             /// [`Store::local`]).
             fn over(&self, below: Arc<dyn Store>) -> Self;
 
+            /// Returns the target of forwarded [`Projections`] operations.
+            fn projections(&self) -> Arc<dyn Projections> {
+                self.below().clone()
+            }
+
+            /// See [`Store::zone_keys`].
+            fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>> {
+                self.below().zone_keys(zone)
+            }
+
             /// Runs a forwarded operation.
             async fn run<T: Send + 'static>(
                 &self,
@@ -78,7 +103,7 @@ macro_rules! layer {
             $($(
                 #[doc = concat!("See [`", stringify!($group), "::", stringify!($name), "`].")]
                 async fn $name(&self $(, $arg: $($amp)? $ty)*) -> Result<$out, StoreError> {
-                    let store = Arc::clone(self.below());
+                    let store = self.$target().clone();
                     $( let $arg = $arg.to_owned(); )*
                     self.run(Box::pin(async move {
                         store.$name($( $($amp)? $arg ),*).await
@@ -98,7 +123,7 @@ macro_rules! layer {
 }
 
 layer! {
-    Leases {
+    Leases to below {
         fn lease(shard: ShardId) -> Lease;
         fn claim(
             shard: ShardId,
@@ -115,27 +140,39 @@ layer! {
         fn register_core(zone: ZoneId, node: ref & NodeId, incarnation: Nonce) -> Cas;
         fn renew_core(zone: ZoneId, node: ref & NodeId, incarnation: Nonce, beat: Beat) -> Cas;
         fn break_core(of: CoreKey, beat: Beat) -> Cas;
+        fn key_record(zone: ZoneId) -> Option<Vec<u8>>;
+        fn swap_key_record(zone: ZoneId, observed: Option<Vec<u8>>, record: Vec<u8>) -> Cas;
         fn failed_over(zone: ZoneId) -> BTreeSet<RegionId>;
         fn set_failed_over(zone: ZoneId, region: RegionId, failed_over: bool) -> Cas;
     }
-    Log {
+    Log to below {
         fn write_fence(shard: ShardId, epoch: Epoch) -> ();
         fn fence(shard: ShardId) -> Epoch;
         fn append(shard: ShardId, at: Position, frame: Bytes) -> ();
         fn read_log(shard: ShardId, from: Slot, limit: usize) -> Vec<LogRow>;
         fn trim_log(shard: ShardId, before: Slot) -> ();
         fn trimmed(shard: ShardId) -> Option<Slot>;
+        fn purge(request: ref & Purge) -> PurgeOutcome;
     }
-    Marks {
+    Marks to below {
         fn write_mark(shard: ShardId, mark: ref & Mark, at: Position) -> ();
         fn mark(shard: ShardId, mark: ref & Mark) -> Option<Position>;
+        fn cursors(shard: ShardId) -> Vec<(SmolStr, Position)>;
         fn write_fresh_as_of(shard: ShardId, region: RegionId, as_of_ms: u64) -> ();
         fn fresh_as_of(shard: ShardId, region: RegionId) -> Option<u64>;
     }
-    Projections {
+    Projections to projections {
         fn project(shard: ShardId, rows: Vec<StampedRow>) -> ();
         fn conversation(id: ConversationId) -> Option<LoadedConversation>;
+        fn raw_rows(query: ref & RowQuery) -> Vec<StampedRow>;
         fn segment(id: ConversationId, segment: u8) -> LoadedSegment;
+        fn scrub_mark(id: ConversationId) -> Option<ScrubMarkRow>;
+        fn outline(id: ConversationId) -> LoadedConversation;
+        fn first_seq(id: ConversationId) -> u64;
+        fn zone_conversations(
+            like: ShardId,
+            after: Option<ConversationId>
+        ) -> (Vec<ConversationId>, Option<ConversationId>);
         fn messages(id: ConversationId, from_seq: u64, to_seq: u64) -> Vec<Recorded>;
         fn messages_at(id: ConversationId, seqs: ref & [u64]) -> Vec<Recorded>;
         fn replies(

@@ -7,7 +7,8 @@
 //! | module | contents |
 //! |---|---|
 //! | [`contract`] | the [`Store`] trait and the guarantees of every implementation |
-//! | [`layer`] | store middleware for tests and the simulator |
+//! | [`layer`] | store middleware, for encryption, tests and the simulator |
+//! | [`encrypted()`] | the layer that encrypts frames and row values at rest |
 //! | [`conformance`] | the test suite that every store passes |
 //! | [`embedded`] | single machine: one fjall database per region, with verification and repair |
 //! | [`scylla`] | multiple machines: a ScyllaDB or Cassandra cluster with a datacenter in each region |
@@ -24,6 +25,8 @@ pub mod scylla;
 pub mod simulated;
 
 mod cell;
+mod encrypted;
+mod purge;
 mod quorum;
 mod rows;
 mod trimmed;
@@ -32,4 +35,6 @@ pub use contract::{
     ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey,
     ReactorPage, ScanPage, Store, StoreError,
 };
+pub use contract::{Purge, PurgeOutcome, SettledLog};
+pub use encrypted::encrypted;
 pub use layer::{Layer, Layered, Operation};

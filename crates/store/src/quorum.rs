@@ -30,9 +30,13 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use wire::{Durability, RegionId, ShardId, ZoneId};
 
 use crate::cell::{Cell, Stored, Table};
-use crate::contract::StoreError;
+use crate::contract::{PurgeOutcome, StoreError};
+use crate::purge::{Filter, Purges};
 
 pub(crate) use conditional::ConditionalWrites;
+
+/// Minimum page size of a scan that continues after removed rows, which usually come in runs.
+const PAGE_AFTER_REMOVALS: usize = 1024;
 
 /// Cells (key-value entries) that a replica writes atomically.
 #[derive(Debug)]
@@ -134,6 +138,11 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
         to: RegionId,
         scan: &Scan,
     ) -> Result<Vec<(Bytes, Stored)>, ReplicaError>;
+
+    fn purges(&self) -> &Arc<Purges>;
+
+    /// Drops the cells that `filter` rejects from the replicas in `regions`.
+    async fn purge(&self, regions: Arc<[RegionId]>, filter: Filter) -> PurgeOutcome;
 }
 
 /// One region's handle on the store.
@@ -282,17 +291,37 @@ impl<R: Replicas> Coordinator<R> {
     ) -> Result<Option<Stored>, StoreError> {
         let responses =
             self.read(quorum, |to| self.replicas.get(self.region, to, table, key)).await?;
-        Ok(responses.into_iter().flatten().reduce(newer))
+        Ok(responses.into_iter().flatten().reduce(newer).filter(|it| !is_removed(table, it)))
     }
 
+    /// Reads a range of cells. Removed rows are skipped and do not count towards the limit.
     async fn read_cells(
         &self,
         quorum: &Quorum,
         scan: &Scan,
     ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
-        let responses = self.read(quorum, |to| self.replicas.scan(self.region, to, scan)).await?;
-        Ok(merge(responses, scan.limit))
+        let (mut next, mut live) = (None, Vec::new());
+        loop {
+            let page: &Scan = next.as_ref().unwrap_or(scan);
+            let lists = self.read(quorum, |to| self.replicas.scan(self.region, to, page)).await?;
+            let cells = merge(lists, page.limit);
+            let last = cells.last().filter(|_| cells.len() == page.limit).map(|it| it.0.clone());
+            live.extend(cells.into_iter().filter(|(_, stored)| !is_removed(scan.table, stored)));
+            let Some(last) = last.filter(|_| live.len() < scan.limit) else {
+                live.truncate(scan.limit);
+                return Ok(live);
+            };
+            // The next page starts with the last key again. Appending a zero byte would not skip
+            // it, because the embedded store appends stamps to some keys.
+            live.pop_if(|(key, _)| *key == last);
+            let limit = scan.limit.max(PAGE_AFTER_REMOVALS);
+            next = Some(Scan { from: last.to_vec(), limit, ..scan.clone() });
+        }
     }
+}
+
+fn is_removed(table: Table, stored: &Stored) -> bool {
+    table == Table::Projection && stored.bytes.is_empty()
 }
 
 /// Returns whether at least `needed` of the writes succeed, as soon as the outcome is certain.

@@ -3,31 +3,31 @@
 //! A store holds [`StampedRow`]s without knowing their types, and only implements writing and
 //! looking them up ([`Rows`]). This module and [`conversation::projection`] interpret them.
 
+mod floor;
 mod inbox;
 mod notes;
+mod raw;
 mod reactors;
 mod receipts;
 pub(crate) mod segments;
 mod unread;
 
-use std::ops::RangeInclusive;
-
 use async_trait::async_trait;
-use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 pub(crate) use conversation::projection::Kind;
 use conversation::projection::{
     ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, InboxRow, MessageRow, Partition, Projection,
-    ReplyRow, RowId, StampedRow, with_messages,
+    ReplyRow, RowId, ScrubMarkRow, StampedRow,
 };
+use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
-use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
-use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, ShardId, UserId};
+use wire::{ClientMsgId, ConversationId, ConversationKind, Position, ShardId, UserId};
 
+pub(crate) use crate::contract::Rows;
 use crate::contract::{
     ConversationRef, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage, StoreError,
 };
@@ -37,6 +37,9 @@ const SLICE_BYTES: usize = 64 * 1024;
 
 /// Maximum number of rows in one result.
 pub(crate) const ROWS_MAX: usize = 16_384;
+/// The key of the row with which a store records that it cannot list a sender's rows. No
+/// `client_msg_id` contains this byte.
+pub(crate) const OVERFLOW_MARKER: [u8; 1] = [0xff];
 /// Number of conversations per scan page.
 const SCAN_PAGE: usize = 1_000;
 /// Maximum number of concurrent reads for one query.
@@ -44,77 +47,6 @@ const CONCURRENT_READS_MAX: usize = 32;
 /// Maximum number of inbox lines that are read concurrently, so that a default page takes one round
 /// trip.
 const CONCURRENT_LINES_MAX: usize = 64;
-
-/// The row storage that each store implements.
-#[async_trait]
-pub(crate) trait Rows: Send + Sync + 'static {
-    /// Returns the handle's region, for use in errors.
-    fn region(&self) -> RegionId;
-
-    /// Writes rows at the shard's quorum. Not fsynced.
-    async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
-
-    async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError>;
-
-    /// Returns those of the given rows of a conversation or bucket partition that exist, in any
-    /// order.
-    async fn rows_at(
-        &self,
-        partition: &Partition,
-        keys: &[(Kind, ClusteringKey)],
-    ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-        let read = async |kind: Kind, key: ClusteringKey| {
-            let found = self.row(&RowId { partition: partition.clone(), kind, key }).await?;
-            Ok::<_, StoreError>(found.map(|value| (kind, value)))
-        };
-        let reads: Vec<_> = keys.iter().map(|(kind, key)| read(*kind, key.clone())).collect();
-        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
-    }
-
-    /// Returns all rows of these kinds in a [`Partition::Conversation`]. Rows of the same kind are
-    /// in key order.
-    async fn rows_of(
-        &self,
-        id: ConversationId,
-        kinds: &[Kind],
-    ) -> Result<Vec<(Kind, Bytes)>, StoreError>;
-
-    /// Returns at most `limit` rows of a bucket whose numbers are in the range, in ascending order.
-    async fn range_by_number(
-        &self,
-        kind: Kind,
-        bucket: &Partition,
-        numbers: RangeInclusive<u64>,
-        limit: usize,
-    ) -> Result<Vec<(u64, Bytes)>, StoreError>;
-
-    /// Returns at most `limit` rows of a bucket, from the first key up to but excluding the second,
-    /// in key order. The second key must not be the key of a row.
-    async fn range_by_key(
-        &self,
-        kind: Kind,
-        bucket: &Partition,
-        keys: [Vec<u8>; 2],
-        limit: usize,
-    ) -> Result<Vec<Bytes>, StoreError>;
-
-    /// Returns at most `limit` clustering keys of a kind in a [`Partition::Sender`], in any order.
-    /// Returns `None` if the store cannot list them.
-    async fn keys(
-        &self,
-        kind: Kind,
-        sender: &Partition,
-        limit: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError>;
-
-    /// Returns at most `limit` conversations of the shard's zone, in a store-specific order.
-    async fn scan(
-        &self,
-        shard: ShardId,
-        after: Option<ConversationId>,
-        limit: usize,
-    ) -> Result<Vec<ConversationId>, StoreError>;
-}
 
 /// Returns the error for an undecodable row. Its checksum was valid, so an incompatible version
 /// must have written it.
@@ -202,12 +134,41 @@ impl<S: Rows> Projections for S {
                 Kind::Entry,
             ]),
         }
+        kinds.extend(id.kind.is_chat().then_some(Kind::Floor));
+        kinds.push(Kind::Closed);
         let loaded = load(self, id, &kinds).await?;
         Ok(loaded.head.is_some().then_some(loaded))
     }
 
+    async fn raw_rows(&self, query: &RowQuery) -> Result<Vec<StampedRow>, StoreError> {
+        raw::read(self, query).await
+    }
+
     async fn segment(&self, id: ConversationId, segment: u8) -> Result<LoadedSegment, StoreError> {
         segments::load(self, id, segment).await
+    }
+
+    async fn scrub_mark(&self, id: ConversationId) -> Result<Option<ScrubMarkRow>, StoreError> {
+        read_one::<ScrubMarkRow>(self, Partition::Conversation(id), ClusteringKey::Only).await
+    }
+
+    async fn outline(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {
+        load(self, id, &[Kind::Facts, Kind::Head]).await
+    }
+
+    async fn first_seq(&self, id: ConversationId) -> Result<u64, StoreError> {
+        floor::first_seq(self, id).await
+    }
+
+    async fn zone_conversations(
+        &self,
+        like: ShardId,
+        after: Option<ConversationId>,
+    ) -> Result<(Vec<ConversationId>, Option<ConversationId>), StoreError> {
+        let mut found = self.scan(like, after, SCAN_PAGE).await?;
+        let last = found.last().copied().filter(|_| found.len() == SCAN_PAGE);
+        found.retain(|id| id.shard.durability == like.durability);
+        Ok((found, last))
     }
 
     async fn messages(
@@ -223,8 +184,8 @@ impl<S: Rows> Projections for S {
             let (bucket, remaining) = (Partition::bucket(id, from), ROWS_MAX - out.len());
             let seqs = from..=end.min(to_seq);
             let found = self.range_by_number(Kind::Message, &bucket, seqs, remaining).await?;
-            // Seqs have no gaps, so nothing follows an empty bucket.
-            if found.is_empty() {
+            // Seqs have no gaps above the floor, so nothing follows an empty bucket there.
+            if found.is_empty() && (to_seq <= end || self.first_seq(id).await? <= end) {
                 break;
             }
             for (_, value) in found {
@@ -276,11 +237,7 @@ impl<S: Rows> Projections for S {
         after_ver: u64,
         limit: usize,
     ) -> Result<Vec<(Position, Recorded)>, StoreError> {
-        let entries = self.change_entries(id, after_ver, limit).await?;
-        let mut seqs: Vec<u64> = entries.iter().filter_map(ChangeEntry::seq).collect();
-        seqs.sort_unstable();
-        let messages = self.messages_at(id, &seqs).await?;
-        Ok(with_messages(entries, messages))
+        floor::placed_changes(self, id, after_ver, limit).await
     }
 
     async fn messages_at(
@@ -382,8 +339,7 @@ impl<S: Rows> Projections for S {
         shard: ShardId,
         after: Option<ConversationId>,
     ) -> Result<ScanPage, StoreError> {
-        let ids = self.scan(shard, after, SCAN_PAGE).await?;
-        let next = ids.last().copied().filter(|_| ids.len() == SCAN_PAGE);
+        let (ids, next) = self.zone_conversations(shard, after).await?;
         let read_ref = async |id: ConversationId| {
             let loaded = load(self, id, &[Kind::Head, Kind::Home]).await?;
             let moved = loaded.placement.is_some();
@@ -392,8 +348,7 @@ impl<S: Rows> Projections for S {
                 loaded.head.filter(|_| in_shard).map(|head| ConversationRef { head, moved });
             Ok::<_, StoreError>(conversations)
         };
-        let same_durability = ids.into_iter().filter(|id| id.shard.durability == shard.durability);
-        let reads: Vec<_> = same_durability.map(read_ref).collect();
+        let reads: Vec<_> = ids.into_iter().map(read_ref).collect();
         let conversations: Vec<Option<ConversationRef>> =
             stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await?;
         Ok(ScanPage { found: conversations.into_iter().flatten().collect(), next })

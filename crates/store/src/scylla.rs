@@ -42,8 +42,10 @@ mod call;
 mod cores;
 mod failed_over;
 mod handle;
+mod key_record;
 mod lease;
 mod outages;
+mod purge;
 mod refused;
 mod routing;
 mod rows;
@@ -299,7 +301,8 @@ impl Scylla {
         let mut zones = Vec::new();
         for (zone, regions) in &self.options.zones {
             if regions.contains(&self.options.region) {
-                let statements = Statements::prepare(&self.session, &self.options, *zone).await;
+                let statements =
+                    Box::pin(Statements::prepare(&self.session, &self.options, *zone)).await;
                 zones.push((
                     *zone,
                     statements

@@ -242,6 +242,13 @@ impl Simulated {
         self.network.repair(region)
     }
 
+    /// Returns the key and value of every projection row of a zone, merged from all replicas.
+    /// Removed rows are omitted.
+    #[must_use]
+    pub fn live_rows(&self, zone: ZoneId) -> Vec<(Bytes, Bytes)> {
+        self.network.live_rows(zone)
+    }
+
     /// Returns whether these bytes occur in the region's stored data.
     #[must_use]
     pub fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {

@@ -9,6 +9,8 @@ mod crash;
 mod disk;
 #[path = "store/embedded.rs"]
 mod embedded;
+#[path = "store/encrypted.rs"]
+mod encrypted;
 #[path = "store/healing.rs"]
 mod healing;
 #[path = "store/simulated.rs"]

@@ -428,6 +428,9 @@ impl Controller {
                 self.model.on_updated(conversation, &update);
                 self.watch_members();
             }
+            Event::Expired { conversation, first_seq } => {
+                self.model.on_expired(conversation, first_seq);
+            }
             Event::Presence(presence) => self.model.on_presence(presence),
             Event::Blocked(block) => self.model.set_blocked(&block.user_id, block.blocked),
             Event::Edited { conversation, edit } => self.model.on_edit(conversation, &edit),

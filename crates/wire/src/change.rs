@@ -4,6 +4,7 @@
 //! does not recognize an event written by a newer version can still read the conversation and the
 //! `ver`, so its cursor advances ([`Event::Unknown`]).
 
+mod deletion;
 mod invite;
 mod lifecycle;
 mod membership;
@@ -24,6 +25,7 @@ use crate::codec::{
 use crate::ids::{ClientMsgId, ConversationId, ConversationKind, Epoch, UserId};
 
 pub use crate::message::Message;
+pub use deletion::{Closed, Expired, RowPartition, RowWrite, Scrubbed};
 pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
 pub use membership::{MembersChanged, Role};
@@ -33,7 +35,7 @@ pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use restriction::{Restriction, RestrictionKind};
 pub use revision::{Pinned, Reacted, Reactors, Revised};
 pub use settings::{HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged};
-pub use table::Stored;
+pub use table::{Lineage, Stored};
 pub use user_stream::{Active, Activity, Joined, Left};
 
 /// The event kind that is reserved for [`Event::hidden`].
@@ -98,6 +100,12 @@ pub enum Event {
     Listed(Listed),
     /// Registry or user stream: a service wrote or deleted a table entry.
     Stored(Stored),
+    /// Earlier changes and rows were rewritten or removed. Also replaces a forgotten change.
+    Scrubbed(Scrubbed),
+    /// The user of a user stream, or a group or channel, was erased. This is final.
+    Closed(Closed),
+    /// The oldest messages have reached the end of their retention period.
+    Expired(Expired),
     /// An event written by a newer node.
     Unknown(Unknown),
 }
@@ -127,6 +135,9 @@ impl Numbered for Event {
             Self::Configured(event) => pack_record(122, event, out),
             Self::Listed(event) => pack_record(123, event, out),
             Self::Stored(event) => pack_record(200, event, out),
+            Self::Scrubbed(event) => pack_record(220, event, out),
+            Self::Closed(event) => pack_record(221, event, out),
+            Self::Expired(event) => pack_record(222, event, out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -151,6 +162,9 @@ impl Numbered for Event {
             122 => Self::Configured(fields.record()?),
             123 => Self::Listed(fields.record()?),
             200 => Self::Stored(fields.record()?),
+            220 => Self::Scrubbed(fields.record()?),
+            221 => Self::Closed(fields.record()?),
+            222 => Self::Expired(fields.record()?),
             _ => return Ok(None),
         }))
     }
@@ -190,6 +204,7 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Scrubbed(_)
             | Self::Stored(_) => false,
             Self::Revised(revised) => revised.pins.is_some(),
             Self::Created(_)
@@ -199,6 +214,8 @@ impl Event {
             | Self::MovedOut(_)
             | Self::MovedIn(_)
             | Self::SettingsChanged(_)
+            | Self::Closed(_)
+            | Self::Expired(_)
             | Self::Pinned(_) => true,
             // Assume that it does: only a newer node can interpret it.
             Self::Unknown(_) => true,
@@ -222,11 +239,11 @@ impl Event {
     #[must_use]
     pub fn deleted_reaction_seq(&self) -> Option<u64> {
         let Self::Unknown(unknown) = self else { return None };
-        let seq = u64::from_be_bytes(*unknown.fields.first_chunk()?);
+        let seq = u64::from_be_bytes(unknown.fields[..].try_into().ok()?);
         self.is_hidden().then_some(seq)
     }
 
-    /// Returns whether this is [`Event::hidden`] or [`Event::deleted_reaction`].
+    /// Returns whether this is a placeholder, such as [`Event::hidden`].
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         matches!(self, Self::Unknown(unknown) if unknown.kind == HIDDEN_KIND)
@@ -253,6 +270,9 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Scrubbed(_)
+            | Self::Closed(_)
+            | Self::Expired(_)
             | Self::Stored(_)
             | Self::Unknown(_) => None,
         }
@@ -262,7 +282,7 @@ impl Event {
     /// any.
     #[must_use]
     pub fn request(&self) -> Option<(&UserId, &ClientMsgId)> {
-        match self {
+        let request = match self {
             Self::Message(message) => Some((&message.sender, &message.draft.client_msg_id)),
             Self::Revised(revised) => {
                 let revision = revised.message.revision.as_ref()?;
@@ -283,9 +303,14 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Scrubbed(_)
+            | Self::Closed(_)
+            | Self::Expired(_)
             | Self::Stored(_)
             | Self::Unknown(_) => None,
-        }
+        };
+        // Nobody retries as `erased:`.
+        request.filter(|(user, _)| !user.is_erased())
     }
 
     /// Returns the clients that an edge notifies of this event in a conversation of the given kind.
@@ -314,6 +339,9 @@ impl Event {
             // In a direct conversation only the `ver` is sent.
             Self::Blocked(_) => Audience::Members,
             Self::Listed(_) | Self::Stored(_) => Audience::Nobody,
+            Self::Scrubbed(_) | Self::Closed(_) if !kind.is_chat() => Audience::Nobody,
+            Self::Scrubbed(_) | Self::Expired(_) => Audience::Members,
+            Self::Closed(_) => Audience::EachMember,
             // Only a newer node can convert it to a client frame.
             Self::Unknown(_) => Audience::Nobody,
         }
@@ -338,6 +366,9 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Scrubbed(_)
+            | Self::Closed(_)
+            | Self::Expired(_)
             | Self::Stored(_)
             | Self::Unknown(_) => false,
         }

@@ -114,6 +114,10 @@ pub enum ErrorCode {
     ///
     /// Continue without the feature, or have the operator enable it.
     Unsupported,
+    /// The user has been erased, and the user id can never be used again.
+    ///
+    /// Delete the user's local data and sign out. The token can still read the user's own erasure.
+    Erased,
 }
 
 /// Encodes a code by name in binary formats. A code from a newer version is decoded as
@@ -165,6 +169,7 @@ impl ErrorCode {
             Self::Overloaded => "overloaded",
             Self::Internal => "internal",
             Self::Unsupported => "unsupported",
+            Self::Erased => "erased",
         }
     }
 
@@ -177,6 +182,7 @@ impl ErrorCode {
             Self::Forbidden
             | Self::NotAMember
             | Self::Blocked
+            | Self::Erased
             | Self::ResidencyDenied
             | Self::QuotaExceeded => 403,
             Self::NotFound => 404,

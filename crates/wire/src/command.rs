@@ -15,7 +15,7 @@ pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
     PersonView, PrivateData, Reaction, Refusal, View,
 };
-pub use mesh::{MeshCommand, TableWrite};
+pub use mesh::{MeshCommand, ScrubTarget, TableWrite};
 pub use query::{InboxCursor, Query};
 pub use user::{Amendment, Edit, UserCommand};
 

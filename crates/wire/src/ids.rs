@@ -13,7 +13,7 @@ pub use conversation::{ConversationId, ConversationKind};
 pub use invite::{InviteCode, InviteKey};
 pub use message::{ClientMsgId, MessageId};
 pub use node::{NodeId, NodeName, NodeRole};
-pub use principal::{DeviceId, TenantId, UserId};
+pub use principal::{DeviceId, Subject, TenantId, UserId};
 pub use shard::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 /// An invalid identifier.

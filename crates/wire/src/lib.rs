@@ -47,6 +47,6 @@ mod tests;
 pub use code::ErrorCode;
 pub use ids::{
     ClientMsgId, ConversationId, ConversationKind, DeviceId, Durability, Epoch, InviteCode,
-    InviteKey, MessageId, NodeId, NodeRole, Position, RegionId, ShardId, Slot, TenantId, UserId,
-    ZoneId,
+    InviteKey, MessageId, NodeId, NodeRole, Position, RegionId, ShardId, Slot, Subject, TenantId,
+    UserId, ZoneId,
 };

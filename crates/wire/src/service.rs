@@ -4,14 +4,25 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::command::Actor;
-use crate::ids::{RegionId, TenantId};
+use crate::change::StreamPosition;
+use crate::command::{Actor, TableWrite};
+use crate::ids::{ConversationId, RegionId, Subject, TenantId, UserId};
 
 /// The services that handle calls. Append only: the index is the service's number on the wire.
-pub const NAMES: [&str; 5] = ["push", "search", "media", "hooks", "moderation"];
+pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
 
 /// The roles that an identity token can grant in its tenant.
 pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
+
+/// The call header with which an edge marks the caller as an erased user.
+pub const ERASED_HEADER: &str = "hearth-erased";
+
+/// The operation of the compliance service with which an edge outside a tenant's zone reports how
+/// many requests it has rejected. Its only path parameter is the edge's node id.
+pub const REPORT_REFUSALS: &str = "residency.refuse";
+
+/// The call header in which an edge passes the devices of a takeout's user, as a JSON array.
+pub const DEVICES_HEADER: &str = "hearth-devices";
 
 /// The metadata of a call, without its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +78,38 @@ pub struct Caller {
 }
 
 crate::record!(CallHead, Caller);
+
+/// A membership that was reported to the stream of an erased user. The inbox notifier queues it in
+/// a table, from which the compliance service removes the user again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LateJoin {
+    /// The erased user.
+    pub user: UserId,
+    /// The conversation to which the user was added.
+    pub conversation: ConversationId,
+}
+
+impl LateJoin {
+    /// The name of the tenant's table of unfinished erasures.
+    pub const TABLE: &str = "erasure-queue";
+
+    /// Returns the key prefix of the entries for one user, or for all users.
+    #[must_use]
+    pub fn prefix(subject: Option<&Subject>) -> String {
+        format!("late/{}", subject.map_or("", Subject::as_str))
+    }
+
+    /// Returns the write that queues the membership change at position `since`.
+    #[must_use]
+    pub fn write(&self, tenant: &TenantId, since: StreamPosition) -> TableWrite {
+        let prefix = Self::prefix(Some(&Subject::of(tenant, &self.user)));
+        let key = format!("{prefix}/{}/{}.{}", self.conversation, since.epoch.0, since.ver).into();
+        let value = serde_json::to_vec(self).expect("plain data in memory always serializes");
+        // Each key has only one possible value, so any repeated write is a retry.
+        let (table, value) = (Self::TABLE.into(), Some(value.into()));
+        TableWrite { table, key, value, etag: 1, if_match: None }
+    }
+}
 
 /// Builds a path parameter that routes a request without a token: `TENANT.REGION.rest`. A tenant
 /// name with characters other than `A-Za-z0-9_-` is written as `~` followed by its bytes in hex.

@@ -1,5 +1,6 @@
 //! Golden encodings and version compatibility of every stored or transmitted type.
 
+mod deletion;
 mod golden;
 mod growth;
 mod opening;

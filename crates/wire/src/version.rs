@@ -52,11 +52,13 @@ pub enum Feature {
     Services,
     /// Bans, reaction moderation, history visibility, presence privacy and unread totals.
     Safety,
+    /// Scrubs, erasure and retention.
+    Compliance,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -68,6 +70,7 @@ impl Feature {
         Self::Reports,
         Self::Services,
         Self::Safety,
+        Self::Compliance,
     ];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
@@ -85,6 +88,7 @@ impl Feature {
             Self::Reports => 190,
             Self::Services => 200,
             Self::Safety => 210,
+            Self::Compliance => 220,
         }
     }
 
@@ -103,6 +107,7 @@ impl Feature {
             Self::Reports => "reports",
             Self::Services => "services",
             Self::Safety => "safety",
+            Self::Compliance => "compliance",
         }
     }
 }

@@ -1,37 +1,106 @@
 //! Enforces data residency for streams and HTTP requests. `topology` decides which edges may serve
-//! a tenant; this module logs each rejection as evidence and lists the alternative edges.
+//! a tenant; this module records each rejection as evidence and lists the alternative edges.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use shard_client::calls;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use wire::service::{CallHead, REPORT_REFUSALS};
 use wire::{ErrorCode, RegionId, TenantId};
 
 use super::Endpoint;
 use crate::env::Env;
 use crate::problem::Refused;
 
-/// # Errors
-/// `wrong_zone`, with the edges that may serve the tenant.
-pub(crate) fn check(env: &Env, endpoint: Endpoint, tenant: &TenantId) -> Result<(), Refused> {
-    let Some(zone) = env.world.zone_of(tenant) else {
-        return Err(Refused::new(ErrorCode::Forbidden, "tenant not served here"));
-    };
-    let topology::ServeDecision::Refuse { alternatives } =
-        env.world.edge_serves(env.node.region, zone.id)
-    else {
-        return Ok(());
-    };
-    metrics::counter!("hearth_residency_refusals_total", "zone" => zone.name.clone(), "region" => env.region_name.clone())
-        .increment(1);
-    tracing::warn!(
-        target: "hearth::residency",
-        evidence = "refused",
-        %tenant,
-        zone = %zone.name,
-        region = %env.region_name,
-        edge = %env.node,
-        endpoint = ?endpoint,
-        "rejected a request at an edge outside the tenant's zone"
-    );
-    let refused = Refused::new(ErrorCode::WrongZone, "this edge may not serve the tenant's zone");
-    Err(refused.alternatives(urls(env, &alternatives)))
+/// The first audit entry is delayed so that it covers a burst of requests.
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct Residency {
+    env: Arc<Env>,
+    /// The rejections that are not in the audit log yet. Each entry has a task that reports it.
+    unreported: Mutex<HashMap<TenantId, u64>>,
+}
+
+impl Residency {
+    pub(crate) fn new(env: Arc<Env>) -> Arc<Self> {
+        Arc::new(Self { env, unreported: Mutex::default() })
+    }
+
+    /// # Errors
+    /// `wrong_zone`, with the edges that may serve the tenant.
+    pub(crate) fn check(
+        self: &Arc<Self>,
+        endpoint: Endpoint,
+        tenant: &TenantId,
+    ) -> Result<(), Refused> {
+        let env = &*self.env;
+        let Some(zone) = env.world.zone_of(tenant) else {
+            return Err(Refused::new(ErrorCode::Forbidden, "tenant not served here"));
+        };
+        let topology::ServeDecision::Refuse { alternatives } =
+            env.world.edge_serves(env.node.region, zone.id)
+        else {
+            return Ok(());
+        };
+        metrics::counter!("hearth_residency_refusals_total", "zone" => zone.name.clone(), "region" => env.region_name.clone())
+            .increment(1);
+        tracing::warn!(
+            target: "hearth::residency",
+            evidence = "refused",
+            %tenant,
+            zone = %zone.name,
+            region = %env.region_name,
+            edge = %env.node,
+            endpoint = ?endpoint,
+            "rejected a request at an edge outside the tenant's zone"
+        );
+        *self.unreported.lock().entry(tenant.clone()).or_insert_with(|| {
+            env.tasks.spawn_until_stop("refusals", self.clone().run_reports(tenant.clone()));
+            0
+        }) += 1;
+        let refused =
+            Refused::new(ErrorCode::WrongZone, "this edge may not serve the tenant's zone");
+        Err(refused.alternatives(urls(env, &alternatives)))
+    }
+
+    /// Reports a tenant's rejections once a minute, until a minute passes without one.
+    async fn run_reports(self: Arc<Self>, tenant: TenantId) {
+        tokio::time::sleep(FIRST_REPORT_DELAY).await;
+        while let Some(count) = self.take(&tenant) {
+            self.report(&tenant, count).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    fn take(&self, tenant: &TenantId) -> Option<u64> {
+        let mut unreported = self.unreported.lock();
+        let count = std::mem::take(unreported.get_mut(tenant)?);
+        if count == 0 {
+            unreported.remove(tenant);
+        }
+        (count > 0).then_some(count)
+    }
+
+    /// Retries until the zone responds. The audit log stores identical entries only once.
+    async fn report(&self, tenant: &TenantId, count: u64) {
+        let Env { node, world, mesh, .. } = &*self.env;
+        let head = CallHead {
+            path: vec![node.to_string()],
+            query: format!("count={count}&ts_ms={}", unix_ms()),
+            ..CallHead::new("compliance", REPORT_REFUSALS, tenant.clone())
+        };
+        let call = || Box::pin(calls::call(world, mesh, head.clone(), calls::body(Bytes::new())));
+        let mut backoff = Backoff::new(Duration::from_secs(1), REPORT_INTERVAL);
+        while call().await.is_err_and(|refusal| refusal.code.is_retryable()) {
+            backoff.pause().await;
+        }
+    }
 }
 
 /// Returns the URLs of other edges that may serve the tenant, nearest first.

@@ -15,8 +15,8 @@ use shard_client::calls;
 use wire::client::http::DeviceView;
 use wire::command::Actor;
 use wire::limits::HTTP_BODY_BYTES;
-use wire::service::{CallHead, Caller};
-use wire::{DeviceId, ErrorCode};
+use wire::service::{CallHead, Caller, DEVICES_HEADER};
+use wire::{DeviceId, ErrorCode, UserId};
 
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
@@ -38,12 +38,35 @@ pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
 ) -> Result<JsonResponse<Value>, Refused> {
-    let (state, user) = region_state(&shared, &actor)?;
+    Ok(JsonResponse(json!({"devices": known_devices(&shared, &actor).await?})))
+}
+
+/// Adds the user's devices to a call that creates a takeout. The service rejects invalid requests.
+pub(super) async fn add_to_takeout(
+    shared: &Shared,
+    head: &mut CallHead,
+    body: &[u8],
+) -> Result<(), Refused> {
+    let request: Value = serde_json::from_slice(body).unwrap_or_default();
+    let caller = head.caller.as_ref().filter(|_| request["legal_hold_id"].is_null());
+    let Some(Caller { actor, roles }) = caller else { return Ok(()) };
+    let user = match request["user_id"].as_str().map(UserId::new) {
+        None => actor.user.clone(),
+        Some(Ok(user)) if roles.iter().any(|role| role == "tenant_admin") => user,
+        Some(_) => return Ok(()),
+    };
+    let devices = known_devices(shared, &Actor { user, ..actor.clone() }).await?;
+    head.headers.push((DEVICES_HEADER.to_owned(), json!(devices).to_string()));
+    Ok(())
+}
+
+async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Refused> {
+    let (state, user) = region_state(shared, actor)?;
     shared.region.flush().await;
     let known = state.devices(&user).await.map_err(|_: Unavailable| unavailable())?;
     // List registered devices even without a session in this region, so that the user can remove
     // them.
-    let mut devices: Vec<Device> = match call_push(&shared, &actor, "devices", Vec::new()).await? {
+    let mut devices: Vec<Device> = match call_push(shared, actor, "devices", Vec::new()).await? {
         Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
         None => Vec::new(),
     };
@@ -56,7 +79,7 @@ pub(crate) async fn list(
         }
     }
     devices.sort_by_key(|device| Reverse(device.view.last_seen_ms));
-    Ok(JsonResponse(json!({"devices": devices})))
+    Ok(devices)
 }
 
 /// Ends the device's sessions in every region and deletes its push registration. Its

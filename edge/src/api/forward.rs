@@ -8,19 +8,20 @@ use axum::handler::Handler;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use http::StatusCode;
 use http::request::Parts;
 use shard_client::calls::{self, Body};
 use wire::command::Refusal;
-use wire::service::{CallHead, Caller, parse_locator};
+use wire::service::{CallHead, Caller, ERASED_HEADER, parse_locator};
 use wire::{ErrorCode, TenantId};
 
+use crate::admission::Endpoint;
 use crate::admission::min_rate::{MinRate, ReadProgress};
 use crate::admission::pacing::RequestWeight;
 use crate::admission::requests::RequestPermits;
-use crate::admission::{Endpoint, residency};
 use crate::auth::actor_of;
 use crate::extract;
-use crate::extract::authenticate::{authenticate, mark_authenticated};
+use crate::extract::authenticate::{AdmitsErased, authenticate, mark_authenticated};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -43,8 +44,17 @@ pub(super) struct Forward {
     has_token: bool,
     is_streaming: bool,
     is_send: bool,
+    needs_devices: bool,
+    own_erasure: Option<OwnErasure>,
     weight: RequestWeight,
     rewrite: Option<Rewrite>,
+}
+
+/// The relation of a route to its caller's own erasure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnErasure {
+    Reads,
+    Creates,
 }
 
 pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward {
@@ -54,6 +64,8 @@ pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward
         has_token: true,
         is_streaming: false,
         is_send: false,
+        needs_devices: false,
+        own_erasure: None,
         weight: RequestWeight::SERVICE_CALL,
         rewrite: None,
     }
@@ -81,6 +93,16 @@ impl Forward {
         Self { weight: RequestWeight::EGRESS_CALL, ..self }
     }
 
+    /// Admits erased users, without their roles. The service shows them only their own erasure.
+    pub(super) fn own_erasure(self, access: OwnErasure) -> Self {
+        Self { own_erasure: Some(access), ..self }
+    }
+
+    /// Passes on the devices of the user whose takeout is requested, which only edges know.
+    pub(super) fn with_devices(self) -> Self {
+        Self { needs_devices: true, ..self }
+    }
+
     /// Transforms the reply before it is sent to the client.
     pub(super) fn rewritten(self, rewrite: Rewrite) -> Self {
         Self { rewrite: Some(rewrite), ..self }
@@ -88,17 +110,27 @@ impl Forward {
 
     async fn handle(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
-        let head = self.admit(&mut parts, &shared).await?;
+        let mut head = self.admit(&mut parts, &shared).await?;
         let (tenant, min_rate) = (head.tenant.clone(), MinRate::for_body(&shared.env.limits));
         let body = if self.is_streaming {
             with_min_rate(body, min_rate)
         } else {
-            calls::body(extract::read(Request::from_parts(parts.clone(), body), min_rate).await?)
+            let body = extract::read(Request::from_parts(parts.clone(), body), min_rate).await?;
+            if self.needs_devices {
+                Box::pin(super::devices::add_to_takeout(&shared, &mut head, &body)).await?;
+            }
+            calls::body(body)
         };
         let rates = &shared.admission.rates;
         let secret = head.path.first().filter(|_| self.is_send);
         let post = secret.map(|secret| rates.begin_post(&tenant, secret)).transpose()?;
+        let leaving =
+            head.caller.as_ref().filter(|_| self.own_erasure == Some(OwnErasure::Creates));
+        let leaving = leaving.map(|caller| caller.actor.user.clone());
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
+        if let Some(user) = leaving.filter(|_| reply.status == StatusCode::ACCEPTED) {
+            shared.auth.erased.insert(&tenant, &user);
+        }
         if post.is_some() {
             rates.charge_post(&tenant);
         }
@@ -122,8 +154,11 @@ impl Forward {
     async fn admit(self, parts: &mut Parts, shared: &Arc<Shared>) -> Result<CallHead, Refused> {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
         let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
-        let (tenant, region, caller) = if self.has_token {
+        let (tenant, region, mut caller) = if self.has_token {
             parts.extensions.insert(self.weight);
+            if self.own_erasure.is_some() {
+                parts.extensions.insert(AdmitsErased);
+            }
             let claims =
                 authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
@@ -137,21 +172,29 @@ impl Forward {
             let (tenant, region, _) = located
                 .filter(|(tenant, ..)| shared.env.world.tenancy(tenant).is_some())
                 .ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
-            residency::check(&shared.env, Endpoint::Api, &tenant)?;
+            shared.admission.residency.check(Endpoint::Api, &tenant)?;
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
                 permits.admit_anonymous()?;
             }
+            shared.auth.check_erasure(&tenant, None).await?;
             (tenant, region, None)
         };
         let header = |name: &str| {
             Some((name.to_owned(), parts.headers.get(name)?.to_str().ok()?.to_owned()))
         };
+        let mut headers: Vec<_> = HEADERS.into_iter().filter_map(header).collect();
+        if let Some(caller) = &mut caller
+            && shared.auth.erased.contains(&tenant, &caller.actor.user)
+        {
+            caller.roles.clear();
+            headers.push((ERASED_HEADER.to_owned(), "1".to_owned()));
+        }
         Ok(CallHead {
             caller,
             region,
             path,
             query: parts.uri.query().unwrap_or_default().to_owned(),
-            headers: HEADERS.into_iter().filter_map(header).collect(),
+            headers,
             public_url: shared.env.public_url.clone(),
             ..CallHead::new(self.service, self.operation, tenant)
         })

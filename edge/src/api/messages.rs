@@ -87,7 +87,8 @@ async fn read(
         }
         None => shared.dispatcher.read(id, user.actor, query(limit), at_least_ver).await?,
     };
-    let Answer::History { messages, head_seq, head_ver: ver, has_more, notes } = answer else {
+    let Answer::History { messages, head_seq, head_ver: ver, has_more, notes, first_seq } = answer
+    else {
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;
@@ -101,7 +102,8 @@ async fn read(
         }
         Some(message)
     });
-    let empty = HistoryResponse { messages: Vec::new(), head_seq, ver, has_more };
+    let first_seq = first_seq.max(1);
+    let empty = HistoryResponse { messages: Vec::new(), head_seq, first_seq, ver, has_more };
     Ok(page::respond(reservation, empty, messages, bytes).await)
 }
 

@@ -6,13 +6,13 @@ use axum::Router;
 use axum::routing::{delete, get, post, put};
 
 use super::bots;
-use super::forward::forward;
+use super::forward::{OwnErasure, forward};
 use crate::shared::Shared;
 
 type Routes = Router<Arc<Shared>>;
 
 pub(super) fn router() -> Routes {
-    push().merge(search()).merge(media()).merge(hooks()).merge(moderation())
+    push().merge(search()).merge(media()).merge(hooks()).merge(moderation()).merge(compliance())
 }
 
 fn push() -> Routes {
@@ -67,4 +67,21 @@ fn moderation() -> Routes {
         .route("/v1/moderation/suspensions/{user}", put(to("suspend")).delete(to("lift")))
         .route("/v1/moderation/rules", get(to("rules")).put(to("set_rules")))
         .route("/v1/moderation/audit", get(to("audit")))
+}
+
+fn compliance() -> Routes {
+    let to = |operation| forward("compliance", operation);
+    let download = to("takeout.download").without_token().streaming();
+    Router::new()
+        .route("/v1/users/me", delete(to("erasure.create_own").own_erasure(OwnErasure::Creates)))
+        .route("/v1/erasures", post(to("erasure.create")).get(to("erasure.list")))
+        .route("/v1/erasures/{id}", get(to("erasure.show").own_erasure(OwnErasure::Reads)))
+        .route("/v1/retention", get(to("retention.show")).put(to("retention.set")))
+        .route("/v1/legal-holds", post(to("holds.place")).get(to("holds.list")))
+        .route("/v1/legal-holds/{id}", get(to("holds.show")).delete(to("holds.release")))
+        .route("/v1/takeouts", post(to("takeout.create").with_devices()))
+        .route("/v1/takeouts/{id}", get(to("takeout.show")))
+        .route("/v1/takeout-files/{ticket}", get(download))
+        .route("/v1/audit", get(to("audit.page")))
+        .route("/v1/attestation-keys", get(to("signing.keys")))
 }

@@ -16,7 +16,7 @@ use topology::World;
 use wire::client::close;
 use wire::command::{Actor, Refusal};
 use wire::service::CallHead;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, Subject};
 
 use crate::client::Session;
 use crate::outbox::Close;
@@ -36,7 +36,7 @@ pub(crate) struct Bots {
     world: Arc<World>,
     mesh: Mesh,
     /// Only a signed token adds an entry, so the number of bots bounds the map.
-    statuses: Mutex<HashMap<(TenantId, UserId), Entry>>,
+    statuses: Mutex<HashMap<Subject, Entry>>,
 }
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Bots {
     /// # Errors
     /// `unauthenticated` if the bot was deleted, or `home_unavailable` if its status is unknown.
     pub(super) async fn check(&self, bot: &Actor) -> Result<(), Refusal> {
-        let key = (bot.tenant.clone(), bot.user.clone());
+        let key = Subject::of(&bot.tenant, &bot.user);
         let entry = self.statuses.lock().entry(key).or_default().clone();
         let mut status = entry.lock().await;
         if status.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= CHECK_INTERVAL) {

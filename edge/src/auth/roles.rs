@@ -14,7 +14,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use shard_client::calls;
 use wire::service::CallHead;
-use wire::{TenantId, UserId};
+use wire::{Subject, TenantId, UserId};
 
 use crate::env::Env;
 
@@ -27,7 +27,7 @@ pub(super) struct RoleReports(Mutex<State>);
 
 struct State {
     /// Whether each user's last reported token had the role, and when that token expires.
-    reported: LruCache<(TenantId, UserId), (bool, u64)>,
+    reported: LruCache<Subject, (bool, u64)>,
     /// Has an entry for each tenant whose sender task is running.
     batches: HashMap<TenantId, BTreeMap<UserId, bool>>,
 }
@@ -46,8 +46,7 @@ impl RoleReports {
             return;
         }
         let is_admin = claims.roles.iter().any(|role| role == "tenant_admin");
-        let (key, token) =
-            ((claims.tenant.clone(), claims.user.clone()), (is_admin, claims.exp_ms));
+        let (key, token) = (Subject::of(&claims.tenant, &claims.user), (is_admin, claims.exp_ms));
         let mut state = self.0.lock();
         if state.reported.get(&key) == Some(&token) {
             return;
@@ -81,7 +80,7 @@ impl RoleReports {
                 // Each user's next request is reported again.
                 let mut state = self.0.lock();
                 for user in batch.into_keys() {
-                    state.reported.pop(&(tenant.clone(), user));
+                    state.reported.pop(&Subject::of(&tenant, &user));
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
 use limits::TenantMap;
-use wire::{TenantId, UserId};
+use wire::{Subject, TenantId};
 
 /// Maximum number of used tickets stored per user. Beyond it the oldest is dropped, and all tickets
 /// of that age or older are rejected.
@@ -14,7 +14,8 @@ const TICKETS_PER_USER: usize = 64;
 /// rejected, and their clients fall back to `sync`.
 const USERS_MAX: usize = 1_000_000;
 
-pub(crate) struct UsedTickets(TenantMap<TenantId, UserId, Used>);
+/// Keyed by subject, because an entry outlives the user's sessions.
+pub(crate) struct UsedTickets(TenantMap<TenantId, Subject, Used>);
 
 impl Default for UsedTickets {
     fn default() -> Self {
@@ -48,7 +49,7 @@ impl UsedTickets {
     /// Marks a ticket as used. Returns false if it was, or may have been, used before.
     pub(crate) fn redeem(&self, ticket: &ResumeTicket) -> bool {
         let ResumeTicket { tenant, user, id: number, issued_ms: made_ms, .. } = ticket;
-        let key = (tenant.clone(), user.clone());
+        let key = (tenant.clone(), Subject::of(tenant, user));
         self.0.update(key, Used::default, |used| used.redeem((*made_ms, *number))).unwrap_or(false)
     }
 
@@ -63,6 +64,8 @@ impl UsedTickets {
 
 #[cfg(test)]
 mod tests {
+    use wire::UserId;
+
     use super::*;
 
     fn ticket(user: &str, number: u128, made_ms: u64) -> ResumeTicket {

@@ -39,7 +39,7 @@ impl Gap {
             }
             (
                 Self::Messages { after, at_ver },
-                Answer::History { messages, head_seq, head_ver, has_more, .. },
+                Answer::History { messages, head_seq, head_ver, has_more, first_seq, .. },
             ) => {
                 if *head_ver < at_ver {
                     return Part::Stale;
@@ -61,6 +61,7 @@ impl Gap {
                     head_ver,
                     has_more,
                     notes: Vec::new(),
+                    first_seq: *first_seq,
                 })
             }
             _ => Part::OutOfRange,
@@ -118,6 +119,7 @@ mod tests {
             head_ver,
             has_more,
             notes: Vec::new(),
+            first_seq: 1,
         };
         let gap = Gap::Messages { after: 9, at_ver: 12 };
         assert_eq!(gap.extract(&read(11, false), 100, false), Part::Stale, "an edit is missing");

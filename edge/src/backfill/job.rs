@@ -3,7 +3,7 @@
 use conversation::delivery::{ChangePosition, Progress};
 use tokio::time::Instant;
 use wire::client::request::SyncAfter;
-use wire::command::Query;
+use wire::command::{Delivery, Query};
 use wire::limits::SYNC_CHANGES;
 
 use super::gap::Gap;
@@ -44,6 +44,8 @@ pub(super) enum Step {
     Messages { after: u64 },
     /// Sends the changes after the session's position.
     Changes,
+    /// Reads the retention floor for a `sync.reset`, which skips to where the session was paused.
+    Reset,
 }
 
 impl Job {
@@ -54,6 +56,8 @@ impl Job {
     /// Returns the next query, for up to `limit` entries, and whether to send it on behalf of the
     /// user.
     pub(super) fn next_query(&self, limit: u16) -> Option<(Query, bool)> {
+        // A page after the last possible message has only the heads.
+        let heads = Query::History { before: None, after: Some(u64::MAX), limit: 1, notes: false };
         match self.step {
             Step::Probe { .. } => {
                 Some((Query::History { before: None, after: None, limit: 1, notes: false }, true))
@@ -63,11 +67,8 @@ impl Job {
                 Query::History { before: None, after: Some(after), limit, notes: false },
                 true,
             )),
-            // A page after the last possible message has only the heads.
-            Step::Changes if self.must_verify() => {
-                let after = Some(u64::MAX);
-                Some((Query::History { before: None, after, limit: 1, notes: false }, false))
-            }
+            Step::Reset => Some((heads, false)),
+            Step::Changes if self.must_verify() => Some((heads, false)),
             // A removed user must still receive their removal, so the edge queries on its own
             // behalf and stops at that change.
             Step::Changes => {
@@ -97,7 +98,7 @@ impl Job {
     /// access, so that the owner must filter it.
     pub(super) fn needs_filtering(&self, access: Access) -> bool {
         match self.step {
-            Step::Probe { .. } | Step::Await { .. } => false,
+            Step::Probe { .. } | Step::Await { .. } | Step::Reset => false,
             Step::Messages { after } => after < access.joined_seq - 1,
             Step::Changes => self.position().ver < access.ver,
         }
@@ -107,7 +108,7 @@ impl Job {
     pub(super) fn gap(&self) -> Option<Gap> {
         let ChangePosition { ver, .. } = self.position();
         match self.step {
-            Step::Probe { .. } | Step::Await { .. } => None,
+            Step::Probe { .. } | Step::Await { .. } | Step::Reset => None,
             Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
             Step::Changes => (!self.must_verify()).then_some(Gap::Changes { after: ver }),
         }
@@ -144,6 +145,22 @@ impl Job {
         }
     }
 
+    /// Returns whether a page has an expired message that the client has requested with a `sync`.
+    pub(super) fn misses_expired(&self, changes: &[Delivery]) -> bool {
+        let requested = self.position().ver + 1..=self.live_until.ver;
+        let mut changes = changes.iter().map(|delivery| &delivery.change);
+        changes.any(|it| requested.contains(&it.ver) && it.event.expired_seq().is_some())
+    }
+
+    /// Skips what the client is missing, and returns the position that it must reset to.
+    pub(super) fn skip_missing(&mut self) -> ChangePosition {
+        if self.position() < self.live_until {
+            self.progress = Progress::from(self.live_until);
+        }
+        self.step = Step::Changes;
+        self.position()
+    }
+
     /// Returns an upper bound on the `seq` of the messages that precede the changes. A join
     /// position has no `seq`; its `ver` gives the bound, because the first change is never a
     /// message.
@@ -174,11 +191,11 @@ impl Job {
         match (self.step, after) {
             (Step::Probe { .. }, _) => self.step = Step::Probe { after },
             (Step::Await { .. }, _) => self.step = Step::Await { after },
-            (Step::Messages { .. } | Step::Changes, SyncAfter::Seq(after)) => {
+            (Step::Messages { .. } | Step::Changes | Step::Reset, SyncAfter::Seq(after)) => {
                 self.progress.set_client_seq(after);
                 self.continue_after(after);
             }
-            (Step::Messages { .. } | Step::Changes, SyncAfter::Ver(_)) => {
+            (Step::Messages { .. } | Step::Changes | Step::Reset, SyncAfter::Ver(_)) => {
                 let position = self.position().max(self.live_until);
                 return self.begin(after, position);
             }

@@ -21,7 +21,7 @@ use wire::{ConversationId, ErrorCode};
 use super::Backfills;
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
-use super::sync::{self, Sync};
+use super::sync::Sync;
 use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
@@ -183,8 +183,8 @@ impl Runner {
         match paused {
             Some(Pause::At(have)) => {
                 session.outbox.withdraw(&conversation, after);
-                if let Some(position) = job.begin(after, have) {
-                    session.outbox.push_always(sync::reset(conversation, position, None));
+                if job.begin(after, have).is_some() {
+                    job.step = Step::Reset;
                 }
             }
             // A `Behind` request is on its way. Withdraw the queued events, because the sync
@@ -210,14 +210,13 @@ impl Runner {
         self.counter += 1;
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         self.session.outbox.withdraw(&conversation, after);
-        let reset = job.restart(after);
+        if job.restart(after).is_some() {
+            job.step = Step::Reset;
+        }
         job.generation = self.counter;
         job.syncs.extend(syncs);
         if !matches!(job.step, Step::Await { .. }) && !self.ready.contains(&conversation) {
             self.ready.push(conversation);
-        }
-        if let Some(position) = reset {
-            self.session.outbox.push_always(sync::reset(conversation, position, None));
         }
     }
 
@@ -269,7 +268,10 @@ impl Runner {
             (Step::Probe { after }, Ok(Answer::History { .. })) => {
                 return self.on_admitted(conversation, after);
             }
-            (Step::Messages { after }, Ok(Answer::History { messages, has_more, .. })) => {
+            (
+                Step::Messages { after },
+                Ok(Answer::History { messages, has_more, first_seq, .. }),
+            ) if after >= first_seq.saturating_sub(1) => {
                 let last =
                     messages.iter().filter_map(|change| message_position(change)).next_back();
                 let last = last.filter(|last| has_more && job.is_before_changes(*last));
@@ -284,8 +286,13 @@ impl Runner {
                     .map(|change| Delivery { change, view: None });
                 (messages.collect(), Some(next))
             }
-            (Step::Changes, Ok(Answer::History { head_seq: seq, head_ver: ver, .. })) => {
-                return self.on_head(conversation, ChangePosition { ver, seq });
+            (_, Ok(Answer::History { head_seq: seq, head_ver: ver, first_seq, .. })) => {
+                return self.on_head(conversation, ChangePosition { ver, seq }, first_seq);
+            }
+            (Step::Changes, Ok(Answer::Changes { changes, .. }))
+                if job.misses_expired(&changes) =>
+            {
+                return self.begin_reset(conversation);
             }
             (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
             _ => return self.on_refusal(conversation, &internal()),

@@ -45,13 +45,15 @@ impl Sync {
 }
 
 /// Builds a `sync.reset` frame with the position to continue from. Without a `reason`, the
-/// client is too far behind.
+/// client is too far behind, or behind the retention floor `first_seq`.
 pub(super) fn reset(
     conversation: ConversationId,
     ChangePosition { ver, seq: head_seq }: ChangePosition,
+    first_seq: u64,
     reason: Option<&str>,
 ) -> Queued {
-    let payload = SyncResetPayload { head_seq, ver, reason: reason.map(str::to_owned) };
+    let (reason, first_seq) = (reason.map(str::to_owned), (first_seq > 1).then_some(first_seq));
+    let payload = SyncResetPayload { head_seq, ver, reason, first_seq };
     let frame = frame::notice("sync.reset", Some(conversation.to_string()), payload);
     Queued { conversation: None, seq: 0, frame }
 }

@@ -33,6 +33,16 @@ impl HttpTyping {
         let typing = devices.get_or_insert_mut(actor.clone(), Typing::default);
         typing.should_forward(conversation, active, now_ms) || is_first
     }
+
+    /// Forgets the devices that are no longer throttled.
+    pub(crate) fn evict_expired(&self, now_ms: u64) {
+        let mut devices = self.0.lock();
+        while let Some((_, Typing(last))) = devices.peek_lru()
+            && last.is_none_or(|(_, sent_ms)| sent_ms + TYPING_INTERVAL_MS <= now_ms)
+        {
+            devices.pop_lru();
+        }
+    }
 }
 
 /// The conversation and time of a session's last forwarded typing signal.

@@ -35,6 +35,9 @@ pub(crate) trait Observer: Send + Sync {
 
     /// The privacy settings of a session's user were loaded or have changed.
     fn on_settings_loaded(&self, session: &Session);
+
+    /// The stream of a session's user was closed, because the user is erased.
+    fn on_erased(&self, session: &Session);
 }
 
 /// The handle of the delivery layer.
@@ -149,7 +152,7 @@ impl Feed for Dispatcher {
     }
 
     fn apply(self: &Arc<Self>, effects: Effects) {
-        let Effects { backfills, joins, holes, direct_peers, settings, own_signals, bound } =
+        let Effects { backfills, joins, holes, direct_peers, settings, erased, own_signals, bound } =
             effects;
         for (tenant, delivery) in own_signals {
             if let Some(user_stream) = self.route.env.world.user_stream_id(&tenant, &delivery.user)
@@ -158,6 +161,9 @@ impl Feed for Dispatcher {
                     interest.signal_to(&user_stream, &delivery, bound)
                 });
             }
+        }
+        for session in erased {
+            self.notify(|observer| observer.on_erased(&session));
         }
         for session in settings {
             self.read_settings(&session, None);

@@ -20,6 +20,8 @@ pub(crate) struct Effects {
     pub(crate) direct_peers: Vec<(Arc<Session>, UserId)>,
     /// Sessions whose user's privacy settings have changed.
     pub(crate) settings: Vec<Arc<Session>>,
+    /// Sessions whose user has been erased.
+    pub(crate) erased: Vec<Arc<Session>>,
     /// Signals that go only to their sender's own sessions, with the sender's tenant.
     pub(crate) own_signals: Vec<(TenantId, SignalDelivery)>,
 }
@@ -51,6 +53,7 @@ impl Effects {
             holes: Vec::new(),
             direct_peers: Vec::new(),
             settings: Vec::new(),
+            erased: Vec::new(),
             own_signals: Vec::new(),
         }
     }

@@ -75,6 +75,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
         durability: shard.durability,
         epoch: view.epoch.0,
         head_seq: view.head_seq,
+        first_seq: view.first_seq.max(1),
         members: view
             .members
             .iter()
@@ -126,6 +127,7 @@ impl EncodedEvent {
                     Viewpoint::Member
                 }
             }
+            Event::Closed(_) => Viewpoint::Removed,
             Event::Message(_)
             | Event::Revised(_)
             | Event::Reacted(_)
@@ -141,6 +143,8 @@ impl EncodedEvent {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Expired(_)
             | Event::Stored(_)
             | Event::Unknown(_) => Viewpoint::Member,
         }
@@ -163,6 +167,9 @@ impl EncodedEvent {
             )
         {
             effects.settings.push(session.clone());
+        }
+        if conversation.kind == ConversationKind::User && matches!(event, Event::Closed(_)) {
+            effects.erased.push(session.clone());
         }
         self.track_history_access(session);
         let Some(frame) = self.frame_for_session(session) else { return Pushed::Queued };
@@ -206,7 +213,10 @@ impl EncodedEvent {
     /// messages themselves only arrive through a backfill, for which the owner filters them.
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
-        if matches!(change.event, Event::Revised(_) | Event::Reacted(_) | Event::Pinned(_)) {
+        if matches!(
+            change.event,
+            Event::Revised(_) | Event::Reacted(_) | Event::Pinned(_) | Event::Expired(_)
+        ) {
             let first_seq = session.history_access.first_seq(&change.conversation, change.ver);
             if let Some(replacement) = visibility::replacement(change, first_seq) {
                 let hidden =
@@ -319,7 +329,10 @@ impl EncodedEvent {
             Event::SettingsChanged(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
+            | Event::Scrubbed(_)
+            | Event::Expired(_)
             | Event::MovedOut(_) => self.event("conversation.updated", UpdatedPayload::new(change)),
+            Event::Closed(_) => self.event("conversation.left", left_payload(change)),
             Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
                 self.user_event("user.updated", None, MePayload::new(by, profile, settings))
             }
@@ -399,7 +412,7 @@ fn joined_payload(names: &Names, change: &Change, view: &View, role: Role) -> Jo
 fn left_payload(change: &Change) -> LeftPayload {
     let by = match &change.event {
         Event::MembersChanged(changed) => changed.by.to_string(),
-        _ => String::new(),
+        _ => UserId::ERASED.to_owned(),
     };
     LeftPayload { ver: change.ver, epoch: change.epoch.0, by }
 }

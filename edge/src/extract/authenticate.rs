@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::{Extensions, HeaderMap};
+use wire::ErrorCode;
 use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
 
 use crate::admission::addresses::LimitExceeded;
@@ -18,6 +19,10 @@ use crate::shared::Shared;
 /// Request extension: the client connected directly from a loopback address.
 #[derive(Clone, Copy)]
 pub(crate) struct FromLoopback;
+
+/// Request extension: the route also serves erased users.
+#[derive(Clone, Copy)]
+pub(crate) struct AdmitsErased;
 
 /// Request extension: the client address in the `X-Forwarded-For` header of a trusted proxy, or
 /// `None` if the header is malformed.
@@ -64,8 +69,12 @@ pub(crate) async fn authenticate(
     let weight = extensions.get().map_or(1, |RequestWeight(weight)| *weight);
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
-    shared.auth.check_account(&actor).await?;
-    shared.auth.report_roles(&claims);
+    let admits_erased = extensions.get::<AdmitsErased>().is_some();
+    match shared.auth.check_account(&actor).await {
+        Ok(()) => shared.auth.report_roles(&claims),
+        Err(refusal) if admits_erased && refusal.code == ErrorCode::Erased => {}
+        Err(refusal) => return Err(refusal.into()),
+    }
     Ok(claims)
 }
 

@@ -79,6 +79,11 @@ impl HubService {
         result
     }
 
+    /// See [`Hub::forget`].
+    pub(super) fn forget(&self, is_due: impl Fn(&conversation::presence::TenantUser, u64) -> bool) {
+        self.state.lock().hub.forget(is_due);
+    }
+
     /// Tracks whether this edge is the hub, and lets it report users as offline after [`SETTLE`].
     async fn settle(self: Arc<Self>) {
         let region = self.node.region;

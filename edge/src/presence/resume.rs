@@ -16,7 +16,7 @@ use crate::client::Session;
 
 /// Retention at an edge outside the tenant's zone, which must not store data. It only covers a
 /// change of network.
-const OUT_OF_ZONE_RETENTION_MS: u64 = 120_000;
+const OUT_OF_ZONE_RETENTION_MS: u64 = 115_000;
 
 /// The client's changes while the previous edge was being queried. They take precedence over its
 /// response.

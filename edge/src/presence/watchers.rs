@@ -11,7 +11,6 @@ use wire::client::event::PresencePayload;
 use wire::client::person::UserPayload;
 use wire::command::Refusal;
 use wire::limits::PRESENCE_WATCHES;
-use wire::person::ShowPresence;
 use wire::{ErrorCode, UserId};
 
 use crate::client::Session;
@@ -82,7 +81,8 @@ struct Watch {
 }
 
 /// No edge follows the stream of an offline user, so the hub may still list a group that they were
-/// removed from. The stream is read before a reply reveals their last-seen time through a group.
+/// removed from. Newer settings may also have reached only a hub outside the zone, which forgets
+/// them. The stream is therefore read before a reply reveals a last-seen time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Recheck {
     #[default]
@@ -252,6 +252,16 @@ impl Watchers {
         self.update(key, |watched| watched.presence = Some(presence));
     }
 
+    /// Resets the matching users to the state of a user who never connected.
+    pub(super) fn forget(&mut self, matches: impl Fn(&TenantUser) -> bool) {
+        let keys: Vec<_> = self.users.keys().filter(|key| matches(key)).cloned().collect();
+        for key in keys {
+            self.update(&key, |watched| {
+                (watched.presence, watched.privacy) = (Some(Presence::UNKNOWN), Privacy::default());
+            });
+        }
+    }
+
     /// Applies a user's privacy settings and profile, unless newer ones are already known.
     pub(super) fn set_privacy(&mut self, key: &TenantUser, privacy: Privacy) {
         let Some(watched) = self.users.get(key).filter(|it| it.privacy.since < privacy.since)
@@ -331,10 +341,7 @@ impl Watcher {
         let privacy_settings = self.session.privacy_settings().unwrap_or_default();
         let viewer = (&self.session.actor.user, &*privacy_settings.privacy);
         let visible = people::visible_presence(*presence, (user, privacy), viewer, watch.direct);
-        let reveals_last_seen_through_group = visible.last_seen_ms().is_some()
-            && privacy.show_presence == ShowPresence::Shared
-            && !watch.direct;
-        if watch.reply_due && reveals_last_seen_through_group {
+        if watch.reply_due && visible.last_seen_ms().is_some() {
             let key = (self.session.actor.tenant.clone(), user.clone());
             if watch.recheck == Recheck::NotStarted && output.rechecks.try_send(key).is_ok() {
                 watch.recheck = Recheck::Running;

@@ -79,6 +79,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Blocked { .. }
         | Answer::Configured(_)
         | Answer::People(_)
+        | Answer::Scrubbed { .. }
         | Answer::Entries { .. }
         | Answer::Unknown(_) => None,
     }

@@ -86,9 +86,15 @@ impl Sessions {
 
     /// Ends the parked sessions whose client has not returned.
     pub(crate) fn end_expired_parked(&self) {
-        let (now_ms, mut expired) = (self.env.now_ms(), Vec::new());
+        let now_ms = self.env.now_ms();
+        self.end_parked(|_, since_ms| since_ms + RETENTION_MS <= now_ms);
+    }
+
+    /// Ends the parked sessions that match, given the time at which they were parked.
+    pub(super) fn end_parked(&self, matches: impl Fn(&Session, u64) -> bool) {
+        let mut expired = Vec::new();
         self.parked.0.evict(|entries| {
-            expired.extend(entries.extract_if(.., |entry| entry.since_ms + RETENTION_MS <= now_ms));
+            expired.extend(entries.extract_if(.., |entry| matches(&entry.session, entry.since_ms)));
             entries.is_empty()
         });
         for entry in expired {

@@ -17,7 +17,7 @@ use wire::presence::DevicePresence;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
 use wire::{ErrorCode, NodeId, NodeRole};
 
-use super::{Sessions, devices};
+use super::{Sessions, devices, erasure};
 use crate::client::RESUMED_ELSEWHERE;
 
 /// The tolerated clock difference between edges.
@@ -70,6 +70,10 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                 let user = UserKey { tenant, user };
                 let result = devices::serve(&sessions, &peer, &user, &device, age_ms);
                 NodeReply::Done { rid, result: result.await }
+            }
+            Ok(NodeRequest::PurgeCaches { rid, zone }) => {
+                let result = Box::pin(erasure::purge(&sessions, &peer, zone)).await;
+                NodeReply::Done { rid, result }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "an edge does not own shards");

@@ -12,11 +12,12 @@ use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::client::event::{Hello, HelloLimits};
 use wire::command::{Answer, InboxItem, Query, Refusal};
-use wire::{ConversationId, limits};
+use wire::{ConversationId, ErrorCode, limits};
 
 use super::Sessions;
 use super::resume;
 use crate::client::{Session, random_id};
+use crate::delivery::dispatcher::Observer as _;
 use crate::delivery::recipient::{AttachGuard, AttachProgress, ProgressCallback};
 use crate::known_users;
 use crate::outbox::encoded::Encoded;
@@ -86,6 +87,9 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
                     return;
                 }
                 after = next;
+            }
+            Err(refusal) if refusal.code == ErrorCode::Erased => {
+                return sessions.on_erased(&session);
             }
             Err(refusal) if refusal.code.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
             Err(refusal) => {

@@ -147,6 +147,8 @@ impl Reader {
         // Responses that arrive after this point are ignored.
         let (memberships, user_stream) = std::mem::take(&mut *progress.lock());
         let Some(user_stream) = user_stream else {
+            let actor = &open.session.actor;
+            open.shared.auth.check_erasure(&actor.tenant, Some(&actor.user)).await?;
             let detail = "the user's home is not responding; retry later";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
         };

@@ -404,7 +404,14 @@ impl Homes {
                     messages.drain(..messages.len().saturating_sub(max));
                 }
                 let messages = messages.into_iter().map(Into::into).collect();
-                Answer::History { messages, head_seq, head_ver, has_more, notes: Vec::new() }
+                Answer::History {
+                    messages,
+                    head_seq,
+                    head_ver,
+                    has_more,
+                    notes: Vec::new(),
+                    first_seq: 1,
+                }
             }
             Query::Changes { after_ver, limit } => {
                 let after = home.changes.iter().filter(|change| change.ver > after_ver);

@@ -41,8 +41,8 @@ export type ClientEvent =
   /** The payload is absent if the user was removed while this client was disconnected. */
   | { type: "left"; conversation: string; payload?: wire.LeftPayload }
   /**
-   * Changes to older messages were skipped, so reload the messages on display. New messages are
-   * still delivered.
+   * Changes to older messages were skipped or messages have expired, so reload the messages on
+   * display and drop cached ones. New messages are still delivered.
    */
   | { type: "outdated"; conversation: string }
   /**

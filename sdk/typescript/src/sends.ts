@@ -95,6 +95,9 @@ export class Sends {
     for (const ack of this.#acks.values())
       ack.reject(new HearthError({ ...error, code: "closed" }));
     this.#acks.clear();
+    // An erased user can never send these entries, so their text must not stay on the device.
+    if (error.code === "erased")
+      for (const { id } of this.outbox.entries) void this.#withStore((store) => store.delete(id));
     await Promise.all(this.#writes);
   }
 

@@ -86,7 +86,11 @@ export class Service {
         if (error.code !== "unreachable") this.#rotation.avoid(edge, rejection.alternatives);
         if (error.code === "wrong_zone") this.#nearest.exclude(edge);
         this.#isTokenRejected ||= isTokenRejected(error);
-        if (isPermanent(rejection) && ++this.#rejections >= REJECTIONS_MAX) void this.close(error);
+        if (
+          error.code === "erased" ||
+          (isPermanent(rejection) && ++this.#rejections >= REJECTIONS_MAX)
+        )
+          void this.close(error);
       }
     }
     emitter.update({ phase: "offline", moving: undefined, error });
@@ -136,7 +140,7 @@ export class Service {
     this.session = undefined;
     this.#isTokenRejected = isTokenRejected(error);
     this.#stalls = (acknowledged ? 0 : this.#stalls) + Number(isStalled);
-    if (error.code === "session_ended") void this.close(error);
+    if (error.code === "session_ended" || error.code === "erased") void this.close(error);
     else this.#parts.emitter.update({ phase: "connecting", behind: false, error });
     if (isStable) this.#rotation.resetBackoff();
     if (move || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);

@@ -135,6 +135,7 @@ export class Session {
     } else if (frame?.type === "goaway") {
       this.moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
     } else if (frame?.type === "error" && !frame.re && !frame.conversation_id) {
+      if (frame.payload.code === "erased") this.end("erased", frame.payload.message);
       this.#forbiddenReason =
         frame.payload.code === "forbidden" ? frame.payload.message : undefined;
     }

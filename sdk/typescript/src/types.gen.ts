@@ -521,7 +521,8 @@ export interface paths {
         get: operations["readMe"];
         put?: never;
         post?: never;
-        delete?: never;
+        /** Erase the caller's account permanently, if the tenant allows it */
+        delete: operations["eraseMe"];
         options?: never;
         head?: never;
         /**
@@ -1288,6 +1289,183 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/erasures": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List erasures, newest first (tenant admins, role compliance) */
+        get: operations["listErasures"];
+        put?: never;
+        /** Erase a user, a group or a channel permanently (tenant admins) */
+        post: operations["createErasure"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/erasures/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get an erasure (tenant admins, role compliance, the erased user) */
+        get: operations["readErasure"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/retention": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get the retention policy (tenant admins) */
+        get: operations["readRetention"];
+        /** Replace the retention policy (tenant admins) */
+        put: operations["setRetention"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/legal-holds": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List legal holds (role compliance) */
+        get: operations["listLegalHolds"];
+        put?: never;
+        /** Place a legal hold (role compliance) */
+        post: operations["placeLegalHold"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/legal-holds/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Read a legal hold (role compliance) */
+        get: operations["readLegalHold"];
+        put?: never;
+        post?: never;
+        /** Release a legal hold (role compliance) */
+        delete: operations["releaseLegalHold"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/takeouts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Request a ZIP archive of a user's data or of a legal hold
+         * @description A user can request their own data once per day.
+         */
+        post: operations["createTakeout"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/takeouts/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Read a takeout that the caller requested */
+        get: operations["readTakeout"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/takeout-files/{ticket}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Download a takeout with a signed URL */
+        get: operations["downloadTakeout"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/audit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Read the hash-chained audit log, oldest first (role compliance) */
+        get: operations["readAuditLog"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/attestation-keys": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the public keys that sign attestations and audit heads */
+        get: operations["readAttestationKeys"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
 }
 export type webhooks = Record<string, never>;
 export interface components {
@@ -1419,6 +1597,7 @@ export interface components {
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "durability": "multi-region",
          *       "epoch": 3,
+         *       "first_seq": 1,
          *       "head_seq": 42,
          *       "history_visibility": "all",
          *       "home_region": "us-east",
@@ -1457,6 +1636,8 @@ export interface components {
             durability: components["schemas"]["Durability"];
             /** @description The epoch of the latest change. Never decreases. */
             epoch: number;
+            /** @description The messages before this `seq` have expired under the retention policy. Initially 1. */
+            first_seq: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
             /** @description Whether members can see the messages from before they joined. */
@@ -1745,6 +1926,7 @@ export interface components {
         /**
          * @description A page of messages.
          * @example {
+         *       "first_seq": 1,
          *       "has_more": false,
          *       "head_seq": 0,
          *       "messages": [],
@@ -1752,6 +1934,8 @@ export interface components {
          *     }
          */
         HistoryResponse: {
+            /** @description The messages before this `seq` have expired under the retention policy. Initially 1. */
+            first_seq: number;
             /** @description Whether more messages exist in the paging direction. */
             has_more: boolean;
             /** @description The `seq` of the latest message, or 0 if there is none. */
@@ -2237,6 +2421,76 @@ export interface components {
             /** @description Whether the conversation is listed before unpinned ones. */
             pinned?: boolean | null;
         };
+        /**
+         * @description The erasure of a user or a conversation.
+         * @example {
+         *       "attestations": [],
+         *       "counts": {
+         *         "conversations": 3,
+         *         "messages": 120
+         *       },
+         *       "erasure_id": "ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82",
+         *       "kept": [
+         *         "audit"
+         *       ],
+         *       "requested_ms": 1767225600000,
+         *       "state": "pending",
+         *       "subject": "5d0c7e3a91b24f68a7c1e09b3d4f6a82",
+         *       "waiting_for": [
+         *         "ap-south"
+         *       ]
+         *     }
+         */
+        Erasure: {
+            attestations: components["schemas"]["Attestation"][];
+            /** @description The erased conversation. */
+            conversation_id?: components["schemas"]["ConversationId"];
+            counts: components["schemas"]["ErasureCounts"];
+            erasure_id: string;
+            /** @description When it became `hidden`, in Unix milliseconds. */
+            hidden_ms?: number;
+            /** @description What is kept on purpose: `audit`, `reports` or `legal_hold`. */
+            kept: string[];
+            /** @description When the last region purged it, in Unix milliseconds. */
+            purged_ms?: number;
+            /** @description When the erasure was first requested, in Unix milliseconds. */
+            requested_ms: number;
+            state: components["schemas"]["ErasureState"];
+            /** @description The pseudonym of the erased user. */
+            subject?: string;
+            /** @description The regions that delay the next state. */
+            waiting_for: string[];
+        };
+        /**
+         * @description A region's signed statement that it has purged the data.
+         * @example {
+         *       "jws": "eyJhbGciOiJFZERTQSJ9.e30.c2ln",
+         *       "region": "eu-west"
+         *     }
+         */
+        Attestation: {
+            /** @description A compact JWS, signed with a key from `GET /v1/attestation-keys`. */
+            jws: string;
+            region: string;
+        };
+        /**
+         * @description The extent of an erasure. The numbers are final once it is `hidden`.
+         * @example {
+         *       "conversations": 3,
+         *       "messages": 120
+         *     }
+         */
+        ErasureCounts: {
+            /** @description The conversations that the user is or was in, or 1 for the erasure of a conversation. */
+            conversations: number;
+            /** @description The erased messages, excluding those that were already deleted. */
+            messages: number;
+        };
+        /**
+         * @description `hidden` means that the API no longer returns the data, and `purged` that no region stores it.
+         * @enum {string}
+         */
+        ErasureState: "pending" | "hidden" | "purged";
         /**
          * @description The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions.
          * @example {
@@ -2898,7 +3152,7 @@ export interface components {
          * @description An event type that a subscription can receive.
          * @enum {string}
          */
-        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated";
+        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated" | "user.erased";
         /**
          * @description An outgoing webhook.
          * @example {
@@ -3001,7 +3255,10 @@ export interface components {
          *     }
          */
         DeadLetter: {
-            conversation_id: components["schemas"]["ConversationId"];
+            /** @description Absent for `user.erased`. */
+            conversation_id?: components["schemas"]["ConversationId"];
+            /** @description The erasure, if the event was `user.erased`. Both versions are then 0. */
+            erasure_id?: string;
             /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
             error: string;
             /** @description When delivery was abandoned, in Unix milliseconds. */
@@ -3357,6 +3614,231 @@ export interface components {
             ts_ms: number;
         };
         /**
+         * @description Body of `POST /v1/erasures`. Exactly one field is required.
+         * @example {
+         *       "user_id": "mallory"
+         *     }
+         */
+        CreateErasure: {
+            /** @description The group or channel to erase. */
+            conversation_id?: string | null;
+            /** @description The user to erase, who need not exist. */
+            user_id?: string | null;
+        };
+        /**
+         * @description Response to `GET /v1/erasures`.
+         * @example {
+         *       "erasures": [],
+         *       "next": null
+         *     }
+         */
+        ErasurePage: {
+            /** @description Newest first. */
+            erasures: components["schemas"]["Erasure"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+        };
+        /**
+         * @description The retention policy that was set last.
+         * @example {
+         *       "conversations": {},
+         *       "effective_ms": 1767484800000,
+         *       "keep_s": 31536000,
+         *       "kinds": {
+         *         "direct": 7776000
+         *       }
+         *     }
+         */
+        Retention: {
+            /** @description Periods by conversation id, at most 1,000. */
+            conversations?: {
+                [key: string]: number | null;
+            };
+            /** @description When the whole policy applies, in Unix milliseconds, or 0 if none was ever set. The parts that keep messages longer than before apply at once. */
+            effective_ms: number;
+            /** @description The period for the whole tenant. */
+            keep_s: number | null;
+            /** @description Periods by kind of conversation: `direct`, `group` or `channel`. */
+            kinds?: {
+                [key: string]: number | null;
+            };
+        };
+        /**
+         * @description Retention periods in seconds. Null means indefinitely. The most specific entry applies.
+         * @example {
+         *       "keep_s": 31536000,
+         *       "kinds": {
+         *         "direct": 7776000
+         *       }
+         *     }
+         */
+        RetentionPolicy: {
+            /** @description Periods by conversation id, at most 1,000. */
+            conversations?: {
+                [key: string]: number | null;
+            };
+            /** @description The period for the whole tenant. */
+            keep_s?: number | null;
+            /** @description Periods by kind of conversation: `direct`, `group` or `channel`. */
+            kinds?: {
+                [key: string]: number | null;
+            };
+        };
+        /**
+         * @description Body of `POST /v1/legal-holds`. It must name at least one user or conversation.
+         * @example {
+         *       "name": "Case 7",
+         *       "user_ids": [
+         *         "bob"
+         *       ]
+         *     }
+         */
+        PlaceLegalHold: {
+            /** @description Whether the status of an erasure mentions this hold only to the role `compliance`. */
+            confidential?: boolean;
+            /** @description Up to 1,000 conversations. */
+            conversation_ids?: string[];
+            /** @description The name of the matter, 1 to 255 bytes. */
+            name: string;
+            /** @description Up to 1,000 users, all of whose past, present and future conversations are copied. */
+            user_ids?: string[];
+        };
+        /**
+         * @description A legal hold.
+         * @example {
+         *       "confidential": false,
+         *       "conversation_ids": [],
+         *       "legal_hold_id": "lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82",
+         *       "name": "Case 7",
+         *       "placed_ms": 1767225600000,
+         *       "state": "active",
+         *       "subjects": [
+         *         "5d0c7e3a91b24f68a7c1e09b3d4f6a82"
+         *       ]
+         *     }
+         */
+        LegalHold: {
+            confidential: boolean;
+            /** @description The named conversations. */
+            conversation_ids: string[];
+            legal_hold_id: string;
+            name: string;
+            /** @description When the hold was requested, in Unix milliseconds. */
+            placed_ms: number;
+            state: components["schemas"]["LegalHoldState"];
+            /** @description The subjects of the named users. Their ids are not stored. */
+            subjects: string[];
+        };
+        /**
+         * @description A hold is `placing` until it has copied the existing content.
+         * @enum {string}
+         */
+        LegalHoldState: "placing" | "active";
+        /**
+         * @description Response to `GET /v1/legal-holds`.
+         * @example {
+         *       "legal_holds": []
+         *     }
+         */
+        LegalHolds: {
+            /** @description The holds that have not been released, oldest first. */
+            legal_holds: components["schemas"]["LegalHold"][];
+        };
+        /**
+         * @description Body of `POST /v1/takeouts`. Without a field, it requests the caller's own data.
+         * @example {
+         *       "user_id": "alice"
+         *     }
+         */
+        CreateTakeout: {
+            /** @description Requests the copy that this legal hold keeps. Requires the role `compliance`. */
+            legal_hold_id?: string | null;
+            /** @description Requests this user's data. Requires the role `tenant_admin`. */
+            user_id?: string | null;
+        };
+        /**
+         * @description A takeout.
+         * @example {
+         *       "state": "running",
+         *       "takeout_id": "tko_5d0c7e3a91b24f68a7c1e09b3d4f6a82"
+         *     }
+         */
+        Takeout: {
+            /** @description When the URL expires, in Unix milliseconds. Each request returns a new one. */
+            expires_at_ms?: number;
+            /** @description When the archive is deleted, in Unix milliseconds. */
+            kept_until_ms?: number;
+            state: components["schemas"]["TakeoutState"];
+            takeout_id: string;
+            /** @description Downloads the ZIP archive without a token. Present once the takeout is ready. */
+            url?: string;
+        };
+        /**
+         * @description A takeout is `running` until its archive can be downloaded.
+         * @enum {string}
+         */
+        TakeoutState: "running" | "ready";
+        /**
+         * @description Response to `GET /v1/audit`.
+         * @example {
+         *       "entries": [],
+         *       "head": "eyJhbGciOiJFZERTQSJ9.e30.c2ln"
+         *     }
+         */
+        AuditLog: {
+            /** @description Oldest first. */
+            entries: components["schemas"]["AuditLine"][];
+            /** @description A JWS of `tenant` and of `n` and `hash` of the page's last entry. The claims `after` and `after_hash` identify the entry before the page. */
+            head: string;
+        };
+        /**
+         * @description An entry of the hash-chained audit log.
+         * @example {
+         *       "hash": "5d0c7e3a91b24f68a7c1e09b3d4f6a825d0c7e3a91b24f68a7c1e09b3d4f6a82",
+         *       "line": "{\"ts_ms\":1767225600000,\"action\":\"rules.set\",\"detail\":{\"rules\":[]}}",
+         *       "n": 1
+         *     }
+         */
+        AuditLine: {
+            /** @description SHA-256, in hex, of the previous entry's `hash` followed by `line`. */
+            hash: string;
+            /** @description JSON text with `ts_ms`, `action`, `detail` and optionally `by`. Users appear as subjects. */
+            line: string;
+            /** @description The number of the entry. Starts at 1 and has no gaps. */
+            n: number;
+        };
+        /**
+         * @description Response to `GET /v1/attestation-keys`.
+         * @example {
+         *       "keys": []
+         *     }
+         */
+        AttestationKeys: {
+            keys: components["schemas"]["AttestationKey"][];
+        };
+        /**
+         * @description A region's public key as a JWK.
+         * @example {
+         *       "crv": "Ed25519",
+         *       "kid": "kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k",
+         *       "kty": "OKP",
+         *       "region": "eu-west",
+         *       "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
+         *     }
+         */
+        AttestationKey: {
+            /** @description Always `Ed25519`. */
+            crv: string;
+            /** @description The key's thumbprint (RFC 7638). */
+            kid: string;
+            /** @description Always `OKP`. */
+            kty: string;
+            /** @description The region that holds the private key. */
+            region: string;
+            /** @description The public key in base64url. */
+            x: string;
+        };
+        /**
          * @description Payload of `hello`.
          * @example {
          *       "device_id": "phone-1",
@@ -3628,6 +4110,8 @@ export interface components {
             by?: string;
             /** @description The epoch in which the change was committed. */
             epoch: number;
+            /** @description The messages before this `seq` have expired. Discard them with their reactions and pins. */
+            first_seq?: number;
             /** @description The new history visibility. */
             history_visibility?: components["schemas"]["HistoryVisibility"];
             /** @description The new home region. */
@@ -3644,6 +4128,8 @@ export interface components {
             post_policy?: components["schemas"]["PostPolicy"];
             /** @description Removed members. */
             removed?: string[];
+            /** @description Whether an erased user's id was replaced in earlier messages and changes. Clients should reload what they have cached of the conversation. */
+            rewritten?: boolean;
             /** @description Existing members whose role changed, with the new role. */
             roles?: {
                 [key: string]: components["schemas"]["Role"];
@@ -3763,9 +4249,11 @@ export interface components {
          *     }
          */
         SyncResetPayload: {
+            /** @description The messages before this `seq` have expired. Discard them with their reactions and pins. */
+            first_seq?: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
-            /** @description `ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing. */
+            /** @description `ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired. */
             reason?: string;
             /** @description The `ver` of the latest change. */
             ver: number;
@@ -3831,9 +4319,10 @@ export interface components {
          *     - `overloaded`: The node is overloaded.
          *     - `internal`: The server encountered a bug.
          *     - `unsupported`: The deployment is not configured for this operation.
+         *     - `erased`: The user has been erased, and the user id can never be used again.
          * @enum {string}
          */
-        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal" | "unsupported";
+        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal" | "unsupported" | "erased";
         /**
          * @description Payload of `pong`.
          * @example {
@@ -4124,6 +4613,10 @@ export type ConversationSettingsPayload = components['schemas']['ConversationSet
 export type Notify = components['schemas']['Notify'];
 export type UnreadResponse = components['schemas']['UnreadResponse'];
 export type PatchConversationSettings = components['schemas']['PatchConversationSettings'];
+export type Erasure = components['schemas']['Erasure'];
+export type Attestation = components['schemas']['Attestation'];
+export type ErasureCounts = components['schemas']['ErasureCounts'];
+export type ErasureState = components['schemas']['ErasureState'];
 export type MePayload = components['schemas']['MePayload'];
 export type UserSettingsPayload = components['schemas']['UserSettingsPayload'];
 export type PushPreview = components['schemas']['PushPreview'];
@@ -4185,6 +4678,21 @@ export type RateCondition = components['schemas']['RateCondition'];
 export type ClassifierCondition = components['schemas']['ClassifierCondition'];
 export type AuditPage = components['schemas']['AuditPage'];
 export type AuditEntry = components['schemas']['AuditEntry'];
+export type CreateErasure = components['schemas']['CreateErasure'];
+export type ErasurePage = components['schemas']['ErasurePage'];
+export type Retention = components['schemas']['Retention'];
+export type RetentionPolicy = components['schemas']['RetentionPolicy'];
+export type PlaceLegalHold = components['schemas']['PlaceLegalHold'];
+export type LegalHold = components['schemas']['LegalHold'];
+export type LegalHoldState = components['schemas']['LegalHoldState'];
+export type LegalHolds = components['schemas']['LegalHolds'];
+export type CreateTakeout = components['schemas']['CreateTakeout'];
+export type Takeout = components['schemas']['Takeout'];
+export type TakeoutState = components['schemas']['TakeoutState'];
+export type AuditLog = components['schemas']['AuditLog'];
+export type AuditLine = components['schemas']['AuditLine'];
+export type AttestationKeys = components['schemas']['AttestationKeys'];
+export type AttestationKey = components['schemas']['AttestationKey'];
 export type Hello = components['schemas']['Hello'];
 export type HelloLimits = components['schemas']['HelloLimits'];
 export type EditedPayload = components['schemas']['EditedPayload'];
@@ -5124,6 +5632,26 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["MePayload"];
+                };
+            };
+        };
+    };
+    eraseMe: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The erasure. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Erasure"];
                 };
             };
         };
@@ -6326,6 +6854,325 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["AuditPage"];
+                };
+            };
+        };
+    };
+    listErasures: {
+        parameters: {
+            query?: {
+                limit?: number;
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The requested page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErasurePage"];
+                };
+            };
+        };
+    };
+    createErasure: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateErasure"];
+            };
+        };
+        responses: {
+            /** @description The new or existing erasure. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Erasure"];
+                };
+            };
+        };
+    };
+    readErasure: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The erasure. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Erasure"];
+                };
+            };
+        };
+    };
+    readRetention: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The policy that was set last. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Retention"];
+                };
+            };
+        };
+    };
+    setRetention: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RetentionPolicy"];
+            };
+        };
+        responses: {
+            /** @description The new policy. Longer periods apply at once, and shorter ones at `effective_ms`. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Retention"];
+                };
+            };
+        };
+    };
+    listLegalHolds: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The holds that have not been released. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LegalHolds"];
+                };
+            };
+        };
+    };
+    placeLegalHold: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PlaceLegalHold"];
+            };
+        };
+        responses: {
+            /** @description The hold, which is being placed. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LegalHold"];
+                };
+            };
+        };
+    };
+    readLegalHold: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hold. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LegalHold"];
+                };
+            };
+        };
+    };
+    releaseLegalHold: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hold was released. Its copy and its takeouts are being deleted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    createTakeout: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["CreateTakeout"];
+            };
+        };
+        responses: {
+            /** @description The takeout, which is being built. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Takeout"];
+                };
+            };
+        };
+    };
+    readTakeout: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The takeout, with a URL if it is ready. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Takeout"];
+                };
+            };
+        };
+    };
+    downloadTakeout: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                ticket: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The archive. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/zip": unknown;
+                };
+            };
+            /** @description The requested range. */
+            206: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/zip": unknown;
+                };
+            };
+        };
+    };
+    readAuditLog: {
+        parameters: {
+            query?: {
+                after?: number;
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The entries after `after`, with a signed head. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AuditLog"];
+                };
+            };
+        };
+    };
+    readAttestationKeys: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A JWK Set with every key that the tenant's regions have used. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AttestationKeys"];
                 };
             };
         };

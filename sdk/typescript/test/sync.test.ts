@@ -91,3 +91,19 @@ test("after a reconnect, conversations that began or were active meanwhile are f
   expect(delivered).toEqual([{ type: "discovered", conversation: CHANNEL, headSeq: 150 }]);
   expect([...syncs.due(0)][0]).toHaveProperty("payload.after", { [GROUP]: 7, [CHANNEL]: 50 });
 });
+
+test("delivery continues at first_seq when the missed messages have expired", () => {
+  const { syncs, delivered } = setUp();
+  const history = historyOf(GROUP, messages(6));
+  const done = { heads: { [GROUP]: 6 }, vers: { [GROUP]: 7 } };
+  syncs.follow(GROUP, { seq: 1 });
+  expect([...syncs.due(0)]).toHaveLength(1);
+  for (const change of history.slice(2, 3)) syncs.accept(change);
+  syncs.reset(GROUP, { head_seq: 6, ver: 7, first_seq: 5 });
+  syncs.done("#1", done, 0);
+  expect([...syncs.due(200)]).toMatchObject([{ payload: { after: { [GROUP]: 4 } } }]);
+  for (const change of history.slice(4)) syncs.accept(change);
+  syncs.done("#2", done, 200);
+  expect(delivered).toEqual([{ type: "outdated", conversation: GROUP }, ...history.slice(4)]);
+  expect(syncs.isBehind).toBe(false);
+});

@@ -79,6 +79,7 @@ pub fn schemas() -> Schemas {
     responses().iter().for_each(|it| (it.add_schema)(&mut received));
     sent.subschema_for::<wire::client::request::RawEnvelope<'_>>();
     hooks::add_schemas(&mut sent, &mut received);
+    compliance::add_schemas(&mut sent, &mut received);
     moderation::add_schemas(&mut sent, &mut received);
     search::add_schemas(&mut received);
 

@@ -7,6 +7,8 @@
 //! The servers accept mutual TLS on one port and plaintext connections on another. Both require a
 //! password.
 
+mod maintenance;
+
 use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -61,6 +63,8 @@ struct ManagedNode {
     region: usize,
     home: PathBuf,
     jars: PathBuf,
+    /// Set by [`Cluster::start_for_maintenance`].
+    jmx_port: Option<u16>,
     /// `None` while the node is not running.
     process: Mutex<Option<Child>>,
 }
@@ -86,7 +90,7 @@ impl Cluster {
                 return None;
             }
         }
-        Some(Self::start(hosts, reaper))
+        Some(Self::start(hosts, reaper, || None))
     }
 
     /// Connects to an existing cluster. `hosts` is a comma-separated list of three hosts, one per
@@ -115,7 +119,7 @@ impl Cluster {
         Self { nodes, access }
     }
 
-    fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Self {
+    fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>, jmx_port: fn() -> Option<u16>) -> Self {
         let cache = cache();
         let jars = crate::maven::jars(&template_dir().join("pom.xml"), &cache);
         let dir = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
@@ -142,6 +146,7 @@ impl Cluster {
                 region: n + 1,
                 home,
                 jars: jars.clone(),
+                jmx_port: jmx_port(),
                 process: Mutex::new(None),
             };
             let node = Node {
@@ -353,8 +358,11 @@ impl ManagedNode {
         ]);
         // A full disk crashes the JVM with SIGBUS, and the JVM then writes a crash report.
         java.arg(format!("-XX:ErrorFile={}", home.join("crash.log").display()));
-        // Tests search the data files for plaintext.
-        java.arg("-Dcassandra.sstable_compression_default=false");
+        match self.jmx_port {
+            Some(port) => java.args(maintenance::jmx_options(port)),
+            // Most tests search the data files for plaintext.
+            None => java.arg("-Dcassandra.sstable_compression_default=false"),
+        };
         java.arg(format!("-Dcassandra.config=file:{}", home.join("cassandra.yaml").display()));
         java.arg(format!(
             "-Dcassandra-rackdc.properties=file:{}",

@@ -60,6 +60,12 @@ impl Hosts {
                 return hosts;
             }
         }
+        Self::loopback(regions, reaper)
+    }
+
+    /// Uses loopback addresses, from which servers on 127.0.0.1 are reachable.
+    #[must_use]
+    pub fn loopback(regions: usize, reaper: Arc<Reaper>) -> Self {
         let slot = u8::try_from(std::process::id() % u32::from(SLOTS)).unwrap_or_default();
         Self { regions, slot, has_namespaces: false, reaper }
     }

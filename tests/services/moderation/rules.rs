@@ -18,7 +18,7 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     let (group, other_group) = (ann.group(&[]).await, pinned.group(&[]).await);
     let before = ann.send(&group, "a scam from before the rules").await;
 
-    let refused = pinned.request("PUT", RULES, rules(&classifier.url)).await;
+    let refused = pinned.request("PUT", RULES, rules("https://classifier.example.com/")).await;
     assert_eq!(refused.code(), "residency_denied");
     for url in ["https://169.254.169.254/", "file:///etc/passwd", "no url"] {
         assert_eq!(ann.request("PUT", RULES, rules(url)).await.code(), "bad_request", "{url}");

@@ -1,4 +1,5 @@
-//! Real servers for the media tests: S3Proxy, which verifies signatures, and clamd.
+//! Real servers for the tests of file storage: S3Proxy, which verifies signatures, SeaweedFS, which
+//! enforces Object Lock, and clamd.
 
 #![allow(clippy::disallowed_types, reason = "the servers are real processes with real ports")]
 
@@ -44,6 +45,33 @@ impl Server {
             java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-jar"]);
             java.arg(&jar).arg("--properties").arg(dir.join("properties"));
             java
+        };
+        Some(Self::start(command).await)
+    }
+
+    /// Starts an S3 server that supports Object Lock. Returns `None` if this machine cannot run it.
+    pub async fn seaweedfs() -> Option<Self> {
+        if !exists("weed") {
+            skip("tests of S3 Object Lock: install SeaweedFS (conda-forge: seaweedfs)");
+            return None;
+        }
+        let command = |dir: &Path, port: u16| {
+            let identities = serde_json::json!({"identities": [{
+                "name": "story",
+                "credentials": [{"accessKey": "story", "secretKey": "story-secret"}],
+                "actions": ["Admin", "Read", "Write", "List"],
+            }]});
+            fs::write(dir.join("s3.json"), identities.to_string()).unwrap();
+            let mut weed = Command::new("weed");
+            weed.current_dir(dir).args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]);
+            weed.args(["-master.volumeSizeLimitMB=64", "-volume.max=64", "-volume.minFreeSpace=0"]);
+            weed.args(["-master.peers=none", "-master.telemetry=false", "-s3.port.iceberg=0"]);
+            weed.args(["-s3", "-s3.config=s3.json"]);
+            let free = (port..).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+            let flags = ["s3", "master", "volume", "filer"].into_iter();
+            let flags = flags.flat_map(|it| [format!("-{it}.port"), format!("-{it}.port.grpc")]);
+            weed.args(flags.zip(free).map(|(flag, port)| format!("{flag}={port}")));
+            weed
         };
         Some(Self::start(command).await)
     }

@@ -36,6 +36,8 @@ pub struct Cluster {
     pub store: Arc<Simulated>,
     /// The protocol features of nodes that start from now on.
     pub features: Features,
+    /// Each region's object storage. Empty unless the cores run the compliance service.
+    objects: BTreeMap<RegionId, Arc<objects::Storage>>,
     nodes: BTreeMap<NodeId, Node>,
     clients: BTreeMap<RegionId, Machine>,
     store_machine: Machine,
@@ -95,6 +97,7 @@ impl Cluster {
             fabric,
             store,
             features,
+            objects: BTreeMap::new(),
             nodes,
             clients,
             store_machine,
@@ -103,6 +106,13 @@ impl Cluster {
             rng,
             mutation,
         })
+    }
+
+    /// Makes the cores that start from now on run the compliance service.
+    pub fn enable_compliance(&mut self) {
+        for region in &self.resources.world.regions {
+            self.objects.insert(region.id, Arc::new(objects::Storage::in_memory()));
+        }
     }
 
     /// Returns the virtual time since the start of the run.
@@ -133,8 +143,11 @@ impl Cluster {
     /// # Errors
     /// Fails if the node is not in the world or its runtime cannot be created.
     pub fn start(&mut self, id: &NodeId) -> anyhow::Result<()> {
-        let incarnation =
-            nodes::IncarnationOptions { seed: self.rng.random(), features: self.features.clone() };
+        let incarnation = nodes::IncarnationOptions {
+            seed: self.rng.random(),
+            features: self.features.clone(),
+            objects: self.objects.get(&id.region).cloned(),
+        };
         let store = self.store_of(id.region)?;
         let node = self.nodes.get_mut(id).with_context(|| format!("no node {id}"))?;
         if node.machine.is_on() {

@@ -257,6 +257,8 @@ impl<'a> ScenarioRng<'a> {
             reads_per_s: self.tenths(0..=10),
             moves_per_s: 0.0,
             region_moves_per_s: 0.0,
+            erasures: 0,
+            erase_at_s: 5.0,
             resend: self.hundredths(0..=40),
             body_bytes: self.inner.random_range(40..=400),
         }

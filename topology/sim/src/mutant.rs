@@ -84,6 +84,14 @@ pub enum Mutant {
     SalvageRepublishes,
     /// A message shows the reactions of a lost message with the same seq.
     ReusedSeqInherits,
+    /// An erasure does not wait for stranded changes and undelivered notes.
+    ErasureSkipsBarrier,
+    /// An erasure omits the conversations that the user has left.
+    ErasureSkipsLeft,
+    /// An erasure that a failover discarded is not restarted from the ledger.
+    ErasureLedgerIgnored,
+    /// An erased user who is added to a conversation stays in it.
+    LateJoinIgnored,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -116,6 +124,10 @@ impl Mutant {
             Self::SalvageOverwrites => Some("salvage-overwrites"),
             Self::SalvageRepublishes => Some("salvage-republishes"),
             Self::ReusedSeqInherits => Some("reused-seq-inherits"),
+            Self::ErasureSkipsBarrier => Some("erasure-skips-barrier"),
+            Self::ErasureSkipsLeft => Some("erasure-skips-left"),
+            Self::ErasureLedgerIgnored => Some("erasure-ledger-ignored"),
+            Self::LateJoinIgnored => Some("late-join-ignored"),
             _ => None,
         }
     }

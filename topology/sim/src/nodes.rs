@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -14,6 +15,7 @@ use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;
 use parking_lot::{Mutex, MutexGuard};
 use region_cache::RegionCache;
+use service::{Egress, ServiceContext, ServiceContextOptions};
 use store::Store;
 use topology::World;
 use wire::version::Features;
@@ -21,6 +23,7 @@ use wire::{NodeId, NodeRole, RegionId};
 
 use crate::net::SimNet;
 
+const COMPLIANCE: &str = "compliance";
 /// Mesh port of every node.
 const MESH_PORT: u16 = 7_000;
 /// First port on which an edge tries to listen for clients.
@@ -147,12 +150,14 @@ fn ip(region: RegionId, role: u8, n: u8) -> IpAddr {
 }
 
 /// Options for one incarnation of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct IncarnationOptions {
     /// Seed for the mesh's random choices.
     pub seed: u64,
     /// The protocol features that the node supports.
     pub features: Features,
+    /// The region's object storage, if its cores run the compliance service.
+    pub objects: Option<Arc<objects::Storage>>,
 }
 
 /// The main task of a node's process. Assembles the node and stores it in `slot`.
@@ -189,11 +194,21 @@ async fn assemble(
     options.world = resources.world.digests();
     options.seed = incarnation.seed;
     options.features = incarnation.features;
+    let objects = incarnation.objects.filter(|_| node.role == NodeRole::Core);
+    if objects.is_some() {
+        options.features.offer(COMPLIANCE);
+    }
     let mesh = Mesh::start(options)?;
     let world = Arc::clone(&resources.world);
     let service = match node.role {
         NodeRole::Core => {
-            let consumers = Consumers::new().with(InboxNotifier::factory());
+            let consumers = match objects {
+                Some(objects) => {
+                    start_compliance(world.clone(), mesh.clone(), store.clone(), &objects)?
+                }
+                None => Consumers::new(),
+            };
+            let consumers = consumers.with(InboxNotifier::factory());
             let options = CoreOptions::new(node.clone(), world, mesh.clone(), store, consumers);
             NodeService::Core(Core::start(options))
         }
@@ -222,6 +237,23 @@ async fn assemble(
         }
     };
     Ok(RunningNode { mesh, service })
+}
+
+/// Starts the compliance service, and returns the consumers that the core must run.
+fn start_compliance(
+    world: Arc<World>,
+    mesh: Mesh,
+    store: Arc<dyn Store>,
+    objects: &Arc<objects::Storage>,
+) -> anyhow::Result<Consumers> {
+    let (net, dir, config_dir) = (Arc::new(SimNet), PathBuf::new(), PathBuf::new());
+    let egress = Egress::new(service::egress::Config::default(), &dir, &world, net.clone())?;
+    let options = ServiceContextOptions { world, mesh, store, net, egress, dir, config_dir };
+    let context = ServiceContext::new(options);
+    let service = compliance::start_erasure_only(context.clone(), objects);
+    let handlers = service.handler.into_iter().map(|handler| (COMPLIANCE, handler));
+    service::server::start(&context, handlers.collect());
+    Ok(service.consumers)
 }
 
 /// Listens on the first port that is not held by a connection of an earlier process. In the

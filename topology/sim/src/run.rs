@@ -2,6 +2,7 @@
 //! checks the invariants. The build, scenario and seed determine the run completely.
 
 mod clients;
+mod erasures;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -155,8 +156,13 @@ impl<'a> Run<'a> {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
         let mut cluster = Cluster::new(&scenario.world, rng.random(), tick, options.mutant)?;
+        let mut newer: &[Feature] = &Feature::ALL;
+        if scenario.load.erasures > 0 {
+            cluster.enable_compliance();
+            newer = &[Feature::Compliance];
+        }
         if scenario.is_upgrade() {
-            cluster.features = Features::all_except(&Feature::ALL);
+            cluster.features = Features::all_except(newer);
         }
         let ledger = Ledger::new(timeline);
         let (phase, phase_rx) = watch::channel(Phase::Settle);
@@ -212,6 +218,8 @@ impl<'a> Run<'a> {
                 .filter(|conversation| conversation.id.shard.durability == Durability::Region);
             forkable.for_each(|conversation| self.ledger.may_fork(conversation.id));
         }
+        let erasures = self.start_erasures()?;
+        let movable = [&conversations[..], &erasures.lock().conversations].concat();
         let invitations = Invitations::default();
         self.start_clients(&population, &conversations, &invitations);
         self.start_probes(&conversations);
@@ -219,8 +227,9 @@ impl<'a> Run<'a> {
         let origin = self.cluster.now();
         self.ledger.set_origin(millis(origin));
         self.phase.send_replace(Phase::Load);
-        let spans = self.run_load(&conversations, origin)?;
+        let spans = self.run_load(&movable, origin)?;
         self.phase.send_replace(Phase::Quiesce);
+        self.finish_erasures(&erasures)?;
         self.converge()?;
         self.read_all(&population, &conversations)?;
         // Every observer must also have received all messages that the histories contain.

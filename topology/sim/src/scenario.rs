@@ -91,6 +91,11 @@ config::section! {
         moves_per_s: f64 = default("0.0") in 0..=100,
         /// Moves of single-region conversations per second.
         region_moves_per_s: f64 = default("0.0") in 0..=100,
+        /// Number of additional users who are erased, spread over the tenants. Cores run the
+        /// compliance service only if there are any.
+        erasures: u16 = default("0") in 0..=50,
+        /// Seconds after the start of the load at which their erasures are requested.
+        erase_at_s: f64 = default("5.0") in 0..=3_600,
         /// Fraction of messages that are sent again, unchanged, some time after their ack.
         resend: f64 = default("0.1") in 0..=1,
         /// Approximate size of a message body in bytes.

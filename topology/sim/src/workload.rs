@@ -10,10 +10,12 @@
 //! | [`operations`] | Changes members and reads history |
 //! | [`amendments`] | Edits, deletes and reacts to messages |
 //! | [`agreements`] | Renames groups and pins messages |
+//! | [`erasures`] | Erases users and checks that nothing of them remains |
 //! | [`probes`] | Provokes rejections and requests without effect |
 
 pub mod agreements;
 pub mod amendments;
+pub mod erasures;
 pub mod operations;
 pub mod population;
 pub mod probes;
@@ -149,6 +151,13 @@ impl Workload {
     pub fn token(&self, tenant: &TenantId, user: &UserId, device: &DeviceId) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.resources.issuer.issue(tenant, user, Some(device), TOKEN_TTL_S, millis(now))
+    }
+
+    /// Like [`Self::token`], for a user with roles in the tenant.
+    #[must_use]
+    pub fn token_with_roles(&self, tenant: &TenantId, user: &UserId, roles: &[String]) -> String {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.resources.issuer.issue_with_roles(tenant, user, None, roles, TOKEN_TTL_S, millis(now))
     }
 
     /// Returns a token source for the SDK that issues a new token for each connection.

@@ -57,6 +57,7 @@ fn last_caught_by(mutant: Mutant) -> u64 {
         (Mutant::SalvageOverwrites, 2),
         (Mutant::SalvageRepublishes, 2),
         (Mutant::ReusedSeqInherits, 2),
+        (Mutant::ErasureLedgerIgnored, 5),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }
@@ -91,6 +92,10 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::SalvageRepublishes | Mutant::ReusedSeqInherits => {
                 in_small_world(include_str!("stranded-messages.toml"))
             }
+            Mutant::ErasureSkipsBarrier
+            | Mutant::ErasureSkipsLeft
+            | Mutant::ErasureLedgerIgnored
+            | Mutant::LateJoinIgnored => in_small_world(include_str!("erasure.toml")),
             Mutant::GhostsStay => {
                 let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hearth_sim::explore::{self, cores};
-use hearth_sim::fault::Fault;
+use hearth_sim::fault::{Fault, ScheduledFault};
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::{SHIPPED, shipped};
@@ -242,6 +242,53 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
         include_str!("stranded-messages.toml"),
     ] {
         assert_passed(&run_seed(&Scenario::parse(file, &world).unwrap(), 1));
+    }
+}
+
+fn erasure_scenario() -> Scenario {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    Scenario::parse(include_str!("erasure.toml"), &world).unwrap()
+}
+
+/// Returns the times of the timeline's entries with this text.
+fn times_of(outcome: &Outcome, text: &str) -> Vec<u64> {
+    outcome.timeline.iter().filter(|entry| entry.what == text).map(|entry| entry.at_ms).collect()
+}
+
+#[test]
+fn erasures_survive_moves_a_failover_and_its_salvage() {
+    // With this seed, the failover also discards one user's job, record and closed stream.
+    let outcome = run_seed(&erasure_scenario(), 5);
+    assert_passed(&outcome);
+    let returned_ms = outcome.incidents[0].to_ms.unwrap();
+    let hidden = times_of(&outcome, "erasure hidden");
+    assert!(hidden.len() == 2 && hidden.iter().all(|at_ms| *at_ms > returned_ms), "{hidden:?}");
+}
+
+#[test]
+fn no_erasure_starts_while_a_node_lacks_the_feature() {
+    let mut scenario = Scenario { load_ms: 11_000, ..erasure_scenario() };
+    (scenario.load.erasures, scenario.load.erase_at_s) = (1, 1.0);
+    let fault = Fault::RollingRestart { is_upgrade: true };
+    scenario.faults = vec![ScheduledFault { at_ms: 8_000, for_ms: None, fault }];
+    let outcome = run_seed(&scenario, 1);
+    assert_passed(&outcome);
+    let accepted = times_of(&outcome, "erasure accepted");
+    assert!(accepted.len() == 1 && accepted[0] >= 8_000, "{accepted:?}");
+}
+
+#[test]
+#[ignore = "soak: compliance"]
+fn erasures_are_reproducible_and_survive_random_faults() {
+    let first = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let scenario = erasure_scenario();
+    assert_eq!(run_seed(&scenario, first).hash, run_seed(&scenario, first).hash);
+    for seed in first..first + 10 {
+        println!("HEARTH_SEED={seed}");
+        assert_passed(&run_seed(&scenario, seed));
+        let mut random = draw::draw(&draw::small_world(), seed);
+        (random.load.erasures, random.load.erase_at_s) = (3, 2.0);
+        assert_passed(&run_seed(&random, seed));
     }
 }
 

@@ -165,10 +165,26 @@ fn zone(raw: Located<sections::Zone>, names: &Names, errors: &Diagnostics) -> Zo
         shards: raw.shards,
         fence: raw.fence,
         max_rpo: raw.max_rpo_s.map(|seconds| Duration::from_secs(seconds.into())),
-        log_kept: Duration::from_secs(u64::from(raw.log_days) * 24 * 60 * 60),
+        log_kept: days(raw.log_days),
+        purge_within: days(purge_days(raw.purge_days, raw.log_days, errors)),
+        backups_kept: days(raw.backup_days),
+        is_encrypted: raw.encryption == sections::Switch::On,
         founding_regions,
         founding_shards: raw.founding_shards.unwrap_or(raw.shards),
     }
+}
+
+fn days(count: u16) -> Duration {
+    Duration::from_secs(u64::from(count) * 24 * 60 * 60)
+}
+
+fn purge_days(configured: Option<Located<u16>>, log_days: u16, errors: &Diagnostics) -> u16 {
+    let Some(purge_days) = configured else { return (log_days + 1).max(30) };
+    if purge_days.value <= log_days {
+        let problem = format!("purge_days must be more than log_days, which is {log_days}");
+        errors.add(purge_days.line, problem, "raise purge_days or lower log_days");
+    }
+    purge_days.value
 }
 
 fn links(raw: &[Located<sections::Link>], names: &Names, errors: &Diagnostics) -> Vec<Link> {

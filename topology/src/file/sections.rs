@@ -9,6 +9,13 @@ use crate::world::{ClaimValues, Fence, TenantLimits, Transit};
 
 pub(super) type Text = Located<String>;
 
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Switch {
+    Off,
+    On,
+}
+
 section! {
     /// A world file.
     pub(super) struct WorldFile {
@@ -71,6 +78,15 @@ section! {
         /// return within this time for its unreplicated messages to be recovered.
         // Deduplication rows, which recovery needs to detect resent messages, last 30 days.
         log_days: u16 = default("14") in 1..=30,
+        /// Days within which deleted, replaced, expired and erased data is removed from every file.
+        /// Must be more than `log_days`. Defaults to 30, or to 31 if `log_days` is 30.
+        purge_days: Option<Located<u16>> = optional("30") in 2..=3650,
+        /// Days for which you keep backups. Erasure attestations state when the last backup that
+        /// may contain the data expires.
+        backup_days: u16 = default("35") in 0..=3650,
+        /// Whether the log, row values and files are encrypted at rest: "on" or "off". It cannot
+        /// be changed once the zone has been started.
+        encryption: Switch = default(r#""off""#),
         /// The value of `regions` when the zone first stored data. Direct conversations and user
         /// streams are permanently distributed over these regions. Defaults to `regions`, so set it
         /// before you add a region.
@@ -109,6 +125,12 @@ section! {
         /// Names that users may react with as `:name:`, in addition to emoji. A name has up to 62
         /// ASCII letters, digits, `_`, `-` and `+`. Clients provide the images.
         custom_reactions: Vec<Text> = default("[]"),
+        /// Whether users can erase their own account.
+        self_erasure: bool = default("false"),
+        /// Seconds before a shorter retention period takes effect, so that a mistake can be undone.
+        retention_grace_s: u32 = default("259200") in 0..=u32::MAX,
+        /// Seconds between retention sweeps. An expired message stays visible at most this long.
+        sweep_s: u32 = default("86400") in 1..=u32::MAX,
     }
 }
 
@@ -183,13 +205,6 @@ section! {
         /// Fraction of datagrams lost, at least 0 and less than 1.
         loss: Located<f64> = default("0.0"),
     }
-}
-
-#[derive(PartialEq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Switch {
-    On,
-    Off,
 }
 
 #[derive(Deserialize)]

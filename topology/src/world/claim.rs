@@ -44,7 +44,8 @@ impl Zone {
     pub fn founding_line(&self) -> String {
         let regions: Vec<String> =
             self.founding_regions.iter().map(|region| region.0.to_string()).collect();
-        format!("regions {}, shards {}", regions.join(" "), self.founding_shards)
+        let encryption = if self.is_encrypted { ", encryption on" } else { "" };
+        format!("regions {}, shards {}{encryption}", regions.join(" "), self.founding_shards)
     }
 }
 

@@ -26,13 +26,27 @@ pub struct Tenancy {
     pub edit_window_s: Option<u32>,
     /// Whether users can search for each other by name.
     pub directory: bool,
+    /// See [`Tenant::self_erasure`].
+    pub self_erasure: bool,
+    /// See [`Tenant::retention_grace_s`].
+    pub retention_grace_s: u32,
+    /// See [`Tenant::sweep_s`].
+    pub sweep_s: u32,
 }
 
 impl Tenancy {
     fn from_tenant(tenant: &Tenant) -> Self {
-        let Tenant { zone, durability, home, known_members_only, directory, edit_window_s, .. } =
-            *tenant;
-        Self { zone, durability, home, known_members_only, directory, edit_window_s }
+        Self {
+            zone: tenant.zone,
+            durability: tenant.durability,
+            home: tenant.home,
+            known_members_only: tenant.known_members_only,
+            edit_window_s: tenant.edit_window_s,
+            directory: tenant.directory,
+            self_erasure: tenant.self_erasure,
+            retention_grace_s: tenant.retention_grace_s,
+            sweep_s: tenant.sweep_s,
+        }
     }
 }
 

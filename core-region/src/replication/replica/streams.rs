@@ -44,7 +44,7 @@ impl Replica {
     ) -> Result<Option<Conversation>, StoreError> {
         // Single-region changes can be lost and replaced, so they are validated every time.
         let is_durable = id.shard.durability == Durability::MultiRegion;
-        if !is_durable && !self.has_all(id, 0, as_of).await? {
+        if !is_durable && !self.has_all(id, 0, as_of, 1).await? {
             return Ok(None);
         }
         let cached = self.streams.lock().streams.get(&id).cloned();
@@ -60,6 +60,6 @@ impl Replica {
                 self.streams.lock().put(stream.clone());
             }
         }
-        Ok((stream.head_ver() >= as_of.ver).then_some(stream))
+        Ok((stream.head_ver() >= as_of.ver && !stream.is_closed()).then_some(stream))
     }
 }

@@ -79,7 +79,9 @@ fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
         Some(AdminCommand::Failback(region)) => failed_over.retain(|(_, home)| home != region),
         Some(
             AdminCommand::Move { .. }
+            | AdminCommand::Residency
             | AdminCommand::EndSessions { .. }
+            | AdminCommand::Compliance { .. }
             | AdminCommand::Cut(..)
             | AdminCommand::Heal(..),
         )

@@ -61,6 +61,15 @@ impl EndedSessions {
         self.remove(key)
     }
 
+    /// Removes all sessions of the matching users.
+    pub fn forget(&mut self, matches: impl Fn(&TenantUser) -> bool) {
+        let users = self.by_user.iter().filter(|(user, _)| matches(user));
+        let keys: Vec<Key> = users.flat_map(|(_, keys)| keys).copied().collect();
+        for key in keys {
+            self.remove(key);
+        }
+    }
+
     /// Evicts expired sessions, and further sessions while the memory limit is exceeded.
     pub fn expire(&mut self, now_ms: u64) {
         while let Some((&key @ (expires_ms, _), _)) = self.sessions.first_key_value()

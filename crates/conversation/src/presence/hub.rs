@@ -289,6 +289,22 @@ impl Hub {
         self.touched.extend(self.streams.keys());
     }
 
+    /// Forgets the users without a session in this region for whom `is_due` holds, given their
+    /// last-seen time. The privacy settings of a watched user stay, because they still apply.
+    pub fn forget(&mut self, is_due: impl Fn(&TenantUser, u64) -> bool) {
+        let before = self.users.len();
+        self.users.retain(|key, user| {
+            if !user.local.is_empty() || !is_due(key, user.last_seen_ms) {
+                return true;
+            }
+            user.last_seen_ms = 0;
+            !user.watchers.is_empty()
+        });
+        if self.users.len() < before {
+            self.offline.retain(|key| self.users.contains_key(key));
+        }
+    }
+
     /// Returns and clears the set of streams for which [`Hub::updates`] may have updates.
     pub fn take_touched(&mut self) -> BTreeSet<StreamId> {
         std::mem::take(&mut self.touched)
@@ -415,6 +431,20 @@ mod tests {
         assert_eq!(hub.updates(FAR, 9).users, [(8, Presence::Dnd)]);
         assert_eq!(hub.unwatch(FAR, 8), None);
         assert_eq!(hub.unwatch(EDGE, 7), Some(user("ann")), "the last watcher in the region");
+    }
+
+    #[test]
+    fn a_forgotten_user_has_no_last_seen_time() {
+        let mut hub = hub();
+        hub.watch(FAR, 1, user("watched"), []);
+        for (name, last_seen_ms) in [("watched", 5), ("idle", 5), ("recent", 9)] {
+            hub.report_local(EDGE, user(name), Presence::Offline { last_seen_ms });
+        }
+        hub.report_local(EDGE, user("online"), Presence::Online);
+        hub.forget(|_, last_seen_ms| last_seen_ms < 9);
+        assert_eq!(hub.updates(FAR, 9).users, [(1, Presence::UNKNOWN)]);
+        assert_eq!(hub.offline, [user("recent")]);
+        assert!(hub.users.len() == 3 && !hub.users.contains_key(&user("idle")));
     }
 
     #[test]

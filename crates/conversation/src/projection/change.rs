@@ -8,6 +8,7 @@ use wire::{ConversationId, Position};
 use super::message::seq_of;
 use super::row::{ClusteringKey, Kind, Partition, Projection};
 use super::value;
+use crate::visibility::expired_placeholder;
 
 /// A change of any kind, for readers that catch up by `ver`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +121,33 @@ pub fn with_messages(
         }
     });
     joined.collect()
+}
+
+/// Like [`with_messages`], with placeholders for the changes to messages before `first_seq`.
+#[must_use]
+pub fn with_unexpired_messages(
+    mut entries: Vec<ChangeEntry>,
+    messages: Vec<Recorded>,
+    first_seq: u64,
+) -> Vec<(Position, Recorded)> {
+    if first_seq <= 1 {
+        return with_messages(entries, messages);
+    }
+    // The row of an expired message may be removed before the rows of its edits are rewritten.
+    for entry in &mut entries {
+        if let ChangeContent::Revised(seq, change) = &entry.content
+            && *seq < first_seq
+        {
+            entry.content = ChangeContent::Change(change.clone());
+        }
+    }
+    let mut changes = with_messages(entries, messages);
+    for (_, change) in &mut changes {
+        if let Some(placeholder) = expired_placeholder(change, first_seq) {
+            *change = placeholder.into();
+        }
+    }
+    changes
 }
 
 /// Fills in an edit with the current content of the message. Intermediate versions are not stored.

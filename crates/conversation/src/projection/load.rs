@@ -1,9 +1,9 @@
 //! Collects the rows from which the sequencer loads a conversation.
 
 use super::{
-    ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
-    InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, Projection,
-    RestrictionRow, RoleRow, SettingRow,
+    ActivityRow, BlockRow, ClosedRow, ConfiguredRow, EntryRow, FactsRow, FloorRow, HeadRow,
+    HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow,
+    Projection, RestrictionRow, RoleRow, SettingRow,
 };
 use crate::sequencer::LoadedConversation;
 
@@ -16,6 +16,7 @@ impl LoadedConversation {
             Kind::Facts => self.facts = Some(FactsRow::read(value)?),
             Kind::Head => self.head = Some(HeadRow::read(value)?),
             Kind::LastMessage => self.last_message = Some(LastMessageRow::read(value)?),
+            Kind::Closed => self.closed = Some(ClosedRow::read(value)?),
             Kind::Home => self.placement = Some(HomeRow::read(value)?),
             Kind::Member => self.members.push(MemberRow::read(value)?),
             Kind::Role => self.roles.push(RoleRow::read(value)?),
@@ -23,6 +24,7 @@ impl LoadedConversation {
             Kind::Activity => self.activity.push(ActivityRow::read(value)?),
             Kind::Setting => self.settings.push(SettingRow::read(value)?),
             Kind::Pins => self.pins = Some(PinsRow::read(value)?),
+            Kind::Floor => self.floor = Some(FloorRow::read(value)?),
             Kind::Invite => self.invites.push(InviteRow::read(value)?),
             Kind::Restriction => self.restrictions.push(RestrictionRow::read(value)?),
             Kind::Profile => self.profile = Some(ProfileRow::read(value)?),
@@ -41,6 +43,7 @@ impl LoadedConversation {
             | Kind::Reply
             | Kind::ReadReceipt
             | Kind::Delivered
+            | Kind::ScrubMark
             | Kind::Summary
             | Kind::Preview
             | Kind::LastMention

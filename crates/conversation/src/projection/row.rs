@@ -93,15 +93,18 @@ pub enum Kind {
     Invite = 112,
     Restriction = 113,
     ReactorIndex = 114,
+    Floor = 115,
+    ScrubMark = 116,
     Profile = 120,
     Block = 121,
     Configured = 122,
     Listed = 123,
     Entry = 124,
+    Closed = 125,
 }
 
 impl Kind {
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 38] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -132,11 +135,14 @@ impl Kind {
         Self::Invite,
         Self::Restriction,
         Self::ReactorIndex,
+        Self::Floor,
+        Self::ScrubMark,
         Self::Profile,
         Self::Block,
         Self::Configured,
         Self::Listed,
         Self::Entry,
+        Self::Closed,
     ];
 
     #[must_use]
@@ -181,12 +187,15 @@ impl Kind {
             | Self::DeletedReply
             | Self::Setting
             | Self::Pins
+            | Self::Floor
+            | Self::ScrubMark
             | Self::Invite
             | Self::Restriction
             | Self::ReactorIndex
             | Self::Block
             | Self::Configured
             | Self::Listed
+            | Self::Closed
             | Self::Entry => false,
         }
     }
@@ -200,9 +209,12 @@ impl Kind {
             | Self::LastMessage
             | Self::Home
             | Self::Pins
+            | Self::Floor
+            | Self::ScrubMark
             | Self::Summary
             | Self::Preview
             | Self::LastDeleted
+            | Self::Closed
             | Self::Profile => true,
             Self::Member
             | Self::Role
@@ -332,7 +344,7 @@ impl ClusteringKey {
 
     /// Returns the key prefix of a user. It includes the length, so that no other user's keys start
     /// with it.
-    fn user_prefix(user: &UserId) -> Vec<u8> {
+    pub(crate) fn user_prefix(user: &UserId) -> Vec<u8> {
         let user = user.as_str().as_bytes();
         let len = u8::try_from(user.len()).expect("user ids are at most 128 bytes");
         [&[len], user].concat()
@@ -383,6 +395,18 @@ impl StampedRow {
     pub fn new<T: Projection>(row: &T, stamp: Position) -> Self {
         let id = RowId { partition: row.partition(), kind: T::KIND, key: row.key() };
         Self { id, stamp, value: row.value() }
+    }
+
+    /// Creates a tombstone, which hides the versions of the row up to and including its stamp.
+    #[must_use]
+    pub fn removal(id: RowId, stamp: Position) -> Self {
+        Self { id, stamp, value: Bytes::new() }
+    }
+
+    /// Returns whether this is a [removal](Self::removal). No row type has an empty value.
+    #[must_use]
+    pub fn is_removal(&self) -> bool {
+        self.value.is_empty()
     }
 
     /// Decodes the row. Returns `None` if it has another type or this version cannot decode it.

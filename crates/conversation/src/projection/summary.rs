@@ -1,6 +1,7 @@
 //! Rows that let an inbox line be read from a single partition, without reading any message.
 
 use serde::{Deserialize, Serialize};
+use wire::change::{Change, Event};
 use wire::command::LastMessage;
 use wire::limits::PREVIEW_CHARS;
 use wire::message::Message;
@@ -29,15 +30,35 @@ impl WholeRow for SummaryRow {
     }
 }
 
-/// The preview of the message that was most recently sent, edited or deleted. Every revision
-/// overwrites the row, so it never holds outdated text. Readers must check that it is the last
-/// message.
+/// The preview of the message that was most recently sent, edited or deleted. Every revision and
+/// expiry overwrites the row, so it never holds outdated text. Readers must check that it is the
+/// last message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewRow {
     pub conversation: ConversationId,
     pub message: LastMessage,
     /// The change that wrote this row.
     pub ver: u64,
+}
+
+/// Returns whether an event writes the [`PreviewRow`].
+#[must_use]
+pub fn replaces_preview(event: &Event) -> bool {
+    matches!(event, Event::Message(_) | Event::Revised(_) | Event::Expired(_))
+}
+
+impl PreviewRow {
+    /// Returns the row that a change writes. An expiry leaves a preview that matches no message.
+    pub(super) fn after(change: &Change) -> Self {
+        let message = if let Event::Revised(revised) = &change.event {
+            preview_of(&revised.message, revised.sent_ts_ms)
+        } else if let Some(message) = change.event.message() {
+            preview_of(message, change.ts_ms)
+        } else {
+            LastMessage { seq: 0, sender: UserId::erased(), preview: String::new(), ts_ms: 0 }
+        };
+        Self { conversation: change.conversation, message, ver: change.ver }
+    }
 }
 
 impl WholeRow for PreviewRow {

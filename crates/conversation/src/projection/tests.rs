@@ -1,8 +1,8 @@
 use std::fmt::Write as _;
 
 use wire::change::{
-    Active, Blocked, Configured, Home, InvitesChanged, Joined, Left, Listed, MovedIn, MovedOut,
-    Pinned, PostPolicy, ProfileChanged, Setting, Stored, StreamPosition, Tenure,
+    Active, Blocked, Closed, Configured, Expired, Home, InvitesChanged, Joined, Left, Listed,
+    MovedIn, MovedOut, Pinned, PostPolicy, ProfileChanged, Setting, Stored, StreamPosition, Tenure,
 };
 use wire::codec::Unknown;
 use wire::command::Draft;
@@ -176,7 +176,9 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         Configured { conversation, settings: preferences, since, requested: Default::default() };
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
-    let stored = Stored { tenant, table: "t".into(), key: "k".into(), value, etag: 7, since };
+    let (table, key, lineage) = ("t".into(), "k".into(), wire::change::Lineage::default());
+    let stored = Stored { tenant, table, key, value, etag: 7, since, lineage };
+    let expired = Expired { first_seq: 3, detached: vec![], pins: None, after_ver: 1 };
     let (group, stream) = (ConversationKind::Group, ConversationKind::User);
     let receipt = |device: Option<&str>| Receipt {
         conversation,
@@ -212,6 +214,8 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("stored", frame(ConversationKind::Registry, vec![Event::Stored(stored)])),
         ("banned", frame(group, vec![Event::MembersChanged(banned)])),
         ("deleted-reply", frame(group, vec![Event::Revised(deleted)])),
+        ("expired", frame(group, vec![Event::Expired(expired)])),
+        ("closed", frame(group, vec![Event::Closed(Closed { tenant: "demo".parse().unwrap() })])),
     ]
 }
 
@@ -229,8 +233,12 @@ fn the_row_encoding_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/rows.hex");
     let mut actual = String::new();
     let mut kinds: Vec<Kind> = Vec::new();
-    for (name, frame) in frames() {
-        for StampedRow { id, value, .. } in project(&frame) {
+    // The scrubber writes this row directly.
+    let conversation = frames()[0].1.changes[0].conversation;
+    let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
+    let projected = frames().into_iter().map(|(name, frame)| (name, project(&frame)));
+    for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)])]) {
+        for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);
             let key = hex(&id.key.to_bytes());
             writeln!(actual, "{name} {:?} {key} {}", id.kind, hex(&value)).unwrap();

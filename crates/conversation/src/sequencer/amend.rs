@@ -17,7 +17,7 @@ use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 use super::reactions::{self, ReactionChange};
 use super::targets::{LoadedMessage, MessageMeta, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, fingerprint_of_amendment};
+use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
 use crate::redact::without_content;
 use crate::roles;
@@ -94,7 +94,7 @@ impl Conversation {
             .targets
             .get(seq)
             .is_some_and(|target| user.is_none_or(|user| target.is_user_cached(user)));
-        let exists = (1..=self.head_seq).contains(&seq);
+        let exists = (self.first_seq..=self.head_seq).contains(&seq);
         (exists && !is_known).then(|| RequiredMessage { seq, user: user.cloned() })
     }
 
@@ -216,7 +216,7 @@ impl Conversation {
         let Some(stored) = stored.filter(|stored| stored.is_live(context.now_ms)) else {
             return Ok(None);
         };
-        if stored.fingerprint != fingerprint {
+        if ![fingerprint, FORGOTTEN].contains(&stored.fingerprint) {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
         }
@@ -227,6 +227,9 @@ impl Conversation {
     /// Returns the number of the next reply in a thread.
     pub(super) fn next_reply(&self, thread: Option<u64>) -> Result<Option<u32>, Refusal> {
         let Some(root) = thread else { return Ok(None) };
+        if root < self.first_seq {
+            return Err(no_message());
+        }
         let target = self.targets.get(root).ok_or_else(message_not_loaded)?;
         let sent = target.meta.as_ref().ok_or_else(no_message)?;
         if sent.message.draft.thread.is_some() {
@@ -338,7 +341,7 @@ fn edited(sent: &MessageMeta, Edit { mut draft, keeps_mentions, keeps_meta }: Ed
 }
 
 /// Builds the revision that replaces a message's content, or deletes it if `content` is `None`.
-fn revise(
+pub(super) fn revise(
     ts_ms: u64,
     sent: &MessageMeta,
     (by, client_msg_id, request): Requester<'_>,

@@ -261,6 +261,9 @@ fn subjects(event: &Event) -> Vec<Subject> {
         | Event::SettingsChanged(_)
         | Event::Blocked(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Stored(_)
         | Event::Unknown(_) => Vec::new(),
     }

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use smol_str::SmolStr;
 use wire::change::{
-    Active, Activity, Change, Created, Event, Joined, Left, Message, Role, StreamPosition,
+    Active, Activity, Change, Created, Event, Expired, Joined, Left, Message, Role, StreamPosition,
 };
 use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
 use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
 
+use super::closed::check_not_reserved;
 use super::settings::check_name;
 use super::{Conversation, Decision, Member, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, Preload, fingerprint};
@@ -60,6 +61,9 @@ impl Conversation {
         let is_transfer = matches!(command, Command::Mesh(MeshCommand::AcceptTransfer { .. }));
         if !is_transfer && let Err(home) = self.check_served_by(context.shard) {
             return Decision::Moved(home);
+        }
+        if let Some(decision) = self.decide_if_closed(&command) {
+            return decision;
         }
         let decided = match command {
             Command::User(command) => self.decide_for_user(context, actor, command, stored),
@@ -176,6 +180,15 @@ impl Conversation {
                 let by = (actor, Some(Role::Admin));
                 self.decide_amend(context, by, (client_msg_id, seq), Amendment::Delete, stored)
             }
+            MeshCommand::Close => self.decide_close(context, actor),
+            // The driver reads a page and calls `decide_scrub` instead.
+            MeshCommand::Scrub { .. } => {
+                Err(Refusal::new(ErrorCode::Internal, "the rows to scrub were not read"))
+            }
+            MeshCommand::Expire { first_seq, detached, after_ver, last_stamp } => {
+                let requested = Expired { first_seq, detached, pins: None, after_ver };
+                self.decide_expire(context, actor, requested, last_stamp)
+            }
             MeshCommand::Move { to } => self.decide_move(context, to),
             MeshCommand::AcceptTransfer { generation: n, .. } => Ok(self.decide_accept_transfer(n)),
         }
@@ -289,6 +302,7 @@ impl Conversation {
             return Err(not_found());
         }
         check_name(&name)?;
+        check_not_reserved(&members)?;
         if members.len() > MEMBERS_PER_CHANGE {
             let message = format!("members: more than {MEMBERS_PER_CHANGE} users");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
@@ -322,6 +336,7 @@ impl Conversation {
                 "a direct conversation must be with another user",
             ));
         }
+        check_not_reserved(std::slice::from_ref(&with))?;
         let expected_key = ConversationId::direct_key(&actor.tenant, &actor.user, &with);
         if self.id.kind != ConversationKind::Direct || self.id.unique != expected_key {
             return Err(Refusal::new(
@@ -356,6 +371,7 @@ impl Conversation {
                 "only the members of a group can change",
             ));
         }
+        check_not_reserved(request.add)?;
         let changed = roles::change_members(
             self.id.kind,
             &self.members,

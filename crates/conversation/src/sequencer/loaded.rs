@@ -9,9 +9,9 @@ use wire::{ConversationId, Position, UserId};
 use super::Member;
 use crate::moving::Location;
 use crate::projection::{
-    ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
-    InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, RestrictionRow, RoleRow,
-    SettingRow,
+    ActivityRow, BlockRow, ClosedRow, ConfiguredRow, EntryRow, FactsRow, FloorRow, HeadRow,
+    HomeRow, InboxRow, InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow,
+    RestrictionRow, RoleRow, SettingRow,
 };
 use crate::shard::Starts;
 
@@ -21,6 +21,8 @@ use crate::shard::Starts;
 pub struct LoadedConversation {
     /// `None` if the conversation does not exist.
     pub facts: Option<FactsRow>,
+    /// Present if the conversation, or the user of a user stream, was erased.
+    pub closed: Option<ClosedRow>,
     pub head: Option<HeadRow>,
     pub last_message: Option<LastMessageRow>,
     /// Members, possibly including former ones. A channel's members are loaded as
@@ -36,6 +38,7 @@ pub struct LoadedConversation {
     /// The settings that have ever been changed.
     pub settings: Vec<SettingRow>,
     pub pins: Option<PinsRow>,
+    pub floor: Option<FloorRow>,
     pub invites: Vec<InviteRow>,
     /// Bans and mutes, including some that have ended.
     pub restrictions: Vec<RestrictionRow>,
@@ -52,6 +55,12 @@ pub struct LoadedConversation {
 }
 
 impl LoadedConversation {
+    /// Returns the seq before which all messages have expired.
+    #[must_use]
+    pub fn first_seq(&self) -> u64 {
+        self.floor.map_or(1, |row| row.first_seq)
+    }
+
     /// Returns the conversation's current name if it has ever been renamed.
     #[must_use]
     pub fn new_name(&self) -> Option<&SmolStr> {
@@ -80,10 +89,12 @@ impl LoadedConversation {
         let location = self.location(id);
         let single = [
             self.facts.as_ref().map(|row| row.at),
+            self.closed.as_ref().map(|row| row.at),
             self.head.map(|row| row.at),
             self.last_message.map(|row| row.at),
             self.placement.as_ref().map(|row| row.at),
             self.pins.as_ref().map(|row| row.at),
+            self.floor.map(|row| row.at),
             self.profile.as_ref().map(|row| row.at),
         ];
         let members =

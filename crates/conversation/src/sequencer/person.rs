@@ -82,8 +82,10 @@ impl Conversation {
             && self.members.keys().any(|user| self.is_blocked(user))
     }
 
-    /// Rejects a user who is blocked by the other member of a direct conversation.
+    /// Rejects a user who is blocked by the other member of a direct conversation, or whose
+    /// counterpart was erased.
     pub(super) fn check_not_blocked(&self, user: &UserId) -> Result<(), Refusal> {
+        self.check_counterpart()?;
         if self.is_blocked(user) {
             return Err(Refusal::new(
                 ErrorCode::Blocked,
@@ -214,7 +216,9 @@ impl Conversation {
                 let message = "not the direct conversation of these users";
                 return Err(Refusal::new(ErrorCode::BadRequest, message));
             }
-            return Ok(match since.filter(|since| known_since < Some(*since)) {
+            // A late note must not write the id of an erased user again.
+            let is_complete = self.check_counterpart().is_ok();
+            return Ok(match since.filter(|since| known_since < Some(*since) && is_complete) {
                 Some(since) => {
                     self.commit(context, Event::Blocked(Blocked { by, user, active, since }))
                 }

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use wire::UserId;
 use wire::change::{
-    Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role, StreamPosition,
+    Change, Event, Joined, Left, MembersChanged, Message, Pinned, Reacted, Revised, Role,
+    StreamPosition,
 };
 
 use wire::command::Draft;
 
 use super::conflicts::{Subject, origin};
+use super::scrub::recover_scrubbed;
 use super::{Conversation, Member, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
@@ -57,6 +59,9 @@ impl Conversation {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_)
             | Event::Stored(_)
             | Event::Unknown(_) => return None,
         };
@@ -80,12 +85,26 @@ impl Conversation {
         dedupe_entry: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Change> {
+        if self.is_closed_to(&stranded.event) {
+            return None;
+        }
+        let event = self.recover_event(context, stranded, dedupe_entry, first_seq)?;
+        Some(self.new_change(context, 0, event))
+    }
+
+    fn recover_event(
+        &self,
+        context: DecisionContext<'_>,
+        stranded: &Change,
+        dedupe_entry: Option<&DedupeEntry>,
+        first_seq: u64,
+    ) -> Option<Event> {
         let recovered_from = Some(origin(stranded));
         // Recovers an event that carries its own position, unless the known position is later.
         let newer = |known: Option<StreamPosition>, since: StreamPosition| {
             (known < Some(since)).then(|| stranded.event.clone())
         };
-        let event = match &stranded.event {
+        Some(match &stranded.event {
             Event::Message(message) => {
                 Event::Message(self.recover_message(message, dedupe_entry, first_seq)?)
             }
@@ -96,14 +115,10 @@ impl Conversation {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
-            Event::Joined(joined) => {
-                let known = self.inbox.get(&joined.conversation);
-                let is_known = known.is_some_and(|join| join.covers(joined.at_ver, joined.since));
-                (!is_known).then(|| stranded.event.clone())?
-            }
-            Event::Left(left) => {
-                let known = self.inbox.get(&left.conversation);
-                let is_known = known.is_some_and(|join| join.covers(left.at_ver, left.since));
+            Event::Joined(Joined { conversation, at_ver, since, .. })
+            | Event::Left(Left { conversation, at_ver, since }) => {
+                let known = self.inbox.get(conversation);
+                let is_known = known.is_some_and(|join| join.covers(*at_ver, *since));
                 (!is_known).then(|| stranded.event.clone())?
             }
             // An author's edit does not undo a deletion by a moderator.
@@ -140,13 +155,15 @@ impl Conversation {
             }
             Event::Configured(configured) => self.recover_configured(stranded, configured)?,
             Event::Listed(listed) => newer(self.directory.since(&listed.user), listed.since)?,
-            Event::Stored(stored) => newer(self.table.since(&stored.key), stored.since)?,
+            Event::Stored(stored) => Event::Stored(self.recover_stored(stored)?),
+            Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
+            Event::Closed(closed) => Event::Closed(closed.clone()),
+            Event::Expired(expired) => self.expiry(expired.clone())?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
             // Only a newer node knows how to recover this event.
             Event::Unknown(_) => return None,
-        };
-        Some(self.new_change(context, 0, event))
+        })
     }
 
     fn recover_message(

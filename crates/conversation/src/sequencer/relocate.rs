@@ -8,6 +8,14 @@ use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::{DecisionContext, Offer};
 
 impl Conversation {
+    /// Checks that the owner of `shard` serves the conversation.
+    ///
+    /// # Errors
+    /// Returns the home that the conversation is in or is moving to.
+    pub fn check_served_by(&self, shard: ShardId) -> Result<(), Home> {
+        if self.location.serves(shard) { Ok(()) } else { Err(self.location.placement) }
+    }
+
     /// Decides a move. Called only in the shard that serves the conversation.
     pub(super) fn decide_move(
         &self,

@@ -162,7 +162,7 @@ impl Conversation {
     #[must_use]
     pub fn first_visible_seq(&self, user: &wire::UserId) -> u64 {
         let joined_seq = self.members.get(user).map_or(1, |member| member.joined_seq);
-        self.history_visibility().first_seq(joined_seq).max(1)
+        self.history_visibility().first_seq(joined_seq).max(self.first_seq)
     }
 
     /// Checks that a member with this role may post and edit their own messages.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use smol_str::SmolStr;
-use wire::change::{Event, Stored, StreamPosition};
+use wire::change::{Event, Lineage, Stored, StreamPosition};
 use wire::command::{Actor, Answer, Refusal, TableWrite};
 use wire::{ConversationKind, ErrorCode};
 
@@ -15,7 +15,7 @@ use crate::moving::DecisionContext;
 
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 128 * 1024;
-/// Maximum number of keys per table. Deleted keys count too, because their tombstones are kept.
+/// Maximum number of keys per table. Deleted keys count too, until a scrub removes them.
 const KEYS_MAX: usize = 16_384;
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Target size of a page. The entry that reaches this size is the last on the page.
@@ -42,8 +42,24 @@ impl Table {
         self.value_bytes -= replaced.as_ref().map_or(0, value_bytes);
     }
 
+    pub(super) fn remove(&mut self, key: &str) {
+        self.value_bytes -= self.entries.remove(key).as_ref().map_or(0, value_bytes);
+    }
+
+    pub(super) fn positions(&self) -> BTreeMap<SmolStr, StreamPosition> {
+        self.entries.iter().map(|(key, stored)| (key.clone(), stored.since)).collect()
+    }
+
     pub(super) fn since(&self, key: &str) -> Option<StreamPosition> {
         self.entries.get(key).map(|stored| stored.since)
+    }
+
+    /// Returns the lineage of a write to `key` with the `ver` `own`.
+    fn lineage(&self, key: &str, own: u64) -> Lineage {
+        match self.entries.get(key) {
+            Some(last) => Lineage { first: last.lineage.first, previous: last.lineage.own, own },
+            None => Lineage { first: own, previous: own, own },
+        }
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
@@ -96,14 +112,29 @@ impl Conversation {
         }
         let TableWrite { table, key, value, etag, .. } = write;
         let tenant = actor.tenant.clone();
-        let event = |since| Event::Stored(Stored { tenant, table, key, value, etag, since });
-        if self.id.kind == ConversationKind::Registry {
+        let event = |since: StreamPosition| {
+            let lineage = self.table.lineage(&key, since.ver);
+            Event::Stored(Stored { tenant, table, key, value, etag, since, lineage })
+        };
+        if self.id.kind == ConversationKind::Registry || self.is_closed {
             let since =
                 StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 };
             return Ok(self.commit(context, event(since)));
         }
         self.check_own_stream(actor)?;
         Ok(self.commit_own(context, actor, event))
+    }
+
+    /// Returns the position of the last write or deletion of a key.
+    pub(crate) fn entry_since(&self, key: &str) -> Option<StreamPosition> {
+        self.table.since(key)
+    }
+
+    /// Reapplies a stranded write unless the key has been written since (R7).
+    pub(super) fn recover_stored(&self, stranded: &Stored) -> Option<Stored> {
+        let lineage = self.table.lineage(&stranded.key, self.head_ver + 1);
+        (self.table.since(&stranded.key) < Some(stranded.since))
+            .then(|| Stored { lineage, ..stranded.clone() })
     }
 
     /// Handles [`Query::Entries`](wire::command::Query::Entries).

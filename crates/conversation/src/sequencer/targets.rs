@@ -170,6 +170,11 @@ impl Targets {
         self.generation += u64::from(self.cached.len() < before);
     }
 
+    pub(super) fn clear(&mut self) {
+        self.cached.clear();
+        self.generation += 1;
+    }
+
     fn reactors(&self) -> usize {
         self.cached.values().map(|target| target.by_user.len()).sum()
     }
@@ -223,6 +228,12 @@ impl Targets {
         }
     }
 
+    /// Drops the messages before `first_seq`, and discards reads that could bring them back.
+    pub(super) fn on_expired(&mut self, first_seq: u64) {
+        self.cached = self.cached.split_off(&first_seq);
+        self.generation += 1;
+    }
+
     /// Records a reply in the thread started by message `root`.
     pub(super) fn on_reply(&mut self, change: &Change, root: u64, reply_no: u32) {
         let Some(target) = self.cached.get_mut(&root) else { return };
@@ -231,7 +242,7 @@ impl Targets {
 }
 
 impl MessageMeta {
-    fn from_change(change: Change) -> Option<Self> {
+    pub(super) fn from_change(change: Change) -> Option<Self> {
         let Change { ver, epoch, ts_ms, event, .. } = change;
         let message = event.message()?;
         let fingerprint = fingerprint_of_message(message);

@@ -58,6 +58,7 @@ impl Conversation {
             member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
             settings: self.settings.list(),
             pins: self.pins.clone(),
+            first_seq: self.first_seq,
         }
     }
 

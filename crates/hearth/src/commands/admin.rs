@@ -3,11 +3,14 @@
 
 mod ca;
 mod keys;
+mod purge;
+mod residency;
+mod verify;
 
 use clap::{Subcommand, ValueEnum};
 use cli_io::out;
 use server::node_process::{core_example, edge_example, worker_example};
-use server::schema_command;
+use server::{encryption_command, schema_command};
 
 /// Set up a deployment: certificates, signing keys, database schema and configuration files
 #[derive(Subcommand, Debug)]
@@ -21,6 +24,11 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Keys(keys::Command),
     Schema(schema_command::Options),
+    #[command(subcommand)]
+    Encryption(encryption_command::Command),
+    Purge(purge::Options),
+    Residency(residency::Options),
+    Verify(verify::Options),
     /// Print an example configuration file that documents every key
     #[command(
         after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth admin config nodes > nodes.toml"
@@ -52,6 +60,10 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
         Command::Ca(command) => ca::run(&command),
         Command::Keys(command) => keys::run(&command),
         Command::Schema(options) => schema_command::run(options),
+        Command::Encryption(command) => cli_io::runtime::block_on(encryption_command::run(command)),
+        Command::Purge(options) => cli_io::runtime::block_on(purge::run(options)),
+        Command::Residency(options) => cli_io::runtime::block_on(residency::run(options)),
+        Command::Verify(options) => verify::run(&options),
         Command::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }
 }

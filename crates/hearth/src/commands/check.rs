@@ -117,8 +117,9 @@ fn summary(world: &World) -> String {
             Transit::Deny => "clients outside the zone are redirected to its edges",
         };
         let shards = out::pluralize(zone.shards, "shard");
+        let encryption = if zone.is_encrypted { "; encrypted at rest" } else { "" };
         print_line(format!(
-            "    {}: {}; {shards} per home region; {transit}",
+            "    {}: {}; {shards} per home region; {transit}{encryption}",
             zone.name,
             names(world, &zone.regions).join(", ")
         ));
@@ -147,6 +148,7 @@ fn json_summary(world: &World) -> serde_json::Value {
         "zones": world.zones.iter().map(|zone| serde_json::json!({
             "name": zone.name, "regions": names(world, &zone.regions), "shards": zone.shards,
             "transit": if zone.transit == Transit::Allow { "allow" } else { "deny" },
+            "encryption": if zone.is_encrypted { "on" } else { "off" },
         })).collect::<Vec<_>>(),
         "tenants": world.tenants.iter().map(|tenant| serde_json::json!({
             "name": tenant.id, "durability": tenant.durability, "survives": survives(world, tenant),

@@ -37,7 +37,8 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails if the mesh's data directory, its signing key or the tenant does not exist.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    anyhow::ensure!(!options.user.is_bot(), "user IDs that start with bot: or hook: are reserved");
+    let is_reserved = options.user.is_bot() || options.user.as_str().starts_with(UserId::ERASED);
+    anyhow::ensure!(!is_reserved, "user IDs that start with erased:, bot: or hook: are reserved");
     let dir = options.data.path()?;
     let known = access::tenants(&dir)?;
     let tenant = match &options.tenant {

@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use wire::{DeviceId, RegionId, ZoneId};
+use wire::{DeviceId, RegionId, TenantId, UserId, ZoneId};
 
 use crate::contract::{Charge, EdgeRun, PageKey, SessionEntry, UserKey};
 
@@ -29,6 +29,28 @@ fn escaped(name: &str) -> String {
         }
     }
     escaped
+}
+
+fn unescaped(name: &str) -> Option<String> {
+    let mut parts = name.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (hex, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(hex, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
+}
+
+pub(super) fn holds_pages(key: &str) -> bool {
+    key.ends_with("}:pages")
+}
+
+/// Returns the user whose sessions, devices or bucket a key holds.
+pub(super) fn user_of(key: &str) -> Option<UserKey> {
+    let mut names = key.split_once('}')?.0.split('/').skip(2).map(unescaped);
+    let tenant = TenantId::new(names.next()??).ok()?;
+    Some(UserKey { tenant, user: UserId::new(names.next()??).ok()? })
 }
 
 impl Keys {
@@ -58,6 +80,11 @@ impl Keys {
     pub(super) fn pages(&self, key: &PageKey) -> String {
         let tenant = escaped(key.tenant.as_str());
         format!("hearth:{{{}/{tenant}/{}}}:pages", self.scope, key.conversation)
+    }
+
+    /// Returns the pattern that matches the keys of all tenants.
+    pub(super) fn tenants_pattern(&self) -> String {
+        format!("hearth:{{{}/*", self.scope)
     }
 
     pub(super) fn runs(&self) -> String {
@@ -92,8 +119,6 @@ pub(super) fn decode(user: &UserKey, encoded: &str) -> Option<SessionEntry> {
 
 #[cfg(test)]
 mod tests {
-    use wire::{TenantId, UserId};
-
     use super::*;
 
     fn user(tenant: &str, user: &str) -> UserKey {

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use admin::AdminCommand;
-use anyhow::bail;
+use anyhow::{Context as _, anyhow, bail};
 use control_api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus};
 use core_region::{Core, FailoverError, FailoverReport};
+use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use topology::World;
-use wire::{ConversationId, RegionId, TenantId, UserId};
+use wire::service::CallHead;
+use wire::{ConversationId, RegionId, TenantId, UserId, ZoneId};
 
 use super::{Component, Node};
 
@@ -16,7 +18,8 @@ use super::{Component, Node};
 const MOVE_WAIT: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Executes a failover, failback or move on a core, or ends sessions on an edge.
+    /// Executes a failover, failback, move or compliance operation on a core, or ends sessions on
+    /// an edge.
     ///
     /// # Errors
     /// Fails if the node has the wrong role for the command, or if the command fails.
@@ -39,8 +42,12 @@ impl Node {
             AdminCommand::EndSessions { ref tenant, ref user } => {
                 json!(self.end_sessions(tenant, user.as_ref())?)
             }
+            AdminCommand::Compliance { zone, ref operation, ref query } => {
+                Box::pin(self.call_compliance(world, zone, operation, query)).await?
+            }
             AdminCommand::Drain(_)
             | AdminCommand::Undrain(_)
+            | AdminCommand::Residency
             | AdminCommand::Kill(_)
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)
@@ -74,7 +81,8 @@ impl Node {
             bail!("{} is not an edge; send this command to every edge", self.id)
         };
         let sessions = edge.end_sessions(tenant, user);
-        tracing::info!(%tenant, user = ?user, sessions, "sessions ended by an admin command");
+        let subject = user.map(|user| wire::Subject::of(tenant, user).to_string());
+        tracing::info!(%tenant, subject, sessions, "sessions ended by an admin command");
         Ok(EndedSessions { sessions })
     }
 
@@ -92,13 +100,39 @@ impl Node {
                 MOVE_WAIT.as_secs()
             );
         };
-        let placement = moved.map_err(|refusal| anyhow::anyhow!("{}", refusal.message))?;
+        let placement = moved.map_err(|refusal| anyhow!("{}", refusal.message))?;
         Ok(MoveStatus {
             conversation_id: id,
             region: world.region_name(to),
             shard: placement.shard.to_string(),
             moves: placement.generation,
         })
+    }
+
+    async fn call_compliance(
+        &self,
+        world: &World,
+        zone: Option<ZoneId>,
+        operation: &str,
+        query: &str,
+    ) -> anyhow::Result<Value> {
+        let Some(services) = &self.services else {
+            bail!("{} is an edge; send this command to a core", self.id)
+        };
+        let own = world.zones_of(self.id.region).map(|own| own.id);
+        let zones: Vec<_> = own.filter(|own| zone.is_none_or(|zone| zone == *own)).collect();
+        if zones.is_empty() {
+            bail!("{} is outside the zone; this command needs a running core in the zone", self.id);
+        }
+        // Service calls are routed by tenant.
+        let tenant = world.current_tenants().into_iter().find(|it| zones.contains(&it.zone));
+        let tenant = tenant.context("the zone has no tenant")?.id;
+        let head = CallHead::new("compliance", &format!("{operation}.admin"), tenant);
+        let head = CallHead { query: query.to_owned(), ..head };
+        let reply = services.call(head, service::body("")).await;
+        let reply = reply.map_err(|refusal| anyhow!("{}", refusal.message))?;
+        let chunks: Vec<_> = reply.body.try_collect().await?;
+        Ok(serde_json::from_slice(&chunks.concat())?)
     }
 
     fn core(&self) -> anyhow::Result<&Core> {

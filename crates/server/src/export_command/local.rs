@@ -1,19 +1,14 @@
 //! Reads a zone's log from the local mesh's control API, one batch per line.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use anyhow::bail;
 use async_trait::async_trait;
-use client::http::Plain;
-use control_api::ControlProblem;
-use control_api::discovery::LocalMesh;
 use export::{Batch, Cursors, Source, SourceError};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use http::{Request, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 
+use crate::control_request;
 use crate::local_mesh::export::ExportRequest;
 
 pub(super) struct LocalLog {
@@ -30,22 +25,8 @@ impl LocalLog {
     }
 
     async fn request(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
-        // Read the discovery file each time, because a restarted mesh has a new token.
-        let mesh = LocalMesh::find(&self.dir)?;
         let params = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
-        let request = Request::post(format!("{}/v1/export", mesh.control))
-            .header(header::AUTHORIZATION, format!("Bearer {}", mesh.control_token))
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(serde_json::to_vec(&params)?.into())?;
-        let response = Plain::new(Arc::new(net::OsNet)).send(request).await;
-        let (head, body) = response.map_err(anyhow::Error::msg)?.into_parts();
-        if head.status.is_success() {
-            return Ok(body);
-        }
-        match serde_json::from_slice::<ControlProblem>(&body.collect().await?.to_bytes()) {
-            Ok(problem) => bail!("{}", problem.message),
-            Err(_) => bail!("the mesh responded with status {}", head.status.as_u16()),
-        }
+        control_request::post(&self.dir, "/v1/export", &params).await
     }
 }
 

@@ -7,9 +7,10 @@ use ::admin::{AdminCommand, CommandHandler, Target};
 use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report};
 use anyhow::{bail, ensure};
 use async_trait::async_trait;
-use control_api::{EndedSessions, RegionState};
+use control_api::{EndedSessions, PurgeStatus, RegionState};
 use serde_json::{Value, json};
 use tasks::Tasks;
+use topology::world::Zone;
 use wire::{NodeId, RegionId};
 
 use super::LocalWorld;
@@ -34,6 +35,17 @@ impl LocalWorld {
 
     fn region_by_id(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
         self.region(&self.resources.world.region_name(id))
+    }
+
+    /// Returns the result of a purge if the zone has no running core to report it.
+    fn purge_of_stopped_zone(&self, zone: &Zone) -> Option<PurgeStatus> {
+        let regions = self.regions.iter().filter(|region| zone.regions.contains(&region.id));
+        let is_stopped = regions.clone().all(|region| region.with_running_core(|_| ()).is_none());
+        is_stopped.then(|| PurgeStatus {
+            zone: zone.name.clone(),
+            waiting_for: regions.map(|region| region.info.name.clone()).collect(),
+            ..PurgeStatus::default()
+        })
     }
 
     async fn preview(&self, command: &AdminCommand) -> anyhow::Result<Option<Value>> {
@@ -82,6 +94,18 @@ impl LocalWorld {
                 }
                 return Ok(json!(ended));
             }
+            AdminCommand::Compliance { zone, operation, .. } => {
+                let zone = zone.and_then(|zone| self.resources.world.zone(zone));
+                let is_in_zone =
+                    |it: &Region| zone.is_none_or(|zone| zone.regions.contains(&it.id));
+                if operation == "purge"
+                    && let Some(status) = zone.and_then(|zone| self.purge_of_stopped_zone(zone))
+                {
+                    return Ok(json!(status));
+                }
+                return self.on_core(is_in_zone, execute).await;
+            }
+            AdminCommand::Residency => return Ok(json!(Box::pin(self.residency()).await?)),
             AdminCommand::Move { to, .. } => {
                 return self.on_core(|region| region.id == *to, execute).await;
             }

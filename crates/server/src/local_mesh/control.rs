@@ -14,11 +14,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use control_api::{LinkStatus, RegionStatus};
+use kms::KeyRecord;
 use serde_json::Value;
 use wire::NodeId;
 
 use super::LocalWorld;
 use super::export::ExportRequest;
+use crate::encryption_command::KeyRequest;
 
 /// Builds the router. All routes require the control token.
 pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
@@ -33,6 +35,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
         .route("/v1/regions/{region}/{verb}", post(change_region))
         .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
+        .route("/v1/encryption", post(encryption))
         .route("/v1/export", post(export))
         .with_state(mesh)
         .nest("/v1", commands.router())
@@ -142,6 +145,26 @@ async fn export(
     Json(request): Json<ExportRequest>,
 ) -> Result<Body, Problem> {
     super::export::lines(&mesh, request).await.map_err(Problem::conflict)
+}
+
+async fn encryption(
+    State(mesh): State<Arc<LocalWorld>>,
+    Json(request): Json<KeyRequest>,
+) -> Result<Json<KeyRecord>, Problem> {
+    let resources = &mesh.resources;
+    let zone = request.zone(&resources.world).map_err(not_found)?;
+    let up =
+        mesh.regions.iter().filter(|it| zone.regions.contains(&it.id) && it.has_running_core());
+    let stores: Vec<_> = up.map(|region| resources.region_store(region.id)).collect();
+    let store = stores.first().ok_or_else(|| Problem::conflict("no region of the zone is up"))?;
+    let record = request.execute(store.clone(), zone, &resources.kms).await;
+    let record = record.map_err(Problem::conflict)?;
+    for store in stores {
+        let Some(keys) = store.zone_keys(zone.id) else { continue };
+        // If this fails, the region's next periodic refresh loads the key or logs the error.
+        let _ = keys.refresh().await;
+    }
+    Ok(Json(record))
 }
 
 fn not_found(error: impl std::fmt::Display) -> Problem {

@@ -4,7 +4,8 @@
 //! | path in `DATA` | contents |
 //! |---|---|
 //! | `REGION/` | the data stored in that region, and none from other regions |
-//! | `keys/` | the development keys and the mesh CA; no user data |
+//! | `keys/` | the development keys, the mesh CA and the KMS keys of encrypted zones; no user data |
+//! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
 //! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
 //! | `hearth.lock`, `hearth.json` | the lock of the running process, and its discovery file |
@@ -160,6 +161,14 @@ fn check_same_ids(saved: &World, new: &World) -> Result<(), String> {
     }
     for old in &saved.zones {
         match new.zone(old.id) {
+            Some(current) if current.is_encrypted != old.is_encrypted => {
+                let setting = if old.is_encrypted { "on" } else { "off" };
+                return Err(format!(
+                    "zone {} must keep encryption = \"{setting}\"; it can be chosen only for a new \
+                     zone",
+                    old.name
+                ));
+            }
             Some(current)
                 if current.name == old.name && current.regions.starts_with(&old.regions) => {}
             _ => {

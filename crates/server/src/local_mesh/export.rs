@@ -36,7 +36,7 @@ pub(super) async fn lines(mesh: &LocalWorld, request: ExportRequest) -> anyhow::
     let mut in_zone = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
     let region = in_zone.find(|region| region.has_running_core());
     let region = Arc::clone(region.context("no region of the zone is up")?);
-    let (world, store) = (Arc::clone(&resources.world), resources.store.store(region.id));
+    let (world, store) = (Arc::clone(&resources.world), resources.region_store(region.id));
     let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
     let lost = async move {
         while region.has_running_core() {

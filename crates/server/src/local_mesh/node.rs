@@ -161,7 +161,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
     let component = match id.role {
         NodeRole::Core => ComponentPlan::Core(CorePlan {
-            store: resources.store.store(id.region),
+            store: resources.region_store(id.region),
             limits: resources.limits.core.clone(),
             services: resources.services(id),
         }),

@@ -363,6 +363,10 @@ impl Region {
         reasons
     }
 
+    pub(super) fn is_restoring(&self) -> bool {
+        self.inner().nodes.iter().any(|running| running.node.is_restoring())
+    }
+
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }

@@ -9,10 +9,13 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use auth::{DevIssuer, Keys, Verifier};
 use control_api::discovery::LocalMesh;
+use futures_util::future::try_join_all;
+use kms::Kms;
 use mesh::Identity;
 use net::{ConditionedNet, Conditions, Net};
 use parking_lot::Mutex;
 use region_cache::{RedisOptions, RegionCache};
+use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
 use topology::World;
 use wire::{NodeId, RegionId, ZoneId};
@@ -31,6 +34,9 @@ pub(super) struct Resources {
     /// Signs development tokens for clients on this machine, unless that is disabled.
     pub(super) dev_login: Option<DevIssuer>,
     pub(super) store: Arc<Embedded>,
+    pub(super) kms: Kms,
+    /// Each region's handle on `store`, with the keys of its own zones.
+    unlocked: BTreeMap<RegionId, Arc<dyn Store>>,
     pub(super) conditions: Conditions,
     /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
     /// that they may not serve to these.
@@ -111,7 +117,10 @@ impl Resources {
         let regional = regional.collect();
         let redis = servers(&world, settings.redis)?;
         let (verifier, wan, limits) = (Arc::new(verifier), settings.wan, settings.limits.clone());
+        let egress = settings.services.egress_client(&world)?;
         let resources = Self {
+            kms: Kms { file: data.dir().join("kms.toml"), generated_keys: Some(keys_dir), egress },
+            unlocked: BTreeMap::new(),
             world,
             ports,
             verifier,
@@ -129,6 +138,28 @@ impl Resources {
             data_dir: std::path::absolute(data.dir())?,
         };
         Ok((resources, report))
+    }
+
+    /// Unwraps the keys of the encrypted zones. Must be called before any node starts.
+    ///
+    /// # Errors
+    /// Fails if a key is wrong or missing, or if a zone's `encryption` setting was changed.
+    pub(super) async fn unlock(&mut self) -> anyhow::Result<()> {
+        let (world, store) = (&self.world, &self.store);
+        let checks = world.zones.iter().map(|zone| async move {
+            kms::ensure_unencrypted(&*store.store(zone.regions[0]), zone).await
+        });
+        try_join_all(checks).await?;
+        for region in &world.regions {
+            let unlocked = kms::unlock(store.store(region.id), world, region.id, &self.kms).await?;
+            self.unlocked.insert(region.id, unlocked);
+        }
+        Ok(())
+    }
+
+    /// Returns the store as the nodes of a region use it.
+    pub(super) fn region_store(&self, region: RegionId) -> Arc<dyn Store> {
+        self.unlocked.get(&region).expect("every region was unlocked at startup").clone()
     }
 
     /// Returns the services of a core. Their files are stored in the directory of its region.

@@ -118,6 +118,9 @@ section! {
         tls_cert: Option<PathBuf> = optional(r#""store-client.pem""#),
         /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
         tls_key: Option<PathBuf> = optional(r#""store-client.key.pem""#),
+        /// File that lists the KMS keys of encrypted zones. It is read whenever a data key is
+        /// wrapped or unwrapped, and is not needed if no zone of this region is encrypted.
+        kms_file: PathBuf = default(r#""kms.toml""#),
         /// Maximum number of concurrent requests.
         in_flight_max: NonZeroUsize = default("256"),
         /// Maximum number of queued requests. Further requests fail immediately without being sent.
@@ -293,9 +296,9 @@ impl CoreConfig {
     pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
         let mut config: Self = config::load(path, |root| root.read())?;
         let Self { common, store, services, .. } = &mut config;
-        let StoreSection { password_file, tls_ca, tls_cert, tls_key, .. } = store;
+        let StoreSection { password_file, tls_ca, tls_cert, tls_key, kms_file, .. } = store;
         let files = [password_file, tls_ca, tls_cert, tls_key, &mut services.file];
-        common.resolve_paths(path, files.into_iter().flatten());
+        common.resolve_paths(path, files.into_iter().flatten().chain([kms_file]));
         Ok(config)
     }
 }

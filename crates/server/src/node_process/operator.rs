@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::Process;
 use crate::assembly::Node;
+use crate::residency::Report;
 
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -65,6 +66,25 @@ impl Process {
         self.node()
     }
 
+    /// Inspects the replication of all keyspaces, this node's folder and its region's buckets.
+    async fn residency(&self, node: &Node) -> anyhow::Result<Value> {
+        let Some((store, services)) = self.shared.store.get().zip(self.shared.services.get())
+        else {
+            bail!("{} is an edge; send this command to each core and worker", node.id)
+        };
+        let world = &self.shared.context.world;
+        let mut report = Report::new(world, services);
+        for zone in &world.zones {
+            for (keyspace, datacenter, region) in store.schema().foreign_replicas(zone.id).await? {
+                let place = format!("keyspace {keyspace} in datacenter {datacenter}");
+                let region = region.map_or(datacenter, |region| world.region_name(region));
+                report.add_rows(zone, &region, &place);
+            }
+        }
+        report.inspect_files(node, services).await?;
+        Ok(json!(report.tenants))
+    }
+
     async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
         let (node, lifecycle) = (self.target_node(command)?, &self.shared.lifecycle);
         match command {
@@ -79,9 +99,11 @@ impl Process {
             AdminCommand::Failover { .. }
             | AdminCommand::Failback(_)
             | AdminCommand::Move { .. }
+            | AdminCommand::Compliance { .. }
             | AdminCommand::EndSessions { .. } => {
                 return node.execute(&self.shared.context.world, command).await;
             }
+            AdminCommand::Residency => return Box::pin(self.residency(node)).await,
             AdminCommand::Kill(_)
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)

@@ -8,6 +8,7 @@ use ::store::scylla::schema::{SchemaError, SchemaIssue};
 use ::store::scylla::{OpenError, Scylla, ScyllaOptions};
 use ::store::{Store, StoreError};
 use anyhow::{Context as _, anyhow, bail};
+use kms::{KeyError, Kms};
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use wire::{Epoch, RegionId, ShardId};
 use super::config::CoreConfig;
 use super::context::NodeContext;
 use super::store_credentials;
+use crate::services::Services;
 
 /// Delay between attempts to connect to an unavailable cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -123,9 +125,10 @@ pub(crate) async fn open(
     health: &Health,
 ) -> anyhow::Result<(Scylla, Arc<dyn Store>)> {
     let options = options(config, &context.world, context.node.region)?;
+    let kms = kms(config, &context.world)?;
     let deadline = Instant::now() + Duration::from_secs(config.store.wait_seconds);
     loop {
-        match try_to_open(&options, config).await {
+        match Box::pin(try_to_open(&options, config, &context.world, &kms)).await {
             Ok(opened) => {
                 health.mark_opened();
                 return Ok(opened);
@@ -159,6 +162,8 @@ enum OpenFailure {
 async fn try_to_open(
     options: &ScyllaOptions,
     config: &CoreConfig,
+    world: &World,
+    kms: &Kms,
 ) -> Result<(Scylla, Arc<dyn Store>), OpenFailure> {
     let connection = connect(options, config).await?;
     let file = config.common.file.display();
@@ -185,7 +190,30 @@ async fn try_to_open(
                 .context(format!("hearth admin schema apply --config {file}")),
         )
     })?;
+    let store = unlock(store, world, options.region, kms).await.map_err(|error| match error {
+        KeyError::Store { .. } => OpenFailure::Unavailable(error.into()),
+        KeyError::Rejected { .. } => OpenFailure::Permanent(error.into()),
+    })?;
     Ok((connection, store))
+}
+
+/// Returns the KMS settings of a core or worker.
+pub(crate) fn kms(config: &CoreConfig, world: &World) -> anyhow::Result<Kms> {
+    let egress = Services::read(config.services.file.as_deref())?.egress_client(world)?;
+    Ok(Kms { file: config.store.kms_file.clone(), generated_keys: None, egress })
+}
+
+/// Checks the `encryption` setting of each of the region's zones, and unwraps their keys.
+pub(crate) async fn unlock(
+    store: Arc<dyn Store>,
+    world: &World,
+    region: RegionId,
+    kms: &Kms,
+) -> Result<Arc<dyn Store>, KeyError> {
+    for zone in world.zones_of(region) {
+        kms::ensure_unencrypted(&*store, zone).await?;
+    }
+    kms::unlock(store, world, region, kms).await
 }
 
 async fn connect(options: &ScyllaOptions, config: &CoreConfig) -> Result<Scylla, OpenFailure> {

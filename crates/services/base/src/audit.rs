@@ -1,15 +1,20 @@
-//! A tenant's audit log, which records who did what and when. Every service may write to it, and
-//! the moderation service serves it. An entry never contains message text, a secret or a URL.
+//! A tenant's audit log, which records who did what and when. Every service may write to it. The
+//! moderation service serves it to moderators, and the compliance service derives the hash-chained
+//! log from it. An entry never contains message text, a secret or a URL.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::command::{Actor, Refusal};
-use wire::{TenantId, UserId};
+use wire::{Subject, TenantId, UserId};
 
 use crate::context::ServiceContext;
 use crate::journal::{EntryId, Journal};
 
-const JOURNAL: &str = "audit";
+/// The name of the [`Journal`] that holds the entries.
+pub const JOURNAL: &str = "audit";
+
+/// The nouns of the actions that only the role `compliance` may see.
+const RESTRICTED: [&str; 5] = ["erasure", "retention", "legal_hold", "takeout", "residency"];
 
 /// An entry in a tenant's audit stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +30,29 @@ pub struct Entry {
     /// The ids of the affected resources.
     #[cfg_attr(feature = "schema", schemars(with = "serde_json::Map<String, Value>"))]
     pub detail: Value,
+}
+
+impl Entry {
+    /// Returns whether the entry is hidden from moderators. Such an entry is stored in its
+    /// [pseudonymized](Entry::pseudonymized) form.
+    #[must_use]
+    pub fn is_restricted(&self) -> bool {
+        self.action.split_once('.').is_some_and(|(noun, _)| RESTRICTED.contains(&noun))
+    }
+
+    /// Replaces user ids with subjects, and removes the free text of a suspension.
+    #[must_use]
+    pub fn pseudonymized(mut self, tenant: &TenantId) -> Self {
+        self.by = self.by.and_then(|by| UserId::new(Subject::of(tenant, &by).as_str()).ok());
+        if let Some(detail) = self.detail.as_object_mut() {
+            detail.remove("reason");
+            let user = detail.remove("user_id");
+            if let Some(user) = user.and_then(|user| UserId::new(user.as_str()?).ok()) {
+                detail.insert("subject".into(), Subject::of(tenant, &user).as_str().into());
+            }
+        }
+        self
+    }
 }
 
 /// Records a user's action with the current time.
@@ -45,18 +73,31 @@ pub async fn append(
     tenant: &TenantId,
     entry: &Entry,
 ) -> Result<(), Refusal> {
+    let entry = entry.clone();
+    let entry = &if entry.is_restricted() { entry.pseudonymized(tenant) } else { entry };
     let dedupe_key = serde_json::to_string(entry).expect("plain data in memory always serializes");
     Box::pin(Journal::new(context, tenant, JOURNAL).append(entry.ts_ms, &dedupe_key, entry))
         .await
         .map(drop)
 }
 
-/// Returns one page of the audit log, newest first. See [`Journal::page`].
+/// Returns one page of the entries that moderators may see, newest first. See [`Journal::page`].
 pub async fn page(
     context: &ServiceContext,
     tenant: &TenantId,
     after: Option<&EntryId>,
     limit: u16,
 ) -> Result<Vec<(EntryId, Entry)>, Refusal> {
-    Journal::new(context, tenant, JOURNAL).page(after, limit).await
+    const BATCH: u16 = 256;
+    let journal = Journal::new(context, tenant, JOURNAL);
+    let (mut entries, mut after) = (Vec::new(), after.cloned());
+    loop {
+        let batch = journal.page::<Entry>(after.as_ref(), BATCH).await?;
+        after = batch.get(usize::from(BATCH) - 1).map(|(id, _)| id.clone());
+        entries.extend(batch.into_iter().filter(|(_, entry)| !entry.is_restricted()));
+        if after.is_none() || entries.len() >= limit.into() {
+            entries.truncate(limit.into());
+            return Ok(entries);
+        }
+    }
 }

@@ -1,16 +1,18 @@
 //! A service request forwarded by an edge, and its reply.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use bytes::Bytes;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use shard_client::calls::{self, Body};
-use wire::ErrorCode;
 use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
 use wire::service::CallHead;
+use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
 
 /// Handles the calls to one service.
 #[async_trait]
@@ -21,11 +23,50 @@ pub trait Handler: Send + Sync + 'static {
     /// The returned error is sent to the client.
     async fn call(&self, call: Call) -> Result<Reply, Refusal>;
 
+    /// Removes what the service stores about an erased user or conversation. The user's own table
+    /// is excepted, because it is removed with their stream.
+    ///
+    /// # Errors
+    /// Fails if anything may be left. The call is repeated, so it must be idempotent.
+    async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal>;
+
+    /// Removes the zone's hidden data from the service's storage in this region.
+    ///
+    /// # Errors
+    /// Same as [`Handler::forget`].
+    async fn purge(&self, zone: ZoneId) -> Result<(), Refusal>;
+
     /// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of this service
     /// may use. All services together must leave a quarter of them for the shards.
     fn channels_max(&self) -> usize {
-        80
+        60
     }
+}
+
+/// The target of an erasure.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    User(UserId),
+    Conversation(ConversationId),
+}
+
+/// The argument of [`Handler::forget`]. The target is already closed, and a user's messages are
+/// already deleted.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Forget {
+    pub tenant: TenantId,
+    pub zone: ZoneId,
+    pub target: Target,
+    pub erasure_id: String,
+}
+
+/// The result of [`Handler::forget`]. A repeated call reports the same conversations.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Forgotten {
+    /// The kinds of data that are kept on purpose, as listed in an erasure's `kept`.
+    pub kept: BTreeSet<String>,
+    /// Conversations that contain the user's id although the user may never have been a member.
+    pub conversations: BTreeSet<ConversationId>,
 }
 
 pub struct Call {

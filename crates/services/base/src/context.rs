@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use consumer::TailedFrame;
@@ -15,7 +16,11 @@ use topology::World;
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
-use wire::{ConversationId, ErrorCode, NodeId, Position, ShardId, TenantId, UserId, ZoneId};
+use wire::version::{self, Feature};
+use wire::{
+    ConversationId, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, TenantId, UserId,
+    ZoneId,
+};
 
 use crate::cache::Cache;
 use crate::call::Reply;
@@ -55,6 +60,8 @@ pub struct ServiceContext {
     pub config_dir: PathBuf,
     /// A service records the secret URLs that it issues here.
     pub known_urls: Arc<KnownUrls>,
+    /// Set from the node's start until the erasures that a restored store has lost are repeated.
+    pub is_restoring: Arc<AtomicBool>,
     pub(crate) mesh: Mesh,
     owners: Arc<Owners>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
@@ -78,6 +85,7 @@ impl ServiceContext {
             dir,
             config_dir,
             known_urls: Arc::default(),
+            is_restoring: Arc::default(),
             mesh,
             owners,
             tenants,
@@ -123,6 +131,34 @@ impl ServiceContext {
         Ok(Reply { status, headers, body })
     }
 
+    /// Returns the regions of a zone in which this node knows no live core.
+    #[must_use]
+    pub fn regions_away(&self, zone: ZoneId) -> Vec<RegionId> {
+        let mut away = self.world.zone(zone).map(|zone| zone.regions.clone()).unwrap_or_default();
+        for node in self.mesh.membership().borrow().nodes.keys() {
+            away.retain(|region| node.role != NodeRole::Core || node.region != *region);
+        }
+        away
+    }
+
+    /// Returns `home_unavailable` while any connected node lacks the feature.
+    pub fn require_feature(&self, feature: Feature) -> Result<(), Refusal> {
+        self.mesh.node_without(feature).map_or(Ok(()), |_| Err(version::missing_feature(feature)))
+    }
+
+    /// Returns whether any live node is known to run a service.
+    #[must_use]
+    pub fn is_offered(&self, service: &str) -> bool {
+        calls::is_offered(&self.mesh, service)
+    }
+
+    /// Like [`ServiceContext::call`], for maintenance work that may take hours.
+    pub async fn call_long(&self, head: CallHead, body: Body) -> Result<Reply, Refusal> {
+        let Response { status, headers, body } =
+            Box::pin(calls::call_long(&self.world, &self.mesh, head, body)).await?;
+        Ok(Reply { status, headers, body })
+    }
+
     /// Streams the committed frames of any shard in this region's zones ([`consumer::follow`]). The
     /// stream ends only when the node stops.
     #[must_use]
@@ -135,7 +171,8 @@ impl ServiceContext {
     }
 
     /// Returns the zone's own table, which belongs to no tenant.
-    pub(crate) fn zone_table(&self, zone: ZoneId) -> Table {
+    #[must_use]
+    pub fn zone_table(&self, zone: ZoneId) -> Table {
         let id = self.world.zone_table_id(zone);
         Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone")
     }

@@ -24,6 +24,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use topology::World;
+use topology::world::Zone;
 use wire::command::Refusal;
 use wire::{ErrorCode, ZoneId};
 
@@ -47,10 +48,35 @@ config::section! {
         allow: Option<Vec<IpNet>> = optional(r#"["10.8.0.0/16"]"#),
         /// CA certificates (PEM) to trust in addition to the system's.
         ca_files: Vec<PathBuf> = default("[]"),
-        /// For each zone, the only hosts that may receive its data, as `host` or `*.domain`. An
-        /// unlisted zone may use any host.
+        /// For each zone, the only hosts that may receive its data, as `host`, `*.domain`, or `*`
+        /// for all. An unlisted zone may use any host if it includes every region, and none
+        /// otherwise. In `hearth up`, a zone that lacks a region may also use loopback.
         zones: BTreeMap<String, Vec<String>> = default("{}"),
     }
+    internal {
+        /// Lets pinned zones reach loopback, where the receivers of a local mesh run.
+        is_local_mesh: bool = false,
+    }
+}
+
+impl Config {
+    /// Returns the patterns of the hosts that may receive a zone's data.
+    #[must_use]
+    pub fn hosts(&self, world: &World, zone: &Zone) -> Vec<String> {
+        let default = || if is_pinned(world, zone) { Vec::new() } else { vec!["*".to_owned()] };
+        self.zones.get(&zone.name).cloned().unwrap_or_else(default)
+    }
+}
+
+fn is_pinned(world: &World, zone: &Zone) -> bool {
+    world.regions.iter().any(|region| !zone.regions.contains(&region.id))
+}
+
+/// The hosts that may receive one zone's data.
+struct ZoneHosts {
+    name: String,
+    patterns: Vec<String>,
+    allows_loopback: bool,
 }
 
 /// The origin of a URL, which determines the addresses it may reach.
@@ -79,7 +105,7 @@ pub struct Egress(Arc<Shared>);
 struct Shared {
     net: Arc<dyn Net>,
     allow: Arc<[IpNet]>,
-    zones: BTreeMap<ZoneId, Vec<String>>,
+    zones: BTreeMap<ZoneId, ZoneHosts>,
     authorities: Vec<CertificateDer<'static>>,
     /// One client per [`UrlSource`] variant, so that a request to a user-supplied URL never reuses
     /// a connection opened for a configured URL.
@@ -95,13 +121,15 @@ impl Egress {
         world: &World,
         net: Arc<dyn Net>,
     ) -> Result<Self, StartError> {
-        let mut zones = BTreeMap::new();
-        for (name, hosts) in config.zones {
-            let zone = world.zone_by_name(&name);
-            let zone =
-                zone.ok_or_else(|| StartError(format!("the world has no zone \"{name}\"")))?;
-            zones.insert(zone.id, hosts);
+        if let Some(name) = config.zones.keys().find(|name| world.zone_by_name(name).is_none()) {
+            return Err(StartError(format!("the world has no zone \"{name}\"")));
         }
+        let hosts = |zone: &Zone| ZoneHosts {
+            name: zone.name.clone(),
+            patterns: config.hosts(world, zone),
+            allows_loopback: config.is_local_mesh && is_pinned(world, zone),
+        };
+        let zones = world.zones.iter().map(|zone| (zone.id, hosts(zone))).collect();
         let mut authorities = Vec::new();
         for file in config.ca_files.iter().map(|file| config_dir.join(file)) {
             let certs: Result<Vec<_>, _> =
@@ -172,11 +200,18 @@ impl Egress {
     /// # Errors
     /// `residency_denied`. The rejection is logged as residency evidence.
     pub fn check_host(&self, zone: ZoneId, host: &str) -> Result<(), Refusal> {
-        if self.0.zones.get(&zone).is_none_or(|hosts| rules::matches_any(hosts, host)) {
+        let Some(ZoneHosts { name, patterns, allows_loopback }) = self.0.zones.get(&zone) else {
+            return Err(Refusal::new(ErrorCode::ResidencyDenied, "the world has no such zone"));
+        };
+        if rules::matches_any(patterns, host) || (*allows_loopback && rules::is_loopback(host)) {
             return Ok(());
         }
         tracing::warn!(target: "hearth::residency", evidence = "refused", zone = zone.0, host, "rejected egress to a host outside the zone");
-        Err(Refusal::new(ErrorCode::ResidencyDenied, "the tenant's zone does not allow this host"))
+        let message = format!(
+            "the tenant's zone does not allow this host; an operator can add it to \
+             [egress.zones] {name}"
+        );
+        Err(Refusal::new(ErrorCode::ResidencyDenied, message))
     }
 
     /// Returns a TLS configuration that trusts the system's CAs and those in `ca_files`.
@@ -230,4 +265,32 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         Some(retry_at.saturating_sub(tasks::clock::unix_time()))
     });
     Some(wait?.min(Duration::from_secs(24 * 3_600)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zone_that_lacks_a_region_reaches_only_its_listed_hosts() {
+        let world = World::default_world();
+        let hosts = ["a.example.eu", "localhost.example.com", "127.0.0.1", "LOCALHOST", "::1"];
+        for (zone, line, is_local_mesh, expected) in [
+            ("global", None, false, "+++++"),
+            ("global", Some("*.example.eu"), true, "+----"),
+            ("eu", None, false, "-----"),
+            ("eu", None, true, "--+++"),
+            ("eu", Some("*.example.eu"), false, "+----"),
+            ("eu", Some("*.example.eu"), true, "+-+++"),
+            ("eu", Some("*"), false, "+++++"),
+        ] {
+            let zones = line.map(|host| (zone.to_owned(), vec![host.to_owned()]));
+            let config =
+                Config { zones: zones.into_iter().collect(), is_local_mesh, ..Config::default() };
+            let egress = Egress::new(config, Path::new(""), &world, Arc::new(net::OsNet)).unwrap();
+            let id = world.zone_by_name(zone).unwrap().id;
+            let allowed = hosts.map(|it| if egress.check_host(id, it).is_ok() { "+" } else { "-" });
+            assert_eq!(allowed.concat(), expected, "{zone} {line:?} {is_local_mesh}");
+        }
+    }
 }

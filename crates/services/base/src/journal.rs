@@ -115,7 +115,8 @@ impl<'a> Journal<'a> {
         Ok(entries)
     }
 
-    async fn head(&self) -> Result<u32, Refusal> {
+    /// Returns the number of the newest segment.
+    pub async fn head(&self) -> Result<u32, Refusal> {
         Ok(self.context.table(self.tenant, self.name).get(HEAD_KEY).await?.unwrap_or(0))
     }
 

@@ -9,8 +9,11 @@
 //! | [`journal`] | a list of entries that spans several tables |
 //! | [`audit`] | a tenant's audit log |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
+//! | [`forget`] | makes every service forget an erased user or conversation, and purge its files |
+//! | `nodes`, `progress` | which nodes run each service, and how far consumers have read |
 //! | [`known_urls`] | separates calls to valid secret URLs from possible guesses |
 //! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
@@ -22,11 +25,16 @@ pub mod audit;
 pub mod cache;
 pub mod call;
 pub mod context;
+mod edges;
 pub mod egress;
+pub mod forget;
 pub mod journal;
 pub mod known_urls;
+pub mod legal_holds;
+mod nodes;
 mod owners;
 pub mod pools;
+mod progress;
 pub mod server;
 pub mod suspensions;
 pub mod table;
@@ -35,12 +43,13 @@ mod worker;
 use std::sync::Arc;
 
 pub use cache::Cache;
-pub use call::{Call, Handler, Reply, bad_request};
+pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
 pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
 };
 pub use context::{ServiceContext, ServiceContextOptions};
 pub use egress::{Egress, EgressError, UrlSource, retry_after};
+pub use forget::Unfinished;
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
 pub use table::Table;
 pub use worker::Worker;

@@ -44,6 +44,12 @@ impl Owners {
         actor: Actor,
         command: Command,
     ) -> Result<Answer, Refusal> {
+        // An older core would project the resulting event as nothing, and keep the data.
+        if command.needs() == Some(Feature::Compliance)
+            && self.mesh.node_without(Feature::Compliance).is_some()
+        {
+            return Err(version::missing_feature(Feature::Compliance));
+        }
         let holder = actor.clone();
         let frame = move |rid| ToOwner::Command { rid, actor, conversation, command };
         Box::pin(self.request(conversation, Some(&holder), frame)).await

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
 use mesh::{Channel, Receiver, Sender};
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ use crate::call::{Call, Handler, Reply};
 use crate::context::ServiceContext;
 use crate::known_urls::KnownUrls;
 use crate::pools::{self, Capacity, Pool, PoolPermit};
+use crate::{forget, nodes};
 
 /// The concurrent calls of one operation on a node. Calls cannot be evicted, because a handler runs
 /// to completion.
@@ -59,6 +61,7 @@ struct Slots(Mutex<HashMap<String, Pool<TenantId, Client>>>);
 pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
     let channels: usize = handlers.values().map(|handler| handler.channels_max()).sum();
     debug_assert!(channels <= mesh::CHANNELS_PER_LINK as usize / 4 * 3, "shards need channels too");
+    nodes::register(context, &handlers.keys().map(ToString::to_string).collect());
     let server = Arc::new(Server { context: context.clone(), handlers, slots: Slots::default() });
     context.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.context.mesh.accept_call().await {
@@ -94,23 +97,36 @@ impl Server {
         call: Call,
         channel: &SharedChannel,
     ) -> Result<(), Refusal> {
+        if call.operation() == forget::OPERATION {
+            let reply = forget::serve(&self.context, self.handler(&call.head)?, peer, call);
+            return send_reply(catch_panic(Box::pin(reply)).await?, channel).await;
+        }
         let head = &call.head;
         check_zone(&self.context.world, self.context.node.region, peer, head)?;
-        // A caller that connects through a relay cannot know which services this node runs.
-        let handler = self.handlers.get(head.service.as_str());
-        let handler = handler.ok_or_else(|| {
-            Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
-        })?;
+        if peer.role == NodeRole::Edge && is_operators(&head.operation) {
+            return Err(Refusal::new(ErrorCode::Forbidden, "an edge may not make this call"));
+        }
+        let handler = self.handler(head)?;
         let (client, secret) = (Client::of(head, &self.context.known_urls), secret(head).cloned());
         let _slot = self.slots.acquire(peer, head, &client, handler.channels_max())?;
-        let reply = handler.call(call);
-        let reply = AssertUnwindSafe(reply).catch_unwind().await;
-        let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
+        let reply = catch_panic(handler.call(call)).await;
         if let Some(secret) = secret.filter(|_| reply.is_ok()) {
             self.context.known_urls.insert(&secret);
         }
         send_reply(reply?, channel).await
     }
+
+    fn handler(&self, head: &CallHead) -> Result<&dyn Handler, Refusal> {
+        // A caller that connects through a relay cannot know which services this node runs.
+        self.handlers.get(head.service.as_str()).map(Arc::as_ref).ok_or_else(|| {
+            Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
+        })
+    }
+}
+
+async fn catch_panic(reply: BoxFuture<'_, Result<Reply, Refusal>>) -> Result<Reply, Refusal> {
+    let reply = AssertUnwindSafe(reply).catch_unwind().await;
+    reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?
 }
 
 impl Slots {
@@ -163,6 +179,12 @@ fn secret(head: &CallHead) -> Option<&String> {
     head.path.first().filter(|_| head.caller.is_none() && !head.public_url.is_empty())
 }
 
+/// Returns whether an operation is part of an admin command. A compromised edge must not be able to
+/// obtain an attestation, for example.
+fn is_operators(operation: &str) -> bool {
+    operation.starts_with("purge.") || operation.ends_with(".admin")
+}
+
 fn check_zone(
     world: &World,
     local_region: RegionId,
@@ -172,6 +194,7 @@ fn check_zone(
     let is_allowed = world.zone_of(&head.tenant).is_some_and(|zone| {
         let peer_allowed = if peer.role == NodeRole::Edge {
             world.edge_serves(peer.region, zone.id) == ServeDecision::Yes
+                || reports_own_refusals(peer, head)
         } else {
             zone.regions.contains(&peer.region)
         };
@@ -185,6 +208,14 @@ fn check_zone(
         ErrorCode::ResidencyDenied,
         "this node or the peer may not carry this zone's data",
     ))
+}
+
+/// Returns whether this is the one call that an edge may make for a tenant that it does not serve.
+/// It carries only a count into the zone, and nothing out of it.
+fn reports_own_refusals(peer: &NodeId, head: &CallHead) -> bool {
+    head.service == "compliance"
+        && head.operation == wire::service::REPORT_REFUSALS
+        && head.path == [peer.to_string()]
 }
 
 /// Returns the remaining chunks of the request body. Each chunk is requested only when the handler
@@ -236,6 +267,18 @@ mod tests {
         };
         assert!(accepts(1, "r1/edge/1") && accepts(1, "r1/core/2"));
         assert!(!accepts(2, "r1/edge/1") && !accepts(1, "r2/edge/1") && !accepts(1, "r2/core/1"));
+    }
+
+    #[test]
+    fn an_edge_outside_the_zone_may_only_report_its_own_refusals() {
+        let (world, peer) = (World::default_world(), "r2/edge/1".parse().unwrap());
+        let accepts = |operation, edge: &str| {
+            let head = CallHead::new("compliance", operation, TenantId::new("demo-eu").unwrap());
+            let head = CallHead { path: vec![edge.into()], ..head };
+            check_zone(&world, RegionId(1), &peer, &head).is_ok()
+        };
+        assert!(accepts("residency.refuse", "r2/edge/1"));
+        assert!(!accepts("residency.refuse", "r3/edge/1") && !accepts("erasure.poll", "r2/edge/1"));
     }
 
     fn head(service: &str, operation: &str, tenant: usize, user: usize) -> CallHead {

@@ -51,6 +51,24 @@ impl Suspensions {
         self.replace(user, None).await
     }
 
+    /// Removes an erased user's suspension, and their id from those that they imposed.
+    pub async fn forget(&self, user: &UserId) -> Result<(), Refusal> {
+        let anonymize = |stored: Option<Suspension>| {
+            Ok(stored.map(|it| {
+                if it.by == *user { Suspension { by: UserId::erased(), ..it } } else { it }
+            }))
+        };
+        let all = self.0.list::<Suspension>(USER_PREFIX).await?;
+        for (key, suspension) in all {
+            if suspension.user_id == *user {
+                self.lift(user).await?;
+            } else if suspension.by == *user {
+                Box::pin(self.0.update(&key, anonymize)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the suspensions that are in force, ordered by user id.
     pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
         let all = self.0.list::<Suspension>(USER_PREFIX).await?.into_iter();

@@ -3,6 +3,7 @@
 //! | module | purpose | from -> to |
 //! |---|---|---|
 //! | [`source`] | follows all shards of the zone and keeps each conversation in order across a move | the store -> batches |
+//! | [`backlog`] | removes content that was hidden before the export started | a change -> its current form |
 //! | [`record`] | defines the exported data and its format; no I/O | a change -> JSON |
 //! | [`exporter`] | retries a write until the sink confirms it, then advances the cursors | batches -> a sink |
 //! | [`sink`] | Kafka, NATS JetStream, or a file | |
@@ -13,6 +14,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod backlog;
 mod cursors;
 mod exporter;
 mod record;

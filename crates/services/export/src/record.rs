@@ -51,7 +51,14 @@ enum Payload {
 }
 
 impl Record {
-    pub(crate) fn new(world: &World, tenant: TenantId, change: &Change) -> Self {
+    /// Returns the record as one line of JSON, without a line break.
+    #[must_use]
+    pub fn json(&self) -> &str {
+        &self.json
+    }
+
+    #[must_use]
+    pub fn new(world: &World, tenant: TenantId, change: &Change) -> Self {
         let Change { conversation, ver, epoch, ts_ms, .. } = *change;
         let id = format!("{conversation}:{ver}:{}", epoch.0);
         let envelope = Envelope {
@@ -102,6 +109,10 @@ fn payload(world: &World, change: &Change) -> Payload {
         Event::Pinned(pinned) => {
             Payload::Updated(UpdatedPayload { pins: Some(pinned.pins.clone()), ..by(&pinned.by) })
         }
+        Event::Expired(expired) => {
+            let (first_seq, pins) = (Some(expired.first_seq), expired.pins.clone());
+            Payload::Updated(UpdatedPayload { first_seq, pins, ..bare })
+        }
         Event::MovedIn(moved) => {
             let home_region = Some(world.region_name(moved.here.shard.home));
             Payload::Updated(UpdatedPayload { home_region, ..bare })
@@ -116,6 +127,8 @@ fn payload(world: &World, change: &Change) -> Payload {
         | Event::ProfileChanged(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
         | Event::Stored(_)
         | Event::Unknown(_) => Payload::Updated(bare),
     }

@@ -22,6 +22,7 @@ use topology::World;
 use wire::change::{Change, Event, Recorded};
 use wire::{ConversationId, Position, ShardId, TenantId, ZoneId};
 
+use crate::backlog::Backlog;
 use crate::cursors::Cursors;
 use crate::record::Record;
 
@@ -29,6 +30,8 @@ use crate::record::Record;
 const BATCHES_AHEAD_MAX: usize = 256;
 /// Capacity of each shard's LRU cache from conversation to tenant.
 const TENANTS_CACHED: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
+/// Time for a deletion that was acknowledged just before the start to reach the projections.
+const PROJECTION_DELAY: Duration = Duration::from_millis(500);
 const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Maximum wait for a change to be projected. A failover may have discarded the change, so the log
 /// is read again after the timeout.
@@ -77,12 +80,15 @@ impl Source for ZoneLog {
         let sent: SentCursors =
             shards.map(|shard| (shard, watch::Sender::new(from.get(shard)))).collect();
         let (out, mut batches) = mpsc::channel(BATCHES_AHEAD_MAX);
-        let log = self.clone();
+        let (log, opened_ms) = (self.clone(), tasks::clock::unix_ms());
         self.tasks.spawn_until_stop("export", async move {
+            tokio::time::sleep(PROJECTION_DELAY).await;
             let mut readers = Vec::new();
             for &shard in sent.keys() {
                 let tenants = LruCache::new(TENANTS_CACHED);
-                readers.push(Box::pin(Reader { log: &log, shard, sent: &sent, tenants }.run(&out)));
+                readers.push(Box::pin(
+                    Reader { log: &log, shard, sent: &sent, tenants, opened_ms }.run(&out),
+                ));
             }
             tokio::select! {
                 _ = select_all(readers) => {}
@@ -101,6 +107,8 @@ struct Reader<'a> {
     shard: ShardId,
     sent: &'a SentCursors,
     tenants: LruCache<ConversationId, Option<TenantId>>,
+    /// Frames from before this time are exported in their current form.
+    opened_ms: u64,
 }
 
 impl Reader<'_> {
@@ -115,10 +123,15 @@ impl Reader<'_> {
         let (shard, sent) = (self.shard, &self.sent[&self.shard]);
         let from = *sent.borrow();
         let mut frames = follow(self.log.store.clone(), shard, Some(from), &self.log.tasks);
+        let mut backlog = Backlog::new(self.log.store.clone(), shard);
         while let Some(TailedFrame { frame, cursor }) = frames.next().await {
             // The cursor does not advance during a rebuild, so two shards being rebuilt would
             // deadlock if they waited for each other.
             let is_rebuilt = cursor.slot != frame.slot.next();
+            let is_backlog = is_rebuilt || frame.ts_ms <= self.opened_ms;
+            if !is_backlog {
+                backlog.clear();
+            }
             let mut records = Vec::new();
             for change in &frame.changes {
                 // The other conversation kinds contain push tokens, webhook secrets and private
@@ -131,8 +144,14 @@ impl Reader<'_> {
                 {
                     self.until_moved_out(change, moved.from).await?;
                 }
-                let tenant = self.tenant_of(change).await?;
-                records.extend(tenant.map(|tenant| Record::new(&self.log.world, tenant, change)));
+                let Some(tenant) = self.tenant_of(change).await? else { continue };
+                let current = if is_backlog { backlog.current(change).await } else { Ok(None) };
+                let current = current.map_err(|error| SourceError(error.to_string()))?;
+                records.push(Record::new(
+                    &self.log.world,
+                    tenant,
+                    current.as_ref().unwrap_or(change),
+                ));
             }
             if out.send(Batch { shard, cursor, records }).await.is_err() {
                 break;
@@ -165,6 +184,12 @@ impl Reader<'_> {
             && let Some(cached) = self.tenants.get(&id)
         {
             return Ok(cached.clone());
+        }
+        // The erasure of a group or channel removes its first change, but keeps its tenant.
+        if tenant.is_none() && id.kind.has_roles() {
+            let rows = self.log.store.conversation(id).await;
+            let rows = rows.map_err(|error| SourceError(error.to_string()))?;
+            tenant = rows.and_then(|rows| rows.facts).map(|facts| facts.tenant);
         }
         let mut earlier = 1..change.ver;
         while tenant.is_none()

@@ -94,6 +94,23 @@ pub(crate) async fn delete(
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
+/// Deletes an erased bot, or the bots of an erased user, who still knows their tokens.
+pub(crate) async fn forget(
+    context: &ServiceContext,
+    outgoing: &Outgoing,
+    tenant: &TenantId,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let table = bot_table(context, tenant);
+    for (key, bot) in table.list::<Bot>("").await? {
+        if bot.user_id == *user || bot.created_by == *user {
+            outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
+            table.delete(&key).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Confirms to an edge that the bot in the path exists and that its creator is not suspended. This
 /// operation has no public route.
 pub(crate) async fn confirm(accounts: &Accounts, call: Call) -> Result<Reply, Refusal> {

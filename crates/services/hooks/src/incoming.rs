@@ -12,10 +12,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::{Call, Reply, ServiceContext, Table};
+use service::{Call, Reply, ServiceContext, Table, Target};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Role;
@@ -31,6 +32,7 @@ use body::Post;
 use rate::RateLimiter;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
+const TABLES: u8 = 16;
 
 pub(crate) struct Incoming {
     context: ServiceContext,
@@ -179,6 +181,17 @@ impl Incoming {
         })
     }
 
+    /// Deletes the hooks of an erased user or conversation.
+    pub(crate) async fn forget(&self, tenant: &TenantId, target: &Target) -> Result<(), Refusal> {
+        match target {
+            Target::Conversation(id) => self.table(tenant, *id).delete(&id.to_string()).await,
+            Target::User(user) => {
+                let tables = (0..TABLES).map(|n| forget_user(self.numbered_table(tenant, n), user));
+                try_join_all(tables).await.map(drop)
+            }
+        }
+    }
+
     /// Looks up the hook for a secret and counts the post against its rate limit.
     async fn admit(
         &self,
@@ -273,6 +286,24 @@ impl Incoming {
     /// Returns the table for a conversation's hooks. There are only 16 such tables, so that guessed
     /// URLs cannot make shard owners load an unbounded number of tables.
     fn table(&self, tenant: &TenantId, conversation: ConversationId) -> Table {
-        self.context.table(tenant, &format!("hooks/incoming/{:x}", conversation.unique[15] % 16))
+        self.numbered_table(tenant, conversation.unique[15] % TABLES)
     }
+
+    fn numbered_table(&self, tenant: &TenantId, number: u8) -> Table {
+        self.context.table(tenant, &format!("hooks/incoming/{number:x}"))
+    }
+}
+
+async fn forget_user(table: Table, user: &UserId) -> Result<(), Refusal> {
+    let is_kept = |hook: &Hook| hook.created_by != *user && hook.user() != *user;
+    let remove = |hooks: Option<Vec<Hook>>| {
+        let kept: Vec<Hook> = hooks.into_iter().flatten().filter(is_kept).collect();
+        Ok((!kept.is_empty()).then_some(kept))
+    };
+    for (key, hooks) in table.list::<Vec<Hook>>("").await? {
+        if !hooks.iter().all(is_kept) {
+            table.update(&key, remove).await?;
+        }
+    }
+    Ok(())
 }

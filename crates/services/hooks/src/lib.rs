@@ -20,9 +20,12 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use service::{Call, Handler, Reply, Service, ServiceContext, StartError, Table, bad_request};
+use service::{
+    Call, Forget, Forgotten, Handler, Reply, Service, ServiceContext, StartError, Table, Target,
+    bad_request,
+};
 use wire::command::{Actor, Refusal};
-use wire::{ErrorCode, TenantId};
+use wire::{ErrorCode, TenantId, ZoneId};
 
 use accounts::Accounts;
 use incoming::Incoming;
@@ -103,6 +106,19 @@ impl Handler for Hooks {
             "note_roles" => self.outgoing.note_roles(call).await,
             _ => Err(call.unsupported()),
         }
+    }
+
+    async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal> {
+        let Forget { tenant, target, .. } = request;
+        self.incoming.forget(tenant, target).await?;
+        if let Target::User(user) = target {
+            bots::forget(&self.context, &self.outgoing, tenant, user).await?;
+        }
+        self.outgoing.forget(request).await.map(|()| Forgotten::default())
+    }
+
+    async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
+        self.outgoing.abandon_notices(zone).await
     }
 }
 

@@ -4,13 +4,15 @@
 //! and conversation with events, it starts a [`delivery`], which first stores its own [`cursor`].
 //! The shard's cursor may then advance, because the delivery reads the conversation's changes
 //! itself. It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
-//! delivered or adds it to the [`dead_letters`].
+//! delivered or adds it to the [`dead_letters`]. [`erasures`] delivers the one event that belongs
+//! to no conversation.
 
 pub(crate) mod api;
 mod cursor;
 mod dead_letters;
 mod delivery;
 mod dispatcher;
+mod erasures;
 mod event;
 mod retry;
 mod signature;

@@ -12,7 +12,7 @@ use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, ErrorCode};
 
 use crate::record::{Record, Reference};
-use crate::shared::{File, not_found};
+use crate::shared::{File, cutoff_ms, not_found};
 
 const CONCURRENT_QUERIES_MAX: usize = 8;
 /// Maximum number of history pages searched for the message of a pending send.
@@ -23,7 +23,7 @@ const PAGES_MAX: usize = 10;
 pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record, Refusal> {
     let record = file.record().await?.ok_or_else(not_found)?;
     if record.owner == reader.user {
-        return Ok(record);
+        return check_not_replaced(file, &record).await.map(|()| record);
     }
     record.content().ok_or_else(not_found)?;
     let references: Vec<Reference> = record.references.values().copied().collect();
@@ -41,9 +41,38 @@ pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record
     if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }
 }
 
+/// Returns `not_found` for a former avatar, which is stored until the next sweep or purge.
+pub(crate) async fn check_not_replaced(file: &File, record: &Record) -> Result<(), Refusal> {
+    if record.was_avatar && Box::pin(is_unused(file, record.clone())).await? {
+        return Err(not_found());
+    }
+    Ok(())
+}
+
+pub(crate) async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
+    let cutoff_ms = cutoff_ms(file.shared.config.orphan_ttl_s);
+    for reference in std::mem::take(&mut record.references).into_values() {
+        let is_certain = match reference {
+            Reference::Posted { .. } => true,
+            Reference::Pending { at_ms, .. } => at_ms > cutoff_ms && !record.owner.is_erased(),
+            Reference::Avatar { .. } => false,
+        };
+        if is_certain || is_visible(file, reference, None).await? {
+            return Ok(false);
+        }
+    }
+    if !record.is_orphan(cutoff_ms) {
+        return Ok(false);
+    }
+    Ok(record.content().is_none() || !is_owners_avatar(file, &record).await?)
+}
+
 /// Returns whether the file is its owner's avatar. Other users' profiles are ignored, because
 /// otherwise any user who knows the id could publish the file.
-pub(crate) async fn is_owners_avatar(file: &File, record: &Record) -> Result<bool, Refusal> {
+async fn is_owners_avatar(file: &File, record: &Record) -> Result<bool, Refusal> {
+    if record.owner.is_erased() {
+        return Ok(false);
+    }
     let user = record.owner.clone();
     let stream =
         file.shared.context.world.user_stream_id(&file.tenant, &user).ok_or_else(not_found)?;
@@ -56,7 +85,7 @@ pub(crate) async fn is_owners_avatar(file: &File, record: &Record) -> Result<boo
 
 /// Returns whether `reader` can currently see the file through this reference. Without a reader,
 /// returns whether the file is still used there.
-pub(crate) async fn is_visible(
+async fn is_visible(
     file: &File,
     reference: Reference,
     reader: Option<Actor>,
@@ -113,7 +142,10 @@ async fn query_as_reader(
     query: Query,
 ) -> Result<Option<Answer>, Refusal> {
     match file.shared.context.query(conversation, reader, query).await {
-        Err(Refusal { code: ErrorCode::NotFound | ErrorCode::NotAMember, .. }) => Ok(None),
+        Err(Refusal {
+            code: ErrorCode::NotFound | ErrorCode::NotAMember | ErrorCode::Erased,
+            ..
+        }) => Ok(None),
         answer => answer.map(Some),
     }
 }

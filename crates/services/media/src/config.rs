@@ -1,8 +1,8 @@
 //! The `[media]` section of `services.toml`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
+use objects::BucketConfig;
 use serde::Deserialize;
 use topology::World;
 use wire::TenantId;
@@ -85,28 +85,4 @@ pub enum ScannerConfig {
     /// An HTTP endpoint that receives each file as the body of a `POST` and responds with
     /// `{"clean": true}` or `{"clean": false}`.
     Http { url: String },
-}
-
-config::section! {
-    /// The object storage bucket for files that one zone's tenants upload in one region. Without a
-    /// bucket, files are stored in the region's local directory.
-    #[derive(Clone)]
-    pub struct BucketConfig {
-        /// Name of the zone.
-        zone: String = required(r#""global""#),
-        /// Name of the region.
-        region: String = required(r#""eu-west""#),
-        /// `s3://NAME`, `gs://NAME` or `az://NAME`.
-        url: String = required(r#""s3://hearth-media""#),
-        /// Configuration keys of the `object_store` crate. They override the provider's environment
-        /// variables.
-        options: BTreeMap<String, String> = default("{}"),
-    }
-}
-
-/// Omits the options, which may contain secrets.
-impl fmt::Debug for BucketConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the bucket of zone \"{}\" in region \"{}\"", self.zone, self.region)
-    }
 }

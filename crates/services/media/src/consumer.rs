@@ -2,37 +2,46 @@
 //! causes no read. Every step is idempotent. Readers do not have to wait for this consumer, except
 //! to see a group's avatar.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
+use service::legal_holds::wait_until_copied;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use wire::change::{Change, Event, Setting};
 use wire::command::{Refusal, message_id};
-use wire::{ErrorCode, UserId};
+use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::id::MediaId;
 use crate::record::{Record, Reference};
 use crate::shared::{File, Shared};
 use crate::sweeper;
 
+pub(crate) const NAME: &str = "media";
+
 pub(crate) struct References(pub(crate) Arc<Shared>);
 
 #[async_trait]
 impl Consumer for References {
     fn name(&self) -> &'static str {
-        "media"
+        NAME
     }
 
     async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
-        _: &ConsumerContext,
+        context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
+        let mut copied_for = None;
         for change in &frame.changes {
             let Some((ids, effect)) = effect(change) else { continue };
             let tenant = self.0.context.tenant_of(change).await?;
+            if matches!(effect, Effect::Remove { .. }) && copied_for.as_ref() != Some(&tenant) {
+                wait_until_copied(&self.0.context, context, &tenant, frame.at()).await?;
+                copied_for = Some(tenant.clone());
+            }
             let mut applying = Vec::new();
             for id in ids {
                 applying.extend(self.0.file(&tenant, id).map(|file| apply(file, &effect)));
@@ -45,14 +54,11 @@ impl Consumer for References {
 
 enum Effect<'a> {
     /// Adds a reference. If `owner` is set, it is added only if that user owns the file.
-    Add {
-        name: String,
-        reference: Reference,
-        owner: Option<&'a UserId>,
-    },
-    Remove {
-        name: String,
-    },
+    Add { name: String, reference: Reference, owner: Option<&'a UserId> },
+    /// Removes the references of these messages. `name` also matches one that is still pending.
+    Remove { name: Option<String>, conversation: ConversationId, seqs: Range<u64> },
+    /// The file has become this user's avatar.
+    Profile(&'a UserId),
 }
 
 /// Returns the media ids that a change affects, and the effect on their references.
@@ -69,11 +75,25 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
     if let Event::Revised(revised) = &change.event
         && !revised.detached.is_empty()
     {
-        let name = message_id(&conversation, &revised.message).to_string();
+        let name = Some(message_id(&conversation, &revised.message).to_string());
+        let seq = revised.message.seq;
         return Some((
             revised.detached.iter().map(|id| id.as_str()).collect(),
-            Effect::Remove { name },
+            Effect::Remove { name, conversation, seqs: seq..seq + 1 },
         ));
+    }
+    if let Event::Expired(expired) = &change.event
+        && !expired.detached.is_empty()
+    {
+        let ids = expired.detached.iter().map(|id| id.as_str()).collect();
+        return Some((
+            ids,
+            Effect::Remove { name: None, conversation, seqs: 0..expired.first_seq },
+        ));
+    }
+    if let Event::ProfileChanged(changed) = &change.event {
+        let id = changed.requested.avatar_media_id.as_deref()?;
+        return MediaId::parse(id).map(|_| (vec![id], Effect::Profile(&changed.by)));
     }
     let Event::SettingsChanged(changed) = &change.event else { return None };
     changed.settings.iter().find_map(|setting| {
@@ -87,10 +107,17 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
 async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
     let change = |record: &mut Record| match effect {
         Effect::Add { owner: Some(user), .. } if **user != record.owner => Ok(()),
-        Effect::Add { name, reference, .. } => record.add_reference(name, *reference),
-        Effect::Remove { name } => {
-            record.references.remove(name);
-            record.was_detached = true;
+        Effect::Add { name, reference, .. } => {
+            record.was_avatar |= matches!(reference, Reference::Avatar { .. });
+            record.add_reference(name, *reference)
+        }
+        Effect::Profile(user) => {
+            record.was_avatar |= **user == record.owner;
+            Ok(())
+        }
+        Effect::Remove { name, conversation, seqs } => {
+            record.references.retain(|other, _| Some(other) != name.as_ref());
+            record.detach(*conversation, seqs);
             Ok(())
         }
     };

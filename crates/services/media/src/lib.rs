@@ -13,6 +13,7 @@ mod allowance;
 mod api;
 mod config;
 mod consumer;
+mod forget;
 mod id;
 mod inspect;
 mod pipeline;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 
 use service::{Service, ServiceContext, StartError};
 
-pub use config::{BucketConfig, Config, ScannerConfig};
+pub use config::{Config, ScannerConfig};
 
 /// Starts the service. No bucket or folder is accessed before the first upload or sweep.
 ///

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use image::ImageFormat;
+use objects::{Storage, Writer};
 use ring::digest::{Context, SHA256, digest};
 use service::Body;
 use tokio::sync::watch;
@@ -23,7 +24,6 @@ use crate::inspect::image::{Bounds, PrepareError, Prepared};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
 use crate::record::{Content, Reason, Record, State};
 use crate::shared::{File, random_hex};
-use crate::storage::{Storage, Writer};
 use crate::ticket::Variant;
 use crate::{quota, scanner};
 
@@ -126,7 +126,7 @@ impl Attempt<'_> {
 
     async fn check(&self) -> Result<Content, CheckError> {
         let Self { file, storage, record, .. } = self;
-        let parts = record.source_parts(&storage.uploaded_parts(&file.keys).await?);
+        let parts = record.source_parts(&file.keys.uploaded_parts(storage).await?);
         let parts = parts.ok_or(CheckError::Rejected(Reason::SizeMismatch))?;
         let upload = storage.read(parts.into_iter().map(|part| file.keys.part(part)).collect());
         let (head, upload) = peek(limited(upload, record.declared.bytes + 1)).await?;

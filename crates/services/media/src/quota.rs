@@ -44,7 +44,8 @@ pub(crate) async fn release(file: &File, record: &Record) -> Result<(), Refusal>
         Box::pin(update_usage(file, |used| used.saturating_sub(bytes))),
         Box::pin(update_user_usage(file, record, |used| Ok(used.saturating_sub(bytes)))),
     );
-    tenant.and(user)
+    // An erased user's counter is removed with their stream.
+    tenant.and(user.or_else(|it| if it.code == ErrorCode::Erased { Ok(()) } else { Err(it) }))
 }
 
 async fn update_user_usage(
@@ -52,6 +53,9 @@ async fn update_user_usage(
     record: &Record,
     change: impl Fn(u64) -> Result<u64, Refusal> + Send + Sync,
 ) -> Result<(), Refusal> {
+    if record.owner.is_erased() {
+        return Ok(());
+    }
     let table = file.shared.context.user_table(&file.tenant, &record.owner);
     table.update(TABLE, |used: Option<u64>| change(used.unwrap_or(0)).map(Some)).await.map(drop)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
+use service::Target;
 use wire::client::media::CreateMedia;
 use wire::command::Refusal;
 use wire::ids::is_unprintable;
@@ -40,6 +41,9 @@ pub(crate) struct Record {
     /// Whether a message with this file was deleted. If so, the file is removed without a grace
     /// period once it has no references.
     pub(crate) was_detached: bool,
+    /// Whether the file has been an avatar. If so, it has no grace period once it is replaced.
+    #[serde(default)]
+    pub(crate) was_avatar: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -115,7 +119,16 @@ pub(crate) enum Reference {
 impl Record {
     pub(crate) fn new(owner: UserId, declared: CreateMedia, key: String, now_ms: u64) -> Self {
         let (state, references) = (State::Uploading, BTreeMap::new());
-        Self { owner, declared, key, created_ms: now_ms, state, references, was_detached: false }
+        Self {
+            owner,
+            declared,
+            key,
+            created_ms: now_ms,
+            state,
+            references,
+            was_detached: false,
+            was_avatar: false,
+        }
     }
 
     pub(crate) fn content(&self) -> Option<&Content> {
@@ -185,6 +198,36 @@ impl Record {
         }
     }
 
+    /// Removes the references of these messages. They are matched by position, because the id of a
+    /// message changes when its sender is erased.
+    pub(crate) fn detach(&mut self, from: ConversationId, seqs: &Range<u64>) {
+        self.references.retain(|_, reference| {
+            !matches!(reference, Reference::Posted { conversation, seq } if *conversation == from && seqs.contains(seq))
+        });
+        self.was_detached = true;
+    }
+
+    /// Removes an erased owner or conversation. Only other users' messages keep an erased user's
+    /// file. Returns whether anything changed.
+    pub(crate) fn forget(&mut self, target: &Target) -> bool {
+        let count = self.references.len();
+        let is_owner = matches!(target, Target::User(user) if *user == self.owner);
+        self.references.retain(|_, reference| match *reference {
+            Reference::Avatar { .. } if is_owner => false,
+            Reference::Avatar { conversation }
+            | Reference::Pending { conversation, .. }
+            | Reference::Posted { conversation, .. } => {
+                *target != Target::Conversation(conversation)
+            }
+        });
+        if is_owner {
+            self.owner = UserId::erased();
+        }
+        let has_changed = is_owner || self.references.len() < count;
+        self.was_detached |= has_changed;
+        has_changed
+    }
+
     /// Returns whether the file is attached to a committed message.
     pub(crate) fn is_posted(&self) -> bool {
         self.references.values().any(|reference| matches!(reference, Reference::Posted { .. }))
@@ -192,7 +235,8 @@ impl Record {
 
     /// Returns whether the file may be removed, provided that it is not its owner's avatar.
     pub(crate) fn is_orphan(&self, cutoff_ms: u64) -> bool {
-        self.references.is_empty() && (self.was_detached || self.created_ms <= cutoff_ms)
+        self.references.is_empty()
+            && (self.was_detached || self.was_avatar || self.created_ms <= cutoff_ms)
     }
 }
 
@@ -281,6 +325,30 @@ mod tests {
         assert!(record.is_orphan(0));
         record.add_reference("m", pending(0, 0)).unwrap();
         assert!(!record.is_orphan(u64::MAX));
+    }
+
+    #[test]
+    fn a_reference_is_removed_although_its_message_has_another_id_by_now() {
+        let (mut record, here) = (record(1, None), conversation());
+        let elsewhere = ConversationId { unique: [9; 16], ..here };
+        for (name, conversation, seq) in [("a", here, 5), ("b", here, 6), ("c", elsewhere, 5)] {
+            record.add_reference(name, Reference::Posted { conversation, seq }).unwrap();
+        }
+        record.detach(here, &(5..6));
+        assert!(record.references.keys().eq(["b", "c"]));
+        assert!(record.forget(&Target::Conversation(elsewhere)));
+        assert!(record.references.keys().eq(["b"]) && !record.owner.is_erased());
+    }
+
+    #[test]
+    fn an_erased_users_file_stays_only_in_messages() {
+        let (mut record, conversation) = (record(1, None), conversation());
+        record.add_reference("group", Reference::Avatar { conversation }).unwrap();
+        record.add_reference("repost", Reference::Posted { conversation, seq: 2 }).unwrap();
+        let changed =
+            ["bob", "ann", "ann"].map(|it| record.forget(&Target::User(it.parse().unwrap())));
+        assert_eq!(changed, [false, true, false]);
+        assert!(record.owner.is_erased() && record.references.keys().eq(["repost"]));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use objects::{Storage, open_buckets};
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool};
 use service::{ServiceContext, Table};
@@ -15,7 +16,7 @@ use crate::allowance::Allowances;
 use crate::config::Config;
 use crate::id::MediaId;
 use crate::record::Record;
-use crate::storage::{Keys, Storage, open_buckets};
+use crate::storage::Keys;
 
 /// Maximum number of concurrent checks per tenant on one node.
 const CHECKS_PER_TENANT: usize = 4;
@@ -31,8 +32,8 @@ pub(crate) struct Shared {
     pub(crate) context: ServiceContext,
     pub(crate) config: Config,
     buckets: HashMap<(ZoneId, RegionId), Storage>,
-    /// The region's local folder, created on first use.
-    local: OnceCell<Storage>,
+    /// The region's local folder, created on first use. Each zone opens it with its own keys.
+    local: HashMap<ZoneId, OnceCell<Storage>>,
     /// Limits are per tenant, so that a slow scan does not delay other tenants.
     limiters_by_tenant: Mutex<HashMap<TenantId, Arc<TenantLimiters>>>,
     pub(crate) images: FairSemaphore<TenantId, UserId>,
@@ -65,11 +66,13 @@ impl Shared {
     pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
         config.check(&context.world)?;
         let buckets = open_buckets(&context, &config.buckets)?;
+        let zones = context.world.zones_of(context.node.region);
+        let local = zones.map(|zone| (zone.id, OnceCell::new())).collect();
         Ok(Self {
             context,
             config,
             buckets,
-            local: OnceCell::new(),
+            local,
             limiters_by_tenant: Mutex::default(),
             images: FairSemaphore::new(IMAGES_MAX),
             checks: Pool::reserving(CHECKS),
@@ -94,14 +97,19 @@ impl Shared {
     /// Returns this region's storage for a zone, or `None` if nothing has ever been uploaded.
     pub(crate) async fn existing_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
         match self.buckets.get(&(zone, self.context.node.region)) {
-            None if self.context.dir.join("media").exists() => self.local_storage().await.map(Some),
+            None if self.context.dir.join("media").exists() => {
+                self.local_storage(zone).await.map(Some)
+            }
             bucket => Ok(bucket),
         }
     }
 
-    async fn local_storage(&self) -> Result<&Storage, Refusal> {
-        let open = || Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
-        self.local.get_or_try_init(open).await
+    async fn local_storage(&self, zone: ZoneId) -> Result<&Storage, Refusal> {
+        let open = || async {
+            let folder = Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
+            folder.await.map(|folder| folder.with_keys(self.context.store.zone_keys(zone)))
+        };
+        self.local.get(&zone).ok_or_else(not_found)?.get_or_try_init(open).await
     }
 }
 
@@ -155,7 +163,7 @@ impl File {
     pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
         match self.bucket() {
             Some(bucket) => Ok(bucket),
-            None if self.is_reachable() => self.shared.local_storage().await,
+            None if self.is_reachable() => self.shared.local_storage(self.zone).await,
             None => Err(not_found()),
         }
     }
@@ -169,4 +177,8 @@ pub(crate) fn not_found() -> Refusal {
 
 pub(crate) fn random_hex() -> String {
     format!("{:032x}", rand::random::<u128>())
+}
+
+pub(crate) fn cutoff_ms(age_s: u32) -> u64 {
+    tasks::clock::unix_ms().saturating_sub(u64::from(age_s) * 1000)
 }

@@ -12,15 +12,15 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
-use tasks::clock::unix_ms;
+use objects::{Storage, failed};
 use topology::world::Tenant;
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, TenantId};
 
-use crate::record::{Record, Reference, State};
-use crate::shared::{File, Shared};
-use crate::storage::{DUE_MARKERS, SCAN_MARKERS, Storage, failed};
+use crate::record::{Record, State};
+use crate::shared::{File, Shared, cutoff_ms};
+use crate::storage::{DUE_MARKERS, SCAN_MARKERS};
 use crate::{access, pipeline, quota};
 
 /// Table of the files whose region was unreachable when their last message was deleted, keyed by
@@ -28,7 +28,7 @@ use crate::{access, pipeline, quota};
 const DEFERRED: &str = "media/deferred";
 /// Time for which the consumer waits for a review before deferring it.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
-const CONCURRENT_REVIEWS_MAX: usize = 8;
+pub(crate) const CONCURRENT_REVIEWS_MAX: usize = 8;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
     let (world, region) = (&shared.context.world, shared.context.node.region);
@@ -61,11 +61,18 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
         Ok(())
     })
     .await?;
-    let table = shared.context.table(&tenant.id, DEFERRED);
+    review_deferred(shared, &tenant.id).await
+}
+
+pub(crate) async fn review_deferred(
+    shared: &Arc<Shared>,
+    tenant: &TenantId,
+) -> Result<(), Refusal> {
+    let table = shared.context.table(tenant, DEFERRED);
     let deferred = table.list::<BTreeSet<String>>(&prefix(shared.context.node.region)).await?;
     for (key, ids) in deferred {
         for id in &ids {
-            review(&shared.file(&tenant.id, id)?).await?;
+            review(&shared.file(tenant, id)?).await?;
         }
         let rest = |all: Option<BTreeSet<String>>| {
             Ok(all.map(|all| &all - &ids).filter(|it| !it.is_empty()))
@@ -76,7 +83,7 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
 }
 
 /// Streams the files whose markers were written at or before the cutoff.
-fn marked_files(
+pub(crate) fn marked_files(
     shared: &Arc<Shared>,
     storage: &Storage,
     tenant: &TenantId,
@@ -100,7 +107,7 @@ async fn process_due(file: &File) -> Result<(), Refusal> {
     if let Some(content) = posted.as_ref().and_then(Record::content) {
         let storage = file.storage().await?;
         storage.delete_under(&file.keys.incoming).await?;
-        storage.keep_only(&file.keys, &content.attempt).await?;
+        file.keys.keep_only(storage, &content.attempt).await?;
         storage.delete(&file.keys.due_marker).await?;
         // A concurrent deletion may have renewed the marker.
         if file.record().await?.is_some_and(|record| record.is_posted()) {
@@ -135,7 +142,7 @@ pub(crate) async fn review(file: &File) -> Result<(), Refusal> {
     storage.mark(&file.keys.due_marker).await?;
     let mut may_get_writes = false;
     if let Some(record) = file.record().await? {
-        if !is_unused(file, record.clone()).await? || !delete_record(file, &record).await? {
+        if !access::is_unused(file, record.clone()).await? || !delete_record(file, &record).await? {
             return Ok(());
         }
         may_get_writes = record.created_ms > cutoff_ms(file.shared.config.orphan_ttl_s)
@@ -145,24 +152,6 @@ pub(crate) async fn review(file: &File) -> Result<(), Refusal> {
     storage.delete_under(&file.keys.attempts).await?;
     // A presigned URL may still be used to write. In that case, keep the marker for one more sweep.
     if may_get_writes { Ok(()) } else { storage.delete(&file.keys.due_marker).await }
-}
-
-async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
-    let cutoff_ms = cutoff_ms(file.shared.config.orphan_ttl_s);
-    for reference in std::mem::take(&mut record.references).into_values() {
-        let is_certain = match reference {
-            Reference::Posted { .. } => true,
-            Reference::Pending { at_ms, .. } => at_ms > cutoff_ms,
-            Reference::Avatar { .. } => false,
-        };
-        if is_certain || access::is_visible(file, reference, None).await? {
-            return Ok(false);
-        }
-    }
-    if !record.is_orphan(cutoff_ms) {
-        return Ok(false);
-    }
-    Ok(record.content().is_none() || !access::is_owners_avatar(file, &record).await?)
 }
 
 /// Deletes the record if it still equals `expected`. Returns `false` if it has changed, for example
@@ -186,8 +175,4 @@ async fn delete_record(file: &File, expected: &Record) -> Result<bool, Refusal> 
 
 fn prefix(region: RegionId) -> String {
     format!("{}/", region.0)
-}
-
-fn cutoff_ms(age_s: u32) -> u64 {
-    unix_ms().saturating_sub(u64::from(age_s) * 1000)
 }

@@ -5,14 +5,16 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Handler, Reply, ServiceContext, audit, bad_request};
+use service::{
+    Call, Forget, Forgotten, Handler, Reply, ServiceContext, Target, audit, bad_request,
+};
 use tasks::clock::unix_ms;
-use wire::UserId;
 use wire::command::Refusal;
+use wire::{UserId, ZoneId};
 
-use crate::reports::{Reports, State, actions, intake};
+use crate::reports::{Reports, State, actions, erasure, intake};
 use crate::rules::Rule;
-use crate::{Config, suspensions, tenants};
+use crate::{Config, consumer, suspensions, tenants};
 
 const MODERATORS: &[&str] = &["moderator", "tenant_admin"];
 /// Only admins may manage rules, because a classifier receives every message of the tenant.
@@ -90,6 +92,20 @@ impl Handler for Api {
             "poll_suspensions" => suspensions::poll(&self.context, call).await,
             _ => Err(call.unsupported()),
         }
+    }
+
+    async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal> {
+        // A rule may still be about to report one of the erased messages.
+        self.context.wait_for_consumers(request.zone, &[consumer::NAME]).await?;
+        if let Target::User(user) = &request.target {
+            Suspensions::new(&self.context, &request.tenant).forget(user).await?;
+        }
+        Box::pin(erasure::forget(&self.context, request)).await
+    }
+
+    /// All state is in tables, which are purged with the store.
+    async fn purge(&self, _: ZoneId) -> Result<(), Refusal> {
+        Ok(())
     }
 }
 

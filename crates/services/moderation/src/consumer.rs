@@ -18,6 +18,7 @@ use self::check::Check;
 use crate::rules::rates::RecentSends;
 use crate::tenants::Tenants;
 
+pub(crate) const NAME: &str = "moderation";
 /// Changes older than this are not checked, because a new consumer starts at the beginning of the
 /// log.
 const AGE_MS_MAX: u64 = 24 * 3_600_000;
@@ -37,7 +38,7 @@ impl RuleConsumer {
 #[async_trait]
 impl Consumer for RuleConsumer {
     fn name(&self) -> &'static str {
-        "moderation"
+        NAME
     }
 
     async fn on_frame(
@@ -49,6 +50,11 @@ impl Consumer for RuleConsumer {
         let (context, mut started) = (&self.tenants.context, Vec::new());
         for change in &frame.changes {
             let (conversation, ts_ms) = (change.conversation, change.ts_ms);
+            if let Event::MembersChanged(changed) = &change.event
+                && changed.by.is_erased()
+            {
+                changed.removed.iter().for_each(|user| self.sends.forget(conversation, user));
+            }
             let Some(message) = content(change).filter(|_| ts_ms >= oldest_ms) else { continue };
             let tenant = self.tenants.get(context.tenant_of(change).await?);
             if tenant.cached_rules(received_at).is_some_and(|set| set.rules().is_empty()) {

@@ -2,8 +2,11 @@
 //! and immutable, so they are stored in separate journals.
 
 pub(crate) mod actions;
+pub(crate) mod erasure;
 pub(crate) mod evidence;
 pub(crate) mod intake;
+
+use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
@@ -12,7 +15,7 @@ use service::ServiceContext;
 use service::journal::{EntryId, Journal};
 use wire::change::Message;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use self::evidence::Evidence;
 use crate::rules::Verdict;
@@ -108,6 +111,19 @@ struct Row {
     evidence: EntryId,
     /// Set before a held message is posted again, so that the rules do not apply to it.
     is_approved: bool,
+    #[serde(default)]
+    erased: Erased,
+}
+
+/// The effect of erasures on a report.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Erased {
+    /// The erasures of the sender and of the conversation. They take effect once the report is
+    /// resolved.
+    ids: BTreeSet<String>,
+    includes_sender: bool,
+    /// The erased moderator who deleted the message, so that a repeated erasure finds it again.
+    deleter: Option<Subject>,
 }
 
 /// A report as shown to moderators.
@@ -152,7 +168,8 @@ impl<'a> Reports<'a> {
         evidence: &Evidence,
     ) -> Result<EntryId, Refusal> {
         let evidence = self.evidence.append(report.ts_ms, name, evidence).await?;
-        let row = Row { report: report.clone(), evidence, is_approved: false };
+        let row =
+            Row { report: report.clone(), evidence, is_approved: false, erased: Erased::default() };
         self.rows.append(report.ts_ms, name, &row).await
     }
 

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use service::{Call, Handler, Reply, UrlSource, bad_request};
+use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
-use wire::DeviceId;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
+use wire::{DeviceId, ZoneId};
 
 use crate::registration::{Address, Device, Devices, Registration};
+use crate::retry_queue::RetryQueue;
 use crate::shared::Shared;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
@@ -31,6 +32,24 @@ impl Handler for Api {
             _ => Err(call.unsupported()),
         }
     }
+
+    /// Waiting pushes hold no content, and are dropped when their message can no longer be read.
+    async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal> {
+        if let Target::User(user) = &request.target {
+            let table = self.0.context.user_table(&request.tenant, user);
+            // Deleting the queue cancels its timer, which would hold back the retrier's cursor.
+            tokio::try_join!(
+                table.delete(RetryQueue::KEY),
+                self.0.rosters.remove(&request.tenant, user)
+            )?;
+        }
+        Ok(Forgotten::default())
+    }
+
+    /// All state is in tables, which are purged with the store.
+    async fn purge(&self, _: ZoneId) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 impl Api {
@@ -42,13 +61,16 @@ impl Api {
     ) -> Result<Reply, Refusal> {
         let (Shared { context, rosters, .. }, Actor { tenant, user, .. }) = (&*self.0, actor);
         registration.check().map_err(bad_request)?;
+        let zone = context.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
+        if let Some(url) = self.0.provider_url(tenant, &registration.address) {
+            let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+            context.egress.check_host(zone.id, host)?;
+        }
         if let Address::WebPush { subscription } = &registration.address {
             let url = subscription
                 .endpoint
                 .parse()
                 .map_err(|_| bad_request("the endpoint is not a valid URL"))?;
-            let zone =
-                context.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
             context.egress.check(zone.id, UrlSource::User, &url).await?;
         }
         let table = context.user_table(tenant, user);

@@ -3,11 +3,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use service::Table;
 use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::command::{Actor, Answer, InboxItem, PersonView, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::message::Message;
@@ -21,6 +23,9 @@ use crate::retry_queue::RetryQueue;
 use crate::schedule::Candidate;
 use crate::shared::{Shared, decode_error, unavailable};
 use crate::user_state::UserState;
+
+/// Maximum time for which pushes still show a display name that was replaced.
+const NAME_TTL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Recipient {
     pub(crate) shared: Arc<Shared>,
@@ -127,7 +132,8 @@ impl Recipient {
         Ok(messages
             .first()
             .and_then(|it| it.event.message())
-            .filter(|it| !it.is_deleted())
+            // If the message has expired, the page starts at a later one.
+            .filter(|it| it.seq == seq && !it.is_deleted())
             .cloned())
     }
 
@@ -156,14 +162,21 @@ impl Recipient {
     }
 
     async fn display_name_of(&self, user: &UserId) -> Result<String, Refusal> {
+        let (key, now) = ((self.actor.tenant.clone(), user.clone()), Instant::now());
         let load = async {
-            // Fall back to the user id: an outage of the sender's home region must not delay the
-            // push for long.
-            let name =
-                self.person(user).await.map(|it| it.profile.display_name).unwrap_or_default();
-            Ok(if name.is_empty() { user.to_string() } else { name.to_string() })
+            let name = self.person(user).await.ok().map(|it| it.profile.display_name.to_string());
+            Ok(name.map(|name| (name, now)))
         };
-        self.shared.names.get((self.actor.tenant.clone(), user.clone()), Box::pin(load)).await
+        // A failure stays cached for longer, so that an outage of the sender's home region delays
+        // few pushes.
+        let is_fresh = |cached: &Option<(String, Instant)>| {
+            cached.as_ref().is_none_or(|(_, read_at)| now < *read_at + NAME_TTL)
+        };
+        let name = self.shared.names.get_matching(key, is_fresh, Box::pin(load)).await?;
+        Ok(name
+            .map(|(name, _)| name)
+            .filter(|it| !it.is_empty())
+            .unwrap_or_else(|| user.to_string()))
     }
 
     async fn person(&self, user: &UserId) -> Result<Box<PersonView>, Refusal> {

@@ -53,6 +53,20 @@ impl Rosters {
         // Write the user before the version, so that a reader that sees the new version also finds
         // the user.
         self.table(tenant, number).put(user.as_str(), &true).await?;
+        self.renew_version(tenant, number).await
+    }
+
+    pub(crate) async fn remove(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
+        let number = partition_of(user);
+        let table = self.table(tenant, number);
+        if table.get::<bool>(user.as_str()).await?.is_none() {
+            return Ok(());
+        }
+        table.delete(user.as_str()).await?;
+        self.renew_version(tenant, number).await
+    }
+
+    async fn renew_version(&self, tenant: &TenantId, number: u8) -> Result<(), Refusal> {
         self.context.table(tenant, INDEX).put(&number.to_string(), &rand::random::<u64>()).await
     }
 

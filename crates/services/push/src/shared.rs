@@ -14,6 +14,7 @@ use store::StoreError;
 use tasks::clock::unix_ms;
 use tasks::{Backoff, retry};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::person::PushPreview;
 use wire::{ErrorCode, TenantId, UserId, ZoneId};
@@ -49,8 +50,8 @@ pub(crate) struct Shared {
     pub(crate) context: ServiceContext,
     pub(crate) config: Config,
     pub(crate) rosters: Rosters,
-    /// Display names of senders.
-    pub(crate) names: Cache<(TenantId, UserId), String>,
+    /// Display names of senders with the time of their read, or `None` if it failed.
+    pub(crate) names: Cache<(TenantId, UserId), Option<(String, Instant)>>,
     suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
     warm_hosts: Cache<String, ()>,
     providers: Providers,
@@ -203,6 +204,21 @@ impl Shared {
         }
     }
 
+    /// Returns the URL of FCM or APNs for an address, if that provider is configured.
+    pub(crate) fn provider_url(&self, tenant: &TenantId, address: &Address) -> Option<http::Uri> {
+        let overrides = self.tenant_providers.get(tenant).unwrap_or(&self.providers);
+        let url = match address {
+            Address::Fcm { .. } => {
+                overrides.fcm.as_ref().or(self.providers.fcm.as_ref())?.send_url.as_str()
+            }
+            Address::Apns { environment, .. } => {
+                overrides.apns.as_ref().or(self.providers.apns.as_ref())?.url(*environment)
+            }
+            Address::WebPush { .. } => return None,
+        };
+        url.parse().ok()
+    }
+
     fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
         let (world, config) = (&self.context.world, &self.config);
         let zone = world.zone_of(tenant)?;
@@ -224,8 +240,11 @@ where
     retry::within(LOOKUP_TIMEOUT, backoff, is_transient, || Box::pin(attempt())).await
 }
 
-/// Counts and logs abandoned work.
+/// Counts and logs abandoned work, unless its recipient was erased.
 pub(crate) fn abandon(refusal: &Refusal) {
+    if refusal.code == ErrorCode::Erased {
+        return;
+    }
     metrics::counter!("hearth_push_abandoned_total").increment(1);
     tracing::warn!(%refusal, "a lookup or write failed permanently, dropping its pushes");
 }

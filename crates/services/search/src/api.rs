@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::json;
-use service::{Call, Handler, Reply, ServiceContext, bad_request};
+use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, bad_request};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::Refusal;
@@ -50,6 +50,15 @@ impl Handler for Api {
             "rebuild" => self.rebuild(call).await,
             _ => Err(call.unsupported()),
         }
+    }
+
+    /// The indexes receive the deletions from the log, and owners verify every hit.
+    async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
+        Ok(Forgotten::default())
+    }
+
+    async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
+        crate::purge::run(self.zones.get(&zone).ok_or_else(search_unavailable)?).await
     }
 }
 

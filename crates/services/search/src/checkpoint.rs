@@ -11,12 +11,15 @@ pub(crate) struct Checkpoint {
     cursors: BTreeMap<String, Position>,
     /// The time at which this index was started, never less than its generation. The index
     /// satisfies all earlier rebuild requests.
-    begun_ms: u64,
+    pub(crate) begun_ms: u64,
     fingerprint: String,
     /// The generation that must replace this index, which is the time of the rebuild request.
     pub(crate) successor: Option<u64>,
     /// The time at which replaced documents must be purged from the index files.
     pub(crate) purge_at_ms: Option<u64>,
+    /// Whether the index has ever contained a message that was then edited, deleted or expired.
+    #[serde(default)]
+    pub(crate) is_tainted: bool,
 }
 
 impl Checkpoint {

@@ -16,6 +16,7 @@ pub struct Document {
     /// Between two documents for the same message, the higher version wins, regardless of arrival
     /// order.
     pub version: u64,
+    /// [`UserId::erased`] for a deleted message.
     pub sender: UserId,
     /// The time at which the message was sent. An edit does not change it.
     pub ts_ms: u64,
@@ -39,12 +40,19 @@ impl Document {
             conversation: change.conversation,
             seq: message.seq,
             version: version(change.epoch, change.ver),
-            sender: message.sender.clone(),
+            sender: if message.is_deleted() { UserId::erased() } else { message.sender.clone() },
             ts_ms,
             text: text.to_owned(),
             language,
         })
     }
+}
+
+/// The messages of a conversation before `first_seq` have expired or were erased.
+#[derive(Clone, Copy, Debug)]
+pub struct Floor {
+    pub conversation: ConversationId,
+    pub first_seq: u64,
 }
 
 /// Combines epoch and `ver` into a document version. A conversation's epoch increases with each

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use wire::{ConversationId, UserId};
 
-use crate::document::Document;
+use crate::document::{Document, Floor};
 use crate::query::Query;
 
 /// The largest number that both engines support.
@@ -53,6 +53,10 @@ pub trait Writer: Send + Sync {
     /// Makes the documents durable and visible. The checkpoint never becomes durable without them.
     async fn commit(&mut self, batch: Vec<Document>, checkpoint: String)
     -> Result<(), EngineError>;
+
+    /// Deletes the documents below the floor in the next commit, including those of its batch. An
+    /// engine that is not local keeps them until the index is rebuilt.
+    fn raise_floor(&mut self, floor: Floor);
 
     /// Starts rewriting the files that contain replaced documents. Commits may continue while the
     /// purge runs.

@@ -6,19 +6,23 @@ use std::time::Duration;
 use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
 use service::ServiceContext;
+use store::StoreError;
 use tasks::Backoff;
 use tokio::sync::mpsc;
 use wire::change::{Change, Event};
-use wire::{Durability, Position, ShardId};
+use wire::{Durability, Position, ShardId, ZoneId};
 
 use crate::checkpoint::Checkpoint;
 use crate::config::Config;
-use crate::document::Document;
+use crate::document::{Document, Floor};
 use crate::words::Language;
 
 /// A write to this table requests a rebuild. The log delivers it to every node, including nodes
 /// that are currently down.
 pub(crate) const REBUILD_TABLE: &str = "search/rebuild";
+/// A write to this key of the zone's table makes all nodes replace the OpenSearch index whose
+/// generation is the value.
+pub(crate) const REPLACE_KEY: &str = "search/replace";
 /// Maximum number of frames queued for the indexer. While the queue is full, the logs are not read.
 const STEPS_MAX: usize = 32;
 
@@ -28,6 +32,9 @@ pub(crate) struct Step {
     pub(crate) cursor: Position,
     pub(crate) ts_ms: u64,
     pub(crate) documents: Vec<Document>,
+    pub(crate) floors: Vec<Floor>,
+    /// See [`REPLACE_KEY`].
+    pub(crate) replaces: Option<u64>,
     /// Whether the frame edits or deletes a message.
     pub(crate) revises: bool,
     pub(crate) requests_rebuild: bool,
@@ -37,6 +44,7 @@ pub(crate) struct Step {
 pub(crate) struct Feed {
     pub(crate) context: ServiceContext,
     pub(crate) config: Arc<Config>,
+    pub(crate) zone: ZoneId,
     pub(crate) zone_name: Arc<str>,
     pub(crate) shards: Arc<[ShardId]>,
 }
@@ -50,7 +58,13 @@ impl Feed {
         let shards =
             context.world.all_shards().into_iter().filter(|it| it.zone == zone.id).collect();
         let zone_name = zone.name.as_str().into();
-        Self { context: context.clone(), config: Arc::clone(config), zone_name, shards }
+        Self {
+            context: context.clone(),
+            config: Arc::clone(config),
+            zone: zone.id,
+            zone_name,
+            shards,
+        }
     }
 
     /// Starts one task per shard. The tasks run until the returned receiver is dropped.
@@ -84,7 +98,18 @@ impl Feed {
 
     async fn step(&self, shard: ShardId, frame: &LogFrame, cursor: Position) -> Step {
         let (mut documents, mut revises, mut requests_rebuild) = (Vec::new(), false, false);
+        let (mut floors, mut replaces) = (Vec::new(), None);
         for change in &frame.changes {
+            let conversation = change.conversation;
+            floors.extend(
+                self.first_seq(change).await.map(|first_seq| Floor { conversation, first_seq }),
+            );
+            if let Event::Stored(stored) = &change.event
+                && stored.key == REPLACE_KEY
+                && self.context.world.zone_table_id(self.zone) == Some(conversation)
+            {
+                replaces = stored.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
+            }
             revises |= matches!(change.event, Event::Revised(_));
             requests_rebuild |=
                 matches!(&change.event, Event::Stored(it) if it.table == REBUILD_TABLE);
@@ -96,7 +121,32 @@ impl Feed {
             }
             documents.push(document);
         }
-        Step { shard, cursor, ts_ms: frame.ts_ms, documents, revises, requests_rebuild }
+        Step {
+            shard,
+            cursor,
+            ts_ms: frame.ts_ms,
+            documents,
+            floors,
+            replaces,
+            revises,
+            requests_rebuild,
+        }
+    }
+
+    /// Returns the floor that a change sets.
+    async fn first_seq(&self, change: &Change) -> Option<u64> {
+        if let Event::Expired(expired) = &change.event {
+            return Some(expired.first_seq);
+        }
+        if let Event::Closed(_) = change.event {
+            return change.conversation.kind.is_chat().then_some(u64::MAX);
+        }
+        let Event::MovedOut(_) = change.event else { return None };
+        // The new shard's log may have been read first, so apply its floor again.
+        let backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+        let read = || self.context.store.conversation(change.conversation);
+        let rows = tasks::retry::forever(backoff, |_: &StoreError| true, read).await.ok()??;
+        Some(if rows.closed.is_some() { u64::MAX } else { rows.first_seq() }).filter(|it| *it > 1)
     }
 
     async fn language_of(&self, change: &Change) -> Language {

@@ -24,6 +24,8 @@ pub(crate) struct Index {
     pub(crate) progress: watch::Receiver<Progress>,
     /// Requests that the indexer commit soon.
     pub(crate) commit_requested: Notify,
+    /// Requests that the indexer purge now, if it has anything to purge.
+    pub(crate) purge_requested: Notify,
     /// Notifies the indexer that a query found the index damaged.
     pub(crate) damaged: Notify,
 }
@@ -40,6 +42,11 @@ pub(crate) struct Progress {
     pub(crate) behind_until: Option<Instant>,
     /// The generation that must replace this index.
     pub(crate) successor: Option<u64>,
+    /// The documents that were replaced before this time have been purged.
+    pub(crate) purged_as_of: Option<Instant>,
+    /// When the index was started, in Unix milliseconds, if it [is
+    /// tainted](crate::checkpoint::Checkpoint::is_tainted).
+    pub(crate) tainted_since_ms: Option<u64>,
 }
 
 impl Index {
@@ -53,6 +60,7 @@ impl Index {
             reader,
             progress,
             commit_requested: Notify::new(),
+            purge_requested: Notify::new(),
             damaged: Notify::new(),
         }
     }

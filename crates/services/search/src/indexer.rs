@@ -58,7 +58,9 @@ pub(crate) async fn open(
     checkpoint.check_fingerprint(&fingerprint);
     let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));
     let (followed, successor) = (followed.collect(), checkpoint.successor);
-    let progress = Progress { followed, pending_since, successor, ..Progress::default() };
+    let tainted_since_ms = checkpoint.is_tainted.then_some(checkpoint.begun_ms);
+    let progress =
+        Progress { followed, pending_since, successor, tainted_since_ms, ..Progress::default() };
     let progress = watch::Sender::new(progress);
     let index = Arc::new(Index::new(generation, reader, progress.subscribe()));
     let catching_up = catch_up(feed.clone(), Arc::clone(&index), progress.clone());
@@ -73,6 +75,7 @@ pub(crate) async fn open(
         committed_at: Instant::now(),
         release_at: None,
         purge: None,
+        purge_started_at: Instant::now(),
         next_purge_at_ms: None,
     };
     let indexing = async {
@@ -94,6 +97,7 @@ struct Indexer {
     committed_at: Instant,
     release_at: Option<Instant>,
     purge: Option<Purge>,
+    purge_started_at: Instant,
     /// The purge deadline for revisions that arrived after the running purge started.
     next_purge_at_ms: Option<u64>,
 }
@@ -121,10 +125,11 @@ impl Indexer {
                     self.batch.is_commit_requested = true;
                     self.release_at = Some(Instant::now() + RELEASE_AFTER);
                 }
+                () = self.index.purge_requested.notified(), if !is_purging => self.advance_purge(),
                 () = self.index.damaged.notified() => return Err(unavailable("a query found the index damaged")),
                 () = sleep_until_some(purge_at), if !is_purging => {
                     self.commit().await?;
-                    self.next_purge_at_ms = None;
+                    (self.next_purge_at_ms, self.purge_started_at) = (None, Instant::now());
                     self.purge = Some(self.writer.purge().await?);
                 }
                 Some(result) = OptionFuture::from(self.purge.as_mut()) => self.finish_purge(result).await?,
@@ -152,28 +157,46 @@ impl Indexer {
         )
     }
 
+    /// Makes a scheduled purge due now.
+    fn advance_purge(&mut self) {
+        match &mut self.checkpoint.purge_at_ms {
+            Some(due_ms) => *due_ms = 0,
+            None => self.progress.send_modify(|it| it.purged_as_of = Some(Instant::now())),
+        }
+    }
+
     fn add_to_batch(&mut self, step: Step) {
         let now_ms = unix_ms();
         self.checkpoint.advance(step.shard, step.cursor, step.ts_ms);
         if step.requests_rebuild {
             self.checkpoint.request_rebuild(step.ts_ms);
         }
-        if step.revises {
+        if !self.is_local && step.replaces == Some(self.index.generation) {
+            self.checkpoint.successor.get_or_insert(self.index.generation + 1);
+        }
+        step.floors.iter().for_each(|floor| self.writer.raise_floor(*floor));
+        if step.revises || !step.floors.is_empty() {
+            // The cursor stays at 0 while a new index reads a trimmed log from the projections,
+            // which contain only the current text.
+            self.checkpoint.is_tainted |=
+                step.cursor.slot > Slot(0) || step.ts_ms >= self.checkpoint.begun_ms;
             let due_ms = now_ms + u64::from(self.feed.config.purge_after_s) * 1_000;
             self.checkpoint.purge_at_ms.get_or_insert(due_ms);
             self.next_purge_at_ms.get_or_insert(due_ms);
         }
         self.progress.send_if_modified(|progress| {
             progress.followed.insert(step.shard, step.cursor.slot);
-            if !step.documents.is_empty() {
+            progress.tainted_since_ms =
+                self.checkpoint.is_tainted.then_some(self.checkpoint.begun_ms);
+            if !step.documents.is_empty() || !step.floors.is_empty() {
                 progress.pending_since.get_or_insert_with(Instant::now);
             }
             // Notify watchers only of a new successor. None of them waits for these changes to the
-            // two fields above.
+            // fields above.
             let successor = self.checkpoint.successor;
             std::mem::replace(&mut progress.successor, successor) != successor
         });
-        self.batch.bytes += ITEM_BYTES;
+        self.batch.bytes += ITEM_BYTES * (1 + step.floors.len());
         for document in step.documents {
             self.batch.lag = Duration::from_millis(now_ms.saturating_sub(step.ts_ms));
             self.batch.bytes += ITEM_BYTES + document.text.len();
@@ -210,10 +233,14 @@ impl Indexer {
             tracing::warn!(%error, zone, "search purge failed, retrying");
             let pause_s = self.feed.config.purge_after_s.clamp(1, PURGE_RETRY_S_MAX);
             self.checkpoint.purge_at_ms = Some(unix_ms() + u64::from(pause_s) * 1_000);
-        } else {
-            metrics::counter!("hearth_search_purges_total", "zone" => zone).increment(1);
+            return self.commit().await;
         }
-        self.commit().await
+        // Wait for ordinary merges, which may still use the old files. The commit then deletes them.
+        self.writer.release().await?;
+        self.commit().await?;
+        metrics::counter!("hearth_search_purges_total", "zone" => zone).increment(1);
+        self.progress.send_modify(|it| it.purged_as_of = Some(self.purge_started_at));
+        Ok(())
     }
 }
 

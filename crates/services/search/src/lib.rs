@@ -12,6 +12,7 @@
 //! | [`engine`], [`embedded`], `opensearch` | store the index |
 //! | `index`, `zone` | select the serving index, track its freshness and run rebuilds |
 //! | `api`, [`query`], `rights` | convert a request to a search |
+//! | `purge` | removes deleted, edited and expired messages from the index files on demand |
 //! | `budget` | charges each search by its cost |
 //! | `page`, `snippet` | convert ranks to verified hits |
 
@@ -29,6 +30,7 @@ mod index;
 mod indexer;
 mod opensearch;
 mod page;
+mod purge;
 pub mod query;
 mod rights;
 mod snippet;

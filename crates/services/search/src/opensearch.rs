@@ -18,7 +18,7 @@ use wire::ZoneId;
 
 use self::client::Client;
 use crate::config::Cluster;
-use crate::document::Document;
+use crate::document::{Document, Floor};
 use crate::engine::{
     Engine, EngineError, Opened, Purge, Rank, Reader, Request, Writer, blocking, unavailable,
 };
@@ -177,6 +177,9 @@ impl Writer for Index {
         let body = json!({"checkpoint": checkpoint}).to_string();
         self.post("_doc/checkpoint?require_alias=true", body).await.map(drop)
     }
+
+    /// A node that lags behind could add deleted documents again, so only a rebuild removes them.
+    fn raise_floor(&mut self, _: Floor) {}
 
     async fn purge(&mut self) -> Result<Purge, EngineError> {
         let index = self.clone();

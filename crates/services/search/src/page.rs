@@ -85,11 +85,8 @@ impl Page {
             }
             rounds += 1;
             let is_last = ranks.len() < request.limit;
-            let (messages, failed) = read(context, actor, &request, &ranks).await;
-            for (tag, code) in failed {
-                page.complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
-                Arc::make_mut(&mut request).scope.remove(&tag);
-            }
+            let (messages, limits) = read(context, actor, &request, &ranks).await;
+            page.complete &= narrow(Arc::make_mut(&mut request), limits);
             let snapshot = Arc::clone(&request);
             let verifying =
                 || tokio::task::spawn_blocking(move || verify(&snapshot, &ranks, &messages));
@@ -162,12 +159,12 @@ async fn history_limits(
     join_all(lookups).await.into_iter().filter(|(_, first_seq)| *first_seq != Ok(1)).collect()
 }
 
-/// Applies the results of [`history_limits`]. Returns false if an owner was unavailable.
+/// Applies the results of [`history_limits`] or [`read`]. Returns false if an owner was unavailable.
 fn narrow(request: &mut Request, limits: Vec<(u64, Result<u64, ErrorCode>)>) -> bool {
     let mut is_complete = true;
     for (tag, first_seq) in limits {
         match (first_seq, request.scope.get_mut(&tag)) {
-            (Ok(first_seq), Some(readable)) => readable.from_seq = first_seq,
+            (Ok(first_seq), Some(readable)) => readable.from_seq = first_seq.max(readable.from_seq),
             (Ok(_), None) => {}
             (Err(code), _) => {
                 is_complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
@@ -178,14 +175,14 @@ fn narrow(request: &mut Request, limits: Vec<(u64, Result<u64, ErrorCode>)>) -> 
     is_complete
 }
 
-/// Reads the messages for these ranks. Also returns the tags whose owners rejected the read or
-/// timed out.
+/// Reads the messages for these ranks. Also returns each conversation's first seq that has not
+/// expired, or its owner's error.
 async fn read(
     context: &ServiceContext,
     actor: &Actor,
     request: &Request,
     ranks: &[Rank],
-) -> (Messages, Vec<(u64, ErrorCode)>) {
+) -> (Messages, Vec<(u64, Result<u64, ErrorCode>)>) {
     let mut spans = BTreeMap::new();
     for &Rank { tag, seq, .. } in ranks {
         let Some(readable) = request.scope.get(&tag) else { continue };
@@ -200,22 +197,25 @@ async fn read(
             timeout(OWNER_TIMEOUT, context.query(conversation, Some(actor.clone()), query));
         (tag, answer.await.unwrap_or_else(|_| Err(search_unavailable())))
     });
-    let (mut found, mut failed) = (Messages::new(), Vec::new());
+    let (mut found, mut limits) = (Messages::new(), Vec::new());
     for (tag, answer) in join_all(reads).await {
-        if let Ok(Answer::History { messages, .. }) = answer {
+        if let Ok(Answer::History { messages, first_seq, .. }) = answer {
+            limits.push((tag, Ok(first_seq)));
             let keyed = |change: Recorded| Some(((tag, change.event.message()?.seq), change));
             found.extend(messages.into_iter().filter_map(keyed));
         } else {
-            failed.push((tag, answer.err().map_or(ErrorCode::Internal, |refusal| refusal.code)));
+            limits.push((tag, Err(answer.err().map_or(ErrorCode::Internal, |it| it.code))));
         }
     }
-    (found, failed)
+    (found, limits)
 }
 
-/// Verifies the ranks. Ranks in inaccessible conversations are omitted, because even a cursor would
+/// Verifies the ranks. Ranks of inaccessible messages are omitted, because even a cursor would
 /// reveal that they match.
 fn verify(request: &Request, ranks: &[Rank], messages: &Messages) -> Vec<(Rank, Option<Hit>)> {
-    let readable = ranks.iter().filter(|rank| request.scope.contains_key(&rank.tag));
+    let readable = ranks
+        .iter()
+        .filter(|rank| request.scope.get(&rank.tag).is_some_and(|it| rank.seq >= it.from_seq));
     readable.map(|rank| (*rank, hit(request, *rank, messages))).collect()
 }
 

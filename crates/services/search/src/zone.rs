@@ -23,7 +23,7 @@ const RESTART_MAX: Duration = Duration::from_secs(20);
 const REMOVE_AFTER: Duration = Duration::from_secs(20);
 
 pub(crate) struct Zone {
-    feed: Feed,
+    pub(crate) feed: Feed,
     pub(crate) engine: Box<dyn Engine>,
     /// One permit for each search that runs in the engine.
     pub(crate) turns: FairSemaphore<TenantId, UserId>,

@@ -12,6 +12,24 @@ pub(super) async fn cases(fixture: &Fixture<'_>) {
     exactly_one_of_many_concurrent_claims_is_applied(fixture).await;
     only_the_current_claim_can_be_sealed_and_only_once(fixture).await;
     the_fence_only_rises_and_every_region_sees_it(fixture).await;
+    the_key_record_changes_only_from_the_observed_state(fixture).await;
+}
+
+async fn the_key_record_changes_only_from_the_observed_state(fixture: &Fixture<'_>) {
+    let (store, zone) = (fixture.store(1), super::NARROW_ZONE);
+    assert_eq!(store.key_record(zone).await, Ok(None));
+    for (observed, record, outcome) in [
+        (Some(vec![1]), 2, Cas::Refused),
+        (None, 1, Cas::Applied),
+        (None, 3, Cas::Refused),
+        (Some(vec![1]), 2, Cas::Applied),
+        (Some(vec![1]), 3, Cas::Refused),
+    ] {
+        assert_eq!(store.swap_key_record(zone, observed, vec![record]).await, Ok(outcome));
+    }
+    assert_eq!(store.key_record(zone).await, Ok(Some(vec![2])));
+    assert_eq!(store.local().key_record(zone).await, Ok(Some(vec![2])));
+    assert!(fixture.store(2).key_record(zone).await.is_err(), "region 2 is outside the zone");
 }
 
 fn node(region: u16, name: &str) -> NodeId {

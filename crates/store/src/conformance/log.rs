@@ -132,7 +132,7 @@ async fn a_trim_is_permanent_and_reaches_every_region(fixture: &Fixture<'_>) {
             store.append(shard, at(1, slot), frame("old")).await.expect("appended");
         }
         if store.trimmed(shard).await.expect("read").is_none() {
-            return store.trim_log(shard, Slot(9)).await.expect("trimming is a no-op");
+            return store.trim_log(shard, Slot(9)).await.expect("trimmed");
         }
         for (before, expected) in [(10, 10), (4, 10), (12, 12)] {
             store.trim_log(shard, Slot(before)).await.expect("trimmed");

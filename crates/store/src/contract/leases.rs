@@ -1,4 +1,4 @@
-//! Ownership data: shard leases, timed leases of processes, and region failover flags.
+//! Shard leases, timed leases of processes, region failover flags and wrapped encryption keys.
 
 use std::collections::BTreeSet;
 
@@ -104,6 +104,18 @@ pub trait Leases: Send + Sync {
 
     /// Permanently breaks (revokes) a timed lease, if it is at `beat` ([`CoreLease::revoked_at`]).
     async fn break_core(&self, key: CoreKey, beat: Beat) -> Result<Cas, StoreError>;
+
+    /// Serially reads the record that holds a zone's wrapped encryption keys. A
+    /// [local](super::Store::local) view may return an earlier state, but never an uncommitted one.
+    async fn key_record(&self, zone: ZoneId) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Writes a zone's key record, if it still equals `observed`.
+    async fn swap_key_record(
+        &self,
+        zone: ZoneId,
+        observed: Option<Vec<u8>>,
+        record: Vec<u8>,
+    ) -> Result<Cas, StoreError>;
 
     /// Serially reads the regions of a zone that are failed over, meaning that other regions serve
     /// their single-region shards or are about to.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use conversation::log::LogRow;
 use wire::{Epoch, Position, ShardId, Slot};
 
-use super::StoreError;
+use super::{Purge, PurgeOutcome, StoreError};
 
 /// The durable log of each shard, and the fence that guards it.
 ///
@@ -37,11 +37,16 @@ pub trait Log: Send + Sync {
     /// and an offline replica does so when it returns, so reads may return some trimmed rows for a
     /// while. A lower slot has no effect. The write is as durable as an append.
     ///
-    /// The slot must come from [`conversation::trim`], because a takeover cannot distinguish a
-    /// trimmed row from a gap.
+    /// The slot must come from [`conversation::trim`] or a [`SettledLog`](super::SettledLog),
+    /// because a takeover cannot distinguish a trimmed row from a gap.
     async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError>;
 
     /// Returns the slot before which the log is trimmed, or `None` if this store expires rows
     /// automatically and needs no trimming.
     async fn trimmed(&self, shard: ShardId) -> Result<Option<Slot>, StoreError>;
+
+    /// Deletes from the files of all replicas of a zone what no read returns: trimmed and void log
+    /// rows, overwritten and removed projection rows, and expired dedupe rows. The store keeps
+    /// serving. The time taken is proportional to its size.
+    async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError>;
 }

@@ -37,6 +37,9 @@ pub trait Marks: Send + Sync {
     /// Returns the highest position of the progress mark known to the shard's quorum.
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError>;
 
+    /// Returns the name and position of every [`Mark::Consumer`] of the shard, ordered by name.
+    async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError>;
+
     /// Records that the follower in `region` holds everything that this single-region shard
     /// acknowledged before `as_of_ms` (milliseconds since the Unix epoch), as verified with the
     /// serving region. An earlier time has no effect. Not fsynced.

@@ -2,7 +2,10 @@
 
 use async_trait::async_trait;
 use conversation::dedupe::DedupeEntry;
-use conversation::projection::{ChangeEntry, HeadRow, InboxRow, LastMessageRow, StampedRow};
+use conversation::projection::{
+    ChangeEntry, HeadRow, InboxRow, LastMessageRow, ScrubMarkRow, StampedRow,
+};
+use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use smol_str::SmolStr;
 use wire::change::Recorded;
@@ -37,6 +40,10 @@ pub struct InboxLine {
     pub read_seq: u64,
     /// Whether the user has left or was removed.
     pub has_left: bool,
+    /// Whether the conversation was erased.
+    pub is_closed: bool,
+    /// The name of a group that was never renamed.
+    pub created_name: Option<SmolStr>,
     /// The first message that the user can see.
     pub first_seq: u64,
     /// The preview of the last message, or `None` if the message itself must be read.
@@ -107,7 +114,8 @@ pub struct ScanPage {
 pub trait Projections: Send + Sync {
     /// Writes rows derived from committed frames of this shard
     /// ([`project`](conversation::projection::project)). The rows are not fsynced: they can be
-    /// rebuilt from the log, and a checkpoint makes all earlier rows durable.
+    /// rebuilt from the log, and a checkpoint makes all earlier rows durable. After a
+    /// [removal](StampedRow::removal), reads behave as if the row had never existed.
     async fn project(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
     /// Loads the state that the sequencer needs for a conversation, or returns `None` if the
@@ -118,12 +126,34 @@ pub trait Projections: Send + Sync {
         id: ConversationId,
     ) -> Result<Option<LoadedConversation>, StoreError>;
 
+    /// Returns undecoded rows for a scrub, without their stamps. A range is in key order.
+    async fn raw_rows(&self, query: &RowQuery) -> Result<Vec<StampedRow>, StoreError>;
+
     /// Loads the members in one of a channel's
     /// [`CHANNEL_SEGMENTS`](wire::limits::CHANNEL_SEGMENTS). [`Projections::conversation`] omits
     /// channel members.
     async fn segment(&self, id: ConversationId, segment: u8) -> Result<LoadedSegment, StoreError>;
 
+    /// Returns how far the superseded values of a conversation have been scrubbed.
+    async fn scrub_mark(&self, id: ConversationId) -> Result<Option<ScrubMarkRow>, StoreError>;
+
+    /// Like [`Projections::conversation`], but loads only the facts and the head.
+    async fn outline(&self, id: ConversationId) -> Result<LoadedConversation, StoreError>;
+
+    /// Returns the retention floor: the seq before which all messages have expired.
+    async fn first_seq(&self, id: ConversationId) -> Result<u64, StoreError>;
+
+    /// Returns one page of all conversations that have the zone and durability of `like`, and the
+    /// value of `after` for the next page. It may miss conversations that are created meanwhile.
+    async fn zone_conversations(
+        &self,
+        like: ShardId,
+        after: Option<ConversationId>,
+    ) -> Result<(Vec<ConversationId>, Option<ConversationId>), StoreError>;
+
     /// Returns the messages from `from_seq` to `to_seq` inclusive, oldest first, at most 16,384.
+    /// Expired messages are included until a scrub removes them, so readers must start at
+    /// [`Projections::first_seq`] or later.
     async fn messages(
         &self,
         id: ConversationId,
@@ -178,7 +208,8 @@ pub trait Projections: Send + Sync {
 
     /// Returns at most `limit` changes after `after_ver`, oldest first, each with its log position.
     /// The result has no gaps: it ends early if a row has not arrived yet. Changes beyond the head
-    /// may stem from frames that were lost with a region.
+    /// may stem from frames that were lost with a region. Expired messages and their amendments
+    /// are returned as placeholders.
     async fn placed_changes(
         &self,
         id: ConversationId,

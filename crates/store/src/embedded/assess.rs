@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use wire::{Durability, ZoneId};
 
+use super::generation;
 use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead};
 use super::journal::{self, Journal};
 use super::report::Finding;
@@ -23,7 +24,8 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn store(&self) -> PathBuf {
-        self.dir.join("store")
+        // `assess` rejects an unreadable generation before the database is touched.
+        generation::path(&self.dir, generation::current(&self.dir).unwrap_or(0))
     }
 
     pub(super) fn highwater(&self) -> PathBuf {
@@ -100,7 +102,7 @@ impl Loss {
 
 /// Inspects a replica's files. If `tables` is set, the table files are verified too.
 pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
-    let store = files.store();
+    let store = generation::path(&files.dir, generation::current(&files.dir)?);
     // The database directory only gets this name once it is complete
     // ([`super::engine::Engine::create`]).
     let is_new = !store.try_exists()?;

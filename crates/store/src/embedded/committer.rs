@@ -21,13 +21,15 @@ use super::commit::Commit;
 use super::engine::Engine;
 use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
-use super::merge;
 use super::queue::{Completion, Pending, Queue, Shutdown};
+use super::target::Target;
 use crate::quorum::{ReplicaError, Sync, Write};
 
 /// Handle for submitting writes to a replica's commit thread. Dropping it closes the queue.
 pub(super) struct Committer {
     shared: Arc<Shared>,
+    /// The commit thread locks this for each commit.
+    pub(super) target: Arc<Mutex<Target>>,
 }
 
 struct Shared {
@@ -59,8 +61,9 @@ impl Committer {
             failure: Mutex::new(None),
             final_mark: Mutex::new(None),
         });
+        let target = Arc::new(Mutex::new(Target { engine, recording: None, is_rewritten: false }));
         let thread = Thread {
-            engine,
+            target: Arc::clone(&target),
             highwater,
             number: last.number,
             linger: Linger::new(linger),
@@ -68,7 +71,7 @@ impl Committer {
         };
         let name = format!("commit-r{}", region.0);
         let handle = std::thread::Builder::new().name(name).spawn(move || thread.run())?;
-        Ok((Self { shared }, handle))
+        Ok((Self { shared, target }, handle))
     }
 
     /// Submits a write. `done` receives the result, or is dropped if the replica stops first.
@@ -119,7 +122,7 @@ impl Drop for Committer {
 }
 
 struct Thread {
-    engine: Arc<Engine>,
+    target: Arc<Mutex<Target>>,
     highwater: HighWaterFile,
     /// Number of the last commit.
     number: u64,
@@ -185,8 +188,12 @@ impl Thread {
 
     /// Writes a batch, syncs it if any of its writes requires that, and notifies the waiters.
     fn commit(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
-        let synced_keys: BTreeSet<(ZoneId, Durability)> =
+        let mut synced_keys: BTreeSet<(ZoneId, Durability)> =
             batch.iter().filter_map(|pending| sync_key(&pending.write)).collect();
+        let mut target = self.target.lock();
+        if std::mem::take(&mut target.is_rewritten) {
+            synced_keys.extend(self.highwater.mark().last.keys());
+        }
         let to_disk = !synced_keys.is_empty();
         let commit =
             Commit { number: self.number + 1, synced_before: self.highwater.mark().synced };
@@ -197,8 +204,8 @@ impl Thread {
         if let Some(error) = broken_disk(self.shared.region) {
             return Err(error);
         }
-        let cells = batch.iter().flat_map(|pending| &pending.write.cells);
-        merge::write(&self.engine, cells, commit, to_disk).map_err(error_text)?;
+        target.write(batch, commit, to_disk).map_err(error_text)?;
+        drop(target);
         self.number = commit.number;
         if to_disk {
             self.highwater

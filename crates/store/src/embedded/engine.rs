@@ -219,6 +219,10 @@ impl Engine {
         })
     }
 
+    pub(super) fn sync(&self) -> Result<(), ReplicaError> {
+        self.db.persist(PersistMode::SyncAll).map_err(damaged)
+    }
+
     pub(super) fn batch(&self, cells: usize) -> Batch<'_> {
         Batch { engine: self, batch: OwnedWriteBatch::with_capacity(self.db.clone(), cells) }
     }

@@ -203,7 +203,7 @@ impl Lane {
     }
 }
 
-fn bytes(write: &Write) -> usize {
+pub(super) fn bytes(write: &Write) -> usize {
     write.cells.iter().map(|cell| cell.key.len() + cell.value.len()).sum()
 }
 

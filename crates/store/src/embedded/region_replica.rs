@@ -1,5 +1,8 @@
 //! The lifecycle of each region's replica, and access to the replicas from other regions.
 
+mod purge;
+mod transport;
+
 use std::collections::{BTreeMap, HashMap};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -9,9 +12,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fs, io};
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt, ready};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 use wire::{RegionId, ZoneId};
@@ -21,15 +21,10 @@ use super::engine::{Closed, Engine};
 use super::health::{ConfirmedState, Disk, Reserve, Retry};
 use super::queue::Completion;
 use super::recover::Opened;
-use super::{EmbeddedOptions, RegionState, recovery_of, repair};
-use crate::cell::{Stored, Table};
-use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
-
-/// Maximum number of asynchronously replicated writes queued for one region. Further writes are
-/// skipped and left to repair.
-const ASYNC_WRITES_MAX: usize = 8192;
-/// Scans of more rows than this run on a blocking thread.
-const SHORT_SCAN_ROWS: usize = 64;
+use super::{EmbeddedOptions, RegionState, generation, recovery_of, repair};
+use crate::cell::Cell;
+use crate::purge::Purges;
+use crate::quorum::{ReplicaError, Sync, Write};
 
 /// Maximum time that closing waits for readers to finish.
 const CLOSE_WAIT: Duration = Duration::from_secs(10);
@@ -96,6 +91,7 @@ impl RegionReplica {
     ) -> io::Result<()> {
         let Opened { engine, closed, highwater, last, .. } = opened;
         let file = highwater.identity()?;
+        generation::remove_others(&self.dir)?;
         self.device.store(fs::metadata(&self.dir)?.dev(), Ordering::Release);
         let (committer, thread) =
             Committer::start(self.region, Arc::clone(&engine), highwater, last, linger)?;
@@ -223,6 +219,13 @@ impl RegionReplica {
         }
     }
 
+    /// Writes cells after all queued background writes, and blocks until they are readable.
+    fn write_blocking(&self, zone: ZoneId, cells: Vec<Cell>) -> Result<(), ReplicaError> {
+        let (done, written) = oneshot::channel();
+        self.submit(Arc::new(Write { zone, cells, sync: Sync::Memory }), Completion::Notify(done))?;
+        written.blocking_recv().unwrap_or(Err(ReplicaError::Unreachable))
+    }
+
     pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
         let result = self.with(|replica| replica.committer.submit(write, done));
         if result.is_err() {
@@ -238,6 +241,9 @@ pub(super) struct Shared {
     pub(super) linger: Duration,
     replicas: BTreeMap<RegionId, RegionReplica>,
     zones: HashMap<ZoneId, Arc<[RegionId]>>,
+    purges: Arc<Purges>,
+    /// Held by a repair or a purge. A repair must not copy back what a purge is dropping.
+    maintenance: Mutex<()>,
 }
 
 impl Shared {
@@ -251,7 +257,8 @@ impl Shared {
             .iter()
             .map(|(zone, regions)| (*zone, regions.as_slice().into()))
             .collect();
-        Self { linger: options.linger, replicas, zones, options }
+        let (purges, maintenance) = Default::default();
+        Self { linger: options.linger, replicas, zones, options, purges, maintenance }
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &RegionReplica> {
@@ -272,7 +279,8 @@ impl Shared {
     /// Repairs every open replica that is known to have missed writes.
     pub(super) fn repair_lagging(&self) {
         for replica in self.replicas().filter(|replica| replica.state() == RegionState::Open) {
-            if replica.behind.load(Ordering::Acquire) {
+            // Waiting for a purge would suspend the health checks, which share this thread.
+            if replica.behind.load(Ordering::Acquire) && !self.maintenance.is_locked() {
                 self.repair(replica.region);
             }
         }
@@ -282,6 +290,7 @@ impl Shared {
     /// Returns the number of rows copied.
     pub(super) fn repair(&self, region: RegionId) -> u64 {
         let Some(replica) = self.replica(region) else { return 0 };
+        let _maintenance = self.maintenance.lock();
         replica.behind.store(false, Ordering::Release);
         let mut count = 0;
         for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
@@ -318,12 +327,7 @@ impl Shared {
         zone: ZoneId,
     ) -> Result<u64, ReplicaError> {
         let (local, remote) = (replica.engine()?, other.engine()?);
-        repair::copy_missing(&local, &remote, zone, |cells| {
-            let (done, written) = oneshot::channel();
-            let write = Arc::new(Write { zone, cells, sync: Sync::Memory });
-            replica.submit(write, Completion::Notify(done))?;
-            written.blocking_recv().unwrap_or(Err(ReplicaError::Unreachable))
-        })
+        repair::copy_missing(&local, &remote, zone, |cells| replica.write_blocking(zone, cells))
     }
 
     pub(super) fn reserve(&self) -> Reserve {
@@ -332,169 +336,5 @@ impl Shared {
 
     pub(super) fn has_latency(&self) -> bool {
         self.options.delay.is_some()
-    }
-
-    /// Returns the simulated latency between two regions, if there is any.
-    fn delay(&self, from: RegionId, to: RegionId) -> Option<Duration> {
-        let delay = self.options.delay.as_ref()?;
-        (from != to).then(|| delay(from, to)).filter(|delay| !delay.is_zero())
-    }
-
-    /// Runs a read with the simulated latency before and after it.
-    async fn with_round_trip_delay<T>(
-        &self,
-        from: RegionId,
-        to: RegionId,
-        work: impl Future<Output = T>,
-    ) -> T {
-        match self.delay(from, to) {
-            None => work.await,
-            Some(delay) => {
-                tokio::time::sleep(delay).await;
-                let result = work.await;
-                tokio::time::sleep(self.delay(to, from).unwrap_or_default()).await;
-                result
-            }
-        }
-    }
-
-    fn find(&self, region: RegionId) -> Result<&RegionReplica, ReplicaError> {
-        self.replica(region).ok_or(ReplicaError::Unreachable)
-    }
-}
-
-/// Guard that counts one asynchronously replicated write. It is dropped when the write completes or
-/// is lost.
-struct PendingCopy {
-    count: Arc<AtomicUsize>,
-}
-
-impl Drop for PendingCopy {
-    fn drop(&mut self) {
-        self.count.fetch_sub(1, Ordering::AcqRel);
-    }
-}
-
-#[async_trait]
-impl Replicas for Arc<Shared> {
-    fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>> {
-        self.zones.get(&zone).cloned()
-    }
-
-    fn is_open(&self, region: RegionId) -> bool {
-        self.replica(region).is_some_and(|replica| replica.with(|_| Ok(())).is_ok())
-    }
-
-    fn is_reachable(&self, _from: RegionId, to: RegionId) -> bool {
-        self.replica(to).is_some_and(|replica| replica.state() == RegionState::Open)
-    }
-
-    fn refusal_reason(&self, region: RegionId) -> Option<String> {
-        self.replica(region)?.rejects_writes()
-    }
-
-    fn distance(&self, from: RegionId, to: RegionId) -> Duration {
-        if from == to {
-            Duration::ZERO
-        } else if !self.is_open(to) {
-            // Try a stopped replica last, as a driver does with a host that is down, because the
-            // failure costs a round trip.
-            Duration::MAX
-        } else {
-            self.delay(from, to).unwrap_or(Duration::from_nanos(1))
-        }
-    }
-
-    fn read_strategy(&self) -> ReadStrategy {
-        if self.has_latency() { ReadStrategy::Needed } else { ReadStrategy::OneByOne }
-    }
-
-    fn write(
-        &self,
-        from: RegionId,
-        to: RegionId,
-        write: &Arc<Write>,
-    ) -> BoxFuture<'static, Result<(), ReplicaError>> {
-        let write = Arc::clone(write);
-        let Some(delay) = self.delay(from, to) else {
-            let (done, written) = oneshot::channel();
-            let done = Completion::Notify(done);
-            return match self.find(to).and_then(|replica| replica.submit(write, done)) {
-                Ok(()) => {
-                    written.map(|result| result.unwrap_or(Err(ReplicaError::Unreachable))).boxed()
-                }
-                Err(error) => ready(Err(error)).boxed(),
-            };
-        };
-        let shared = Arc::clone(self);
-        let task = tokio::spawn(async move {
-            tokio::time::sleep(delay).await;
-            let (done, written) = oneshot::channel();
-            shared.find(to)?.submit(write, Completion::Notify(done))?;
-            let result = written.await.unwrap_or(Err(ReplicaError::Unreachable));
-            tokio::time::sleep(shared.delay(to, from).unwrap_or_default()).await;
-            result
-        });
-        task.map(|result| result.unwrap_or(Err(ReplicaError::Unreachable))).boxed()
-    }
-
-    fn replicate_async(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
-        let Some(replica) = self.replica(to) else { return };
-        let copy =
-            Arc::new(Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory });
-        let before = replica.async_writes.fetch_add(1, Ordering::AcqRel);
-        let guard = PendingCopy { count: Arc::clone(&replica.async_writes) };
-        if before >= ASYNC_WRITES_MAX {
-            // The queue is full. Skip the write and leave it to the next repair.
-            replica.behind.store(true, Ordering::Release);
-            return;
-        }
-        let done = Completion::Drop(Box::new(guard));
-        match self.delay(from, to) {
-            None => _ = replica.submit(copy, done),
-            Some(delay) => {
-                let shared = Arc::clone(self);
-                tokio::spawn(async move {
-                    tokio::time::sleep(delay).await;
-                    if let Some(replica) = shared.replica(to) {
-                        let _ = replica.submit(copy, done);
-                    }
-                });
-            }
-        }
-    }
-
-    async fn get(
-        &self,
-        from: RegionId,
-        to: RegionId,
-        table: Table,
-        key: &[u8],
-    ) -> Result<Option<Stored>, ReplicaError> {
-        self.with_round_trip_delay(from, to, async { self.find(to)?.engine()?.get(table, key) })
-            .await
-    }
-
-    async fn scan(
-        &self,
-        from: RegionId,
-        to: RegionId,
-        scan: &Scan,
-    ) -> Result<Vec<(Bytes, Stored)>, ReplicaError> {
-        let work = async {
-            let engine = self.find(to)?.engine()?;
-            if scan.limit <= SHORT_SCAN_ROWS {
-                return engine.scan(scan);
-            }
-            // An empty range, which is common for a new conversation, needs no blocking thread.
-            let first = engine.scan(&Scan { limit: 1, ..scan.clone() })?;
-            if first.is_empty() {
-                return Ok(first);
-            }
-            let scan = scan.clone();
-            let rows = tokio::task::spawn_blocking(move || engine.scan(&scan)).await;
-            rows.unwrap_or(Err(ReplicaError::Unreachable))
-        };
-        self.with_round_trip_delay(from, to, work).await
     }
 }

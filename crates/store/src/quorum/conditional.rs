@@ -24,7 +24,8 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::{Coordinator, Quorum, Replicas, Scan, Sync, Write, untimed};
 use crate::cell::{
-    Cell, Table, after_prefix, core_incarnation, core_key, cores_key, failed_over_key, shard_key,
+    Cell, Table, after_prefix, core_incarnation, core_key, cores_key, failed_over_key,
+    key_record_key, shard_key,
 };
 use crate::contract::{CoreKey, StoreError};
 
@@ -38,6 +39,7 @@ pub(super) enum RowKey {
     Shard(ShardId),
     Core(CoreKey),
     FailedOver(ZoneId, RegionId),
+    KeyRecord(ZoneId),
 }
 
 impl RowKey {
@@ -45,16 +47,17 @@ impl RowKey {
         match self {
             Self::Shard(shard) => shard.zone,
             Self::Core(core) => core.zone,
-            Self::FailedOver(zone, _) => zone,
+            Self::FailedOver(zone, _) | Self::KeyRecord(zone) => zone,
         }
     }
 
-    /// Returns the region that the row refers to.
-    fn region(self) -> RegionId {
+    /// Returns the region that the row refers to, or `own` if it belongs to the whole zone.
+    fn region(self, own: RegionId) -> RegionId {
         match self {
             Self::Shard(shard) => shard.home,
             Self::Core(core) => core.region,
             Self::FailedOver(_, region) => region,
+            Self::KeyRecord(_) => own,
         }
     }
 
@@ -63,6 +66,7 @@ impl RowKey {
             Self::Shard(shard) => shard_key(shard),
             Self::Core(core) => core_key(core),
             Self::FailedOver(zone, region) => failed_over_key(zone, region),
+            Self::KeyRecord(zone) => key_record_key(zone),
         }
     }
 
@@ -71,6 +75,7 @@ impl RowKey {
             Self::Shard(shard) => shard.to_string(),
             Self::Core(core) => format!("a core in region {}", core.region.0),
             Self::FailedOver(_, region) => format!("region {}", region.0),
+            Self::KeyRecord(zone) => format!("the keys of zone {}", zone.0),
         }
     }
 }
@@ -96,6 +101,8 @@ pub(super) struct FailedOver(pub(super) bool);
 impl ConditionalRow for FailedOver {}
 
 impl ConditionalRow for CoreLease {}
+
+impl ConditionalRow for Vec<u8> {}
 
 /// The per-row locks, shared by all regions in the process.
 #[derive(Debug)]
@@ -129,7 +136,7 @@ impl<R: Replicas> Coordinator<R> {
         &self,
         key: RowKey,
     ) -> Result<Option<T>, StoreError> {
-        let quorum = self.zone_majority(key.zone(), key.region())?;
+        let quorum = self.zone_majority(key.zone(), key.region(self.region))?;
         let row_state = self.conditional.row_state(key);
         let mut row_state = row_state.lock().await;
         let found = self.read_resolved(&quorum, key, &mut row_state).await?;
@@ -154,7 +161,7 @@ impl<R: Replicas> Coordinator<R> {
         key: RowKey,
         change: impl Fn(Option<T>) -> Option<T> + Send + std::marker::Sync,
     ) -> Result<Cas, StoreError> {
-        let quorum = self.zone_majority(key.zone(), key.region())?;
+        let quorum = self.zone_majority(key.zone(), key.region(self.region))?;
         let row_state = self.conditional.row_state(key);
         let mut row_state = row_state.lock().await;
         let found = self.read_resolved(&quorum, key, &mut row_state).await?;

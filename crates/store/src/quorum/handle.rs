@@ -8,6 +8,7 @@ use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::try_join_all;
+use smol_str::SmolStr;
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::conditional::{FailedOver, RowKey};
@@ -16,7 +17,9 @@ use crate::cell::{
     Cell, Table, after_prefix, fresh_as_of_key, log_key, log_position, mark_key, shard_key,
     trimmed_key,
 };
-use crate::contract::{CoreKey, Leases, Log, Mark, Marks, Store, StoreError};
+use crate::contract::{
+    CoreKey, Leases, Log, Mark, Marks, Purge, PurgeOutcome, Store, StoreError, StoredRows,
+};
 
 impl<R: Replicas> Coordinator<R> {
     async fn put(&self, shard: ShardId, cells: Vec<Cell>, sync: Sync) -> Result<(), StoreError> {
@@ -112,6 +115,21 @@ impl<R: Replicas> Leases for Coordinator<R> {
         self.write_row_if(RowKey::Core(core), |row: Option<CoreLease>| row?.revoked_at(beat)).await
     }
 
+    async fn key_record(&self, zone: ZoneId) -> Result<Option<Vec<u8>>, StoreError> {
+        // A local view reads serially too, because one replica may hold an in-doubt attempt.
+        self.serial_read(RowKey::KeyRecord(zone)).await
+    }
+
+    async fn swap_key_record(
+        &self,
+        zone: ZoneId,
+        observed: Option<Vec<u8>>,
+        record: Vec<u8>,
+    ) -> Result<Cas, StoreError> {
+        self.write_row_if(RowKey::KeyRecord(zone), |row| (row == observed).then(|| record.clone()))
+            .await
+    }
+
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
         let regions = self.regions(zone, self.region)?;
         let reads = regions.iter().map(|&region| async move {
@@ -153,6 +171,18 @@ impl<R: Replicas> Store for Coordinator<R> {
         let (replicas, conditional) = (self.replicas.clone(), Arc::clone(&self.conditional));
         let region = self.region;
         Arc::new(Self { replicas, region, target_region: region, is_local: true, conditional })
+    }
+
+    fn purged_before(&self, shard: ShardId) -> Position {
+        self.replicas.purges().end(shard)
+    }
+
+    fn zone_keys(&self, _zone: ZoneId) -> Option<Arc<encryption::ZoneKeys>> {
+        None
+    }
+
+    fn stored_rows(self: Arc<Self>) -> StoredRows {
+        StoredRows(self)
     }
 
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
@@ -229,6 +259,14 @@ impl<R: Replicas> Log for Coordinator<R> {
         let found = self.read_cell(&quorum, Table::Mark, &trimmed_key(shard)).await?;
         Ok(Some(found.map_or(Slot(0), |stored| stored.stamp.slot)))
     }
+
+    async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError> {
+        let regions = self.regions(request.zone, self.region)?;
+        let purges = self.replicas.purges();
+        let _running = purges.running.lock().await;
+        let filter = purges.begin(request).await;
+        Ok(self.replicas.purge(regions, filter).await)
+    }
 }
 
 #[async_trait]
@@ -251,6 +289,14 @@ impl<R: Replicas> Marks for Coordinator<R> {
         let quorum = self.quorum(shard)?;
         let found = self.read_cell(&quorum, Table::Mark, &mark_key(shard, mark)).await?;
         Ok(found.map(|stored| stored.stamp))
+    }
+
+    async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError> {
+        let from = mark_key(shard, &Mark::Consumer(SmolStr::default()));
+        let scan = Scan { table: Table::Mark, to: after_prefix(&from), from, limit: usize::MAX };
+        let found = self.read_cells(&self.quorum(shard)?, &scan).await?;
+        let name = |key: &[u8]| SmolStr::new(String::from_utf8_lossy(&key[scan.from.len()..]));
+        Ok(found.iter().map(|(key, stored)| (name(key), stored.stamp)).collect())
     }
 
     async fn write_fresh_as_of(

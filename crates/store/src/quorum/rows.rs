@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
-use wire::{ConversationId, RegionId, ShardId, ZoneId};
+use wire::{ConversationId, RegionId, ShardId, Slot, ZoneId};
 
 use super::{Coordinator, Replicas, Scan, Sync, Write};
 use crate::cell::{Cell, Table, after_prefix};
@@ -50,6 +50,17 @@ fn key(kind: Kind, partition: &Partition, clustering_key: &ClusteringKey) -> Vec
     key
 }
 
+/// Returns the slot of the frame that wrote a row, or a later one. The stamp of a receipt is not a
+/// log position, so the head of its conversation in the same batch is used instead.
+fn slot_of(row: &StampedRow, batch: &[StampedRow]) -> Slot {
+    if !matches!(row.id.kind, Kind::ReadReceipt | Kind::Delivered) {
+        return row.stamp.slot;
+    }
+    let partition = Partition::Conversation(row.id.partition.conversation());
+    let head = batch.iter().find(|it| it.id.kind == Kind::Head && it.id.partition == partition);
+    head.map_or(Slot(0), |head| head.stamp.slot)
+}
+
 impl<R: Replicas> Coordinator<R> {
     /// Reads all rows of one kind for a conversation.
     async fn read_all(&self, id: ConversationId, kind: Kind) -> Result<Vec<Bytes>, StoreError> {
@@ -81,6 +92,10 @@ impl<R: Replicas> Rows for Coordinator<R> {
         let quorum = self.quorum(shard)?;
         let cell = |row: &StampedRow| {
             let key = key(row.id.kind, &row.id.partition, &row.id.key);
+            if row.is_removal() {
+                let origin = (row.stamp, shard, slot_of(row, &rows));
+                self.replicas.purges().record_removal(&key, origin);
+            }
             Cell::new(Table::Projection, key, row.stamp, &row.value)
         };
         let writes = rows.chunks(WRITE_ROWS_MAX).map(|rows| {

@@ -20,8 +20,17 @@ use super::{Rows, decode, decode_error, load, read_one};
 use crate::contract::{Heads, InboxLine, StoreError};
 
 /// The rows of a line that all members share, besides the settings.
-const SHARED_KINDS: [Kind; 6] =
-    [Kind::Head, Kind::LastMessage, Kind::Home, Kind::Summary, Kind::Preview, Kind::LastDeleted];
+const SHARED_KINDS: [Kind; 9] = [
+    Kind::Facts,
+    Kind::Closed,
+    Kind::Head,
+    Kind::LastMessage,
+    Kind::Home,
+    Kind::Summary,
+    Kind::Preview,
+    Kind::Floor,
+    Kind::LastDeleted,
+];
 /// The rows of a line that belong to the user.
 const MEMBER_KINDS: [Kind; 5] =
     [Kind::Member, Kind::ReadCursor, Kind::ReadReceipt, Kind::LastMention, Kind::LastReply];
@@ -75,7 +84,8 @@ pub(super) async fn line(
         }
     }
     cursors.sort_unstable();
-    let mut read_seq = 0;
+    // Expired messages count as read.
+    let mut read_seq = loaded.first_seq() - 1;
     for (seq, epoch) in cursors.into_iter().rev() {
         if seq > read_seq {
             read_seq = surviving_seq(rows, id, &loaded, epoch, seq).await?.max(read_seq);
@@ -89,8 +99,10 @@ pub(super) async fn line(
         conversation: id,
         heads: heads_of(id, &loaded),
         read_seq,
-        has_left: member.is_some_and(|member| member.gone),
-        first_seq: visibility.unwrap_or_default().first_seq(joined_seq),
+        has_left: loaded.closed.is_some() || member.is_some_and(|member| member.gone),
+        is_closed: loaded.closed.is_some(),
+        created_name: loaded.facts.as_ref().and_then(|facts| facts.name.clone()),
+        first_seq: visibility.unwrap_or_default().first_seq(joined_seq).max(loaded.first_seq()),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },

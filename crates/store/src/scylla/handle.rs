@@ -10,6 +10,7 @@ use conversation::log::LogRow;
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
+use smol_str::SmolStr;
 use tokio::try_join;
 use wire::limits::SLOTS_PER_CHUNK;
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
@@ -19,7 +20,7 @@ use super::outages::ReplicaSet;
 use super::routing::{self, Routing};
 use super::stamp::write_time;
 use super::statements::Statements;
-use crate::contract::{Log, Mark, Marks, Store, StoreError};
+use crate::contract::{Log, Mark, Marks, Purge, PurgeOutcome, Store, StoreError, StoredRows};
 use crate::rows::ROWS_MAX;
 
 /// Number of shards whose fences share a partition, so that they can be read together.
@@ -121,7 +122,7 @@ impl Handle {
     }
 
     /// Reads the rows of one log chunk, starting at slot `from`.
-    async fn read_chunk(
+    pub(super) async fn read_chunk(
         &self,
         shard: ShardId,
         chunk: u64,
@@ -152,6 +153,19 @@ impl Store for Handle {
     fn local(&self) -> Arc<dyn Store> {
         let (scylla, zones) = (self.scylla.clone(), Arc::clone(&self.zones));
         Arc::new(Self { target_region: scylla.options.region, scylla, is_local: true, zones })
+    }
+
+    /// The servers keep tombstones for longer than the log, so late projections are harmless.
+    fn purged_before(&self, _shard: ShardId) -> Position {
+        Position::default()
+    }
+
+    fn zone_keys(&self, _zone: ZoneId) -> Option<Arc<encryption::ZoneKeys>> {
+        None
+    }
+
+    fn stored_rows(self: Arc<Self>) -> StoredRows {
+        StoredRows(self)
     }
 
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
@@ -246,9 +260,13 @@ impl Log for Handle {
         Ok(out)
     }
 
-    /// Does nothing, because the servers expire old rows ([`schema`](super::schema)).
-    async fn trim_log(&self, _shard: ShardId, _before: Slot) -> Result<(), StoreError> {
-        Ok(())
+    /// Only a purge needs this, because the servers expire old rows ([`schema`](super::schema)).
+    async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError> {
+        self.delete_log_before(shard, before).await
+    }
+
+    async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError> {
+        self.prepare_compaction(request).await
     }
 
     async fn trimmed(&self, _shard: ShardId) -> Result<Option<Slot>, StoreError> {
@@ -294,6 +312,18 @@ impl Marks for Handle {
             slot: Slot(unsigned(slot)),
         };
         Ok(found.map(position))
+    }
+
+    async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError> {
+        let (routing, statements) = self.routing(shard)?;
+        let (home, class, n) = shard_key(shard);
+        let (kind, _) = mark_key(&Mark::Consumer(SmolStr::default()));
+        let statement = self.bind(&statements.cursors, &(home, class, n, kind))?;
+        let found = self.scylla.rows(&routing, statement, usize::MAX).await?;
+        let cursor = |(name, epoch, slot): (String, i64, i64)| {
+            (name.into(), Position { epoch: Epoch(unsigned(epoch)), slot: Slot(unsigned(slot)) })
+        };
+        Ok(found.into_iter().map(cursor).collect())
     }
 
     async fn write_fresh_as_of(

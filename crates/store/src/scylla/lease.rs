@@ -216,6 +216,19 @@ impl Leases for Handle {
         self.break_core_lease(core, beat).await
     }
 
+    async fn key_record(&self, zone: ZoneId) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read_key_record(zone).await
+    }
+
+    async fn swap_key_record(
+        &self,
+        zone: ZoneId,
+        observed: Option<Vec<u8>>,
+        record: Vec<u8>,
+    ) -> Result<Cas, StoreError> {
+        self.write_key_record(zone, observed, record).await
+    }
+
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
         self.serial_failed_over(zone).await
     }

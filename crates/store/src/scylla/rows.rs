@@ -24,10 +24,10 @@ use wire::{ConversationId, RegionId, ShardId, UserId};
 
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
-use super::senders::{OVERFLOW_MARKER, OVERFLOW_PART, PARTS, overflow_name, part_of};
+use super::senders::{OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::statements::{RowStatements, Statements};
 use crate::contract::StoreError;
-use crate::rows::Rows;
+use crate::rows::{OVERFLOW_MARKER, Rows};
 
 /// Maximum number of concurrent requests for one frame.
 const CONCURRENT_WRITES_MAX: usize = 16;
@@ -120,21 +120,30 @@ impl Handle {
         for StampedRow { id: RowId { partition, kind, key }, stamp, mut value } in rows {
             let (mut key, mut part) = (key.to_bytes(), 0);
             let time = self.write_time(stamp)?;
-            let statement = &statements.for_layout(&partition).write;
+            let (layout, is_removal) = (statements.for_layout(&partition), value.is_empty());
+            let statement = if is_removal { &layout.remove } else { &layout.write };
             let row = |value: Bytes, place: Vec<CqlValue>, key: Vec<u8>| {
-                let mut values = vec![CqlValue::BigInt(time), CqlValue::Blob(value.into())];
+                let mut values = vec![CqlValue::BigInt(time)];
+                values.extend((!is_removal).then(|| CqlValue::Blob(value.into())));
                 values.extend(place);
                 values.extend([kind_value(kind), CqlValue::Blob(key)]);
                 values
             };
-            if let Partition::Sender(id, sender) = &partition {
+            if let Partition::Sender(id, sender) = &partition
+                && key != OVERFLOW_MARKER
+            {
                 part = part_of(&key);
-                if !self.scylla.sender_budgets.take((*id, sender, part), now) {
+                let overflows =
+                    !is_removal && !self.scylla.sender_budgets.take((*id, sender, part), now);
+                // A row that is removed may be in either of its two places.
+                if overflows || is_removal {
                     let name = CqlValue::Text(overflow_name(sender, &key));
                     let place = vec![blob(*id), name, CqlValue::TinyInt(OVERFLOW_PART)];
                     let bytes = value.len() + ROW_OVERHEAD_BYTES;
-                    let rows = vec![row(value, place, key)];
+                    let rows = vec![row(value.clone(), place, key.clone())];
                     full.push(Group { statements: vec![statement], rows, bytes });
+                }
+                if overflows {
                     if !marked.insert((*id, sender.clone())) {
                         continue;
                     }

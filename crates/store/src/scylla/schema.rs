@@ -25,6 +25,7 @@ use scylla::statement::Statement;
 use wire::ZoneId;
 
 use self::servers::Dialect;
+pub(super) use self::tables::row_table_graces;
 use self::tables::{ExistingTable, TABLES};
 use super::{ScyllaOptions, datacenters};
 
@@ -121,7 +122,7 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
     ];
     first.push(format!("CREATE TABLE IF NOT EXISTS {z}.schema_version (version int PRIMARY KEY)"));
     first.extend(founding::statements(options, zone, &z));
-    let tables = TABLES.iter().map(|table| {
+    let tables = TABLES.iter().chain([&tables::KEY_RECORD]).map(|table| {
         let keyspace = if table.conditional { &ctl } else { &z };
         format!(
             "CREATE TABLE IF NOT EXISTS {keyspace}.{} ({}) WITH {}",

@@ -19,8 +19,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 pub(super) const PARTS: i8 = 16;
 /// The `part` of the partitions that hold a single row.
 pub(super) const OVERFLOW_PART: i8 = -1;
-/// The key of the marker. No `client_msg_id` contains this byte.
-pub(super) const OVERFLOW_MARKER: [u8; 1] = [0xff];
 
 /// Three regions may each project a single-region shard, and together they stay below the 200,000
 /// rows at which ScyllaDB rejects writes.

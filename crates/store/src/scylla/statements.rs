@@ -26,6 +26,8 @@ pub(super) struct Statements {
     pub(super) fence: PreparedStatement,
     pub(super) append: PreparedStatement,
     pub(super) read_log: PreparedStatement,
+    pub(super) deletes: LogDeletes,
+    pub(super) cursors: PreparedStatement,
     pub(super) write_mark: PreparedStatement,
     pub(super) mark: PreparedStatement,
     pub(super) write_fresh_as_of: PreparedStatement,
@@ -49,9 +51,33 @@ pub(super) struct Statements {
 /// The statements for the projection rows of one partition layout.
 pub(super) struct RowStatements {
     pub(super) write: PreparedStatement,
+    /// Binds the timestamp and the key.
+    pub(super) remove: PreparedStatement,
     pub(super) row: PreparedStatement,
     /// Selects a list of rows from one partition.
     pub(super) rows: PreparedStatement,
+}
+
+impl RowStatements {
+    async fn prepare(
+        session: &Session,
+        table: &str,
+        partition: &str,
+    ) -> Result<Self, PrepareError> {
+        let key = format!("{partition} AND kind = ? AND key = ?");
+        let write = format!("UPDATE {table} USING TIMESTAMP ? SET value = ? WHERE {key}");
+        let remove = format!("DELETE FROM {table} USING TIMESTAMP ? WHERE {key}");
+        let list = format!("{partition} AND (kind, key) IN ?");
+        let mut rows =
+            session.prepare(format!("SELECT kind, value FROM {table} WHERE {list}")).await?;
+        rows.set_page_size(SMALL_ROWS);
+        Ok(Self {
+            write: session.prepare(write).await?,
+            remove: session.prepare(remove).await?,
+            row: session.prepare(format!("SELECT value FROM {table} WHERE {key}")).await?,
+            rows,
+        })
+    }
 }
 
 impl Statements {
@@ -77,11 +103,7 @@ impl Statements {
         };
         const FENCE: &str = "home = ? AND class = ? AND grp = ? AND n = ?";
         let layout = async |table: &str, partition: &str| {
-            let key = format!("{partition} AND kind = ? AND key = ?");
-            let (write, row) = (put(table, "value", &key).await?, get(table, "value", &key).await?);
-            let keys = format!("{partition} AND (kind, key) IN ?");
-            let rows = get(table, "kind, value", &keys).await?;
-            Ok::<_, PrepareError>(RowStatements { write, row, rows })
+            RowStatements::prepare(session, &format!("{z}.{table}"), partition).await
         };
         let mark = format!("{SHARD} AND kind = ? AND id = ?");
         let fresh = format!("{SHARD} AND region = ?");
@@ -100,6 +122,8 @@ impl Statements {
                 LARGE_ROWS,
             )
             .await?,
+            deletes: LogDeletes::prepare(session, &z).await?,
+            cursors: get("shard_mark", "id, epoch, slot", &format!("{SHARD} AND kind = ?")).await?,
             write_mark: put("shard_mark", "epoch = ?, slot", &mark).await?,
             mark: get("shard_mark", "epoch, slot", &mark).await?,
             write_fresh_as_of: put("fresh_as_of", "as_of_ms", &fresh).await?,
@@ -129,6 +153,23 @@ impl Statements {
     }
 }
 
+/// The statements that delete log rows before they expire.
+pub(super) struct LogDeletes {
+    /// Deletes the rows of a chunk before a slot.
+    pub(super) before: PreparedStatement,
+    pub(super) row: PreparedStatement,
+}
+
+impl LogDeletes {
+    async fn prepare(session: &Session, z: &str) -> Result<Self, PrepareError> {
+        let chunk = format!("DELETE FROM {z}.shard_log WHERE {SHARD} AND chunk = ?");
+        Ok(Self {
+            before: session.prepare(format!("{chunk} AND slot < ?")).await?,
+            row: session.prepare(format!("{chunk} AND slot = ? AND epoch = ?")).await?,
+        })
+    }
+}
+
 /// The statements for the keyspace that is only written conditionally.
 pub(super) struct Control {
     pub(super) lease: PreparedStatement,
@@ -145,6 +186,28 @@ pub(super) struct Control {
     pub(super) register_core: PreparedStatement,
     pub(super) renew_core: PreparedStatement,
     pub(super) break_core: PreparedStatement,
+    /// `None` for a zone whose schema predates encryption. Such a zone is never encrypted.
+    pub(super) key_record: Option<KeyStatements>,
+}
+
+pub(super) struct KeyStatements {
+    pub(super) read: PreparedStatement,
+    pub(super) create: PreparedStatement,
+    pub(super) replace: PreparedStatement,
+}
+
+impl KeyStatements {
+    async fn prepare(session: &Session, ctl: &str) -> Result<Self, PrepareError> {
+        let table = format!("{ctl}.key_record");
+        let read = format!("SELECT record FROM {table} WHERE zone = ?");
+        let create = format!("INSERT INTO {table} (record, zone) VALUES (?, ?) IF NOT EXISTS");
+        let replace = format!("UPDATE {table} SET record = ? WHERE zone = ? IF record = ?");
+        Ok(Self {
+            read: session.prepare(read).await?,
+            create: session.prepare(create).await?,
+            replace: session.prepare(replace).await?,
+        })
+    }
 }
 
 impl Control {
@@ -197,6 +260,7 @@ impl Control {
             ))
             .await?,
             break_core: prepare(format!("UPDATE {ctl}.core_lease SET broken = true WHERE {CORE} IF beat = ?")).await?,
+            key_record: KeyStatements::prepare(session, ctl).await.ok(),
             failed_over: prepare(format!("SELECT region FROM {ctl}.failed_over WHERE zone = ?")).await?,
             fail_over: prepare(format!("INSERT INTO {ctl}.failed_over (zone, region) VALUES (?, ?) IF NOT EXISTS")).await?,
             fail_back: prepare(format!("DELETE FROM {ctl}.failed_over WHERE zone = ? AND region = ? IF EXISTS")).await?,

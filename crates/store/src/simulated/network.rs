@@ -18,12 +18,15 @@ use wire::{RegionId, ZoneId};
 use super::replica::Replica;
 use super::{Crash, FaultProfile, ReplicaFaults, SimulatedOptions};
 use crate::cell::{Stored, Table};
+use crate::contract::PurgeOutcome;
+use crate::purge::{Filter, Purges};
 use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
 pub(super) struct Network {
     zones: HashMap<ZoneId, Arc<[RegionId]>>,
     sync_all: bool,
     world: Mutex<World>,
+    purges: Arc<Purges>,
 }
 
 struct World {
@@ -94,7 +97,7 @@ impl Network {
         };
         let zones =
             options.zones.into_iter().map(|(zone, regions)| (zone, regions.into())).collect();
-        Self { zones, sync_all: options.sync_all, world: Mutex::new(world) }
+        Self { zones, sync_all: options.sync_all, world: Mutex::new(world), purges: Arc::default() }
     }
 
     pub(super) fn set_fault_profile(&self, fault_profile: FaultProfile) {
@@ -178,6 +181,14 @@ impl Network {
             .values()
             .filter(|replica| replica.has_synced(Table::Log, log_key))
             .count()
+    }
+
+    pub(super) fn live_rows(&self, zone: ZoneId) -> Vec<(Bytes, Bytes)> {
+        let mut merged = Replica::empty();
+        for replica in self.world.lock().replicas.values() {
+            merged.merge_missing(replica.cells(zone));
+        }
+        merged.live_rows()
     }
 
     pub(super) fn contains_bytes(&self, region: RegionId, needle: &[u8]) -> bool {
@@ -281,7 +292,9 @@ impl Replicas for Arc<Network> {
         let (network, write) = (Arc::clone(self), Arc::clone(write));
         let statement_timeout = self.world.lock().fault_profile.statement_timeout;
         let (confirm, confirmed) = oneshot::channel();
+        let in_flight = self.purges.track_write();
         tokio::spawn(async move {
+            let _in_flight = in_flight;
             if network.deliver_write(from, to, &write).await.is_some() {
                 let _ = confirm.send(());
             } else {
@@ -300,7 +313,30 @@ impl Replicas for Arc<Network> {
     fn replicate_async(&self, from: RegionId, to: RegionId, write: &Arc<Write>) {
         let network = Arc::clone(self);
         let copy = Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory };
-        tokio::spawn(async move { network.deliver_write(from, to, &copy).await });
+        let in_flight = self.purges.track_write();
+        tokio::spawn(async move {
+            let _in_flight = in_flight;
+            network.deliver_write(from, to, &copy).await
+        });
+    }
+
+    fn purges(&self) -> &Arc<Purges> {
+        &self.purges
+    }
+
+    async fn purge(&self, regions: Arc<[RegionId]>, mut filter: Filter) -> PurgeOutcome {
+        for &region in regions.iter() {
+            self.repair(region);
+            filter.drops_removals &= self.is_open(region);
+        }
+        let (mut world, mut failed) = (self.world.lock(), BTreeMap::new());
+        for &region in regions.iter() {
+            match world.live_replica(region) {
+                Some(replica) => replica.purge(&mut filter),
+                None => _ = failed.insert(region, "the replica is stopped".to_owned()),
+            }
+        }
+        filter.outcome(&regions, failed)
     }
 
     async fn get(

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use wire::ZoneId;
 
 use crate::cell::{self, Cell, Stored, Table, zone_of};
+use crate::purge::Filter;
 use crate::quorum::{ReplicaError, Scan};
 use crate::trimmed::Trimmed;
 
@@ -98,6 +99,13 @@ impl Replica {
         missing.len()
     }
 
+    /// Syncs all cells, and drops those that `filter` rejects.
+    pub(super) fn purge(&mut self, filter: &mut Filter) {
+        self.sync(usize::MAX);
+        self.synced.cells.retain(|(table, key), value| filter.keeps(*table, key, value));
+        self.rows = self.synced.clone();
+    }
+
     /// Returns whether this cell is on disk, or was until its log was trimmed.
     pub(super) fn has_synced(&self, table: Table, key: &Bytes) -> bool {
         let key = (table, key.clone());
@@ -117,6 +125,15 @@ impl Replica {
         let range = key(from)..key(to);
         let rows = self.trimmed_rows.range(range.clone()).chain(self.synced.cells.range(range));
         rows.filter_map(|((_, key), value)| Some((key.clone(), unseal(key, value).ok()?)))
+    }
+
+    /// Returns the key and value of each projection row that is not removed.
+    pub(super) fn live_rows(self) -> Vec<(Bytes, Bytes)> {
+        let rows =
+            self.rows.cells.into_iter().filter(|((table, _), _)| *table == Table::Projection);
+        rows.filter_map(|((_, key), value)| Some((key.clone(), unseal(&key, &value).ok()?.bytes)))
+            .filter(|(_, value)| !value.is_empty())
+            .collect()
     }
 
     pub(super) fn contains_bytes(&self, needle: &[u8]) -> bool {

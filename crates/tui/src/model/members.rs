@@ -145,6 +145,12 @@ impl Model {
         }
     }
 
+    pub(in super::super) fn on_expired(&mut self, id: ConversationId, first_seq: u64) {
+        if let Some(room) = self.room_mut(id) {
+            room.messages.retain(|seq, _| *seq >= first_seq);
+        }
+    }
+
     /// Moves a room to the top of the list. The current room stays open.
     pub(in super::super) fn move_to_top(&mut self, id: ConversationId) {
         let open = self.room().map(|room| room.id);

@@ -23,6 +23,21 @@ pub struct Stored {
     pub etag: u64,
     /// Position of the original write. Salvage keeps the later of two writes.
     pub since: StreamPosition,
+    /// The earlier writes of this key.
+    #[serde(default)]
+    pub lineage: Lineage,
+}
+
+/// Locates the writes of a key, so that a scrub need not read the table's whole history. Each
+/// field is a `ver`, or 0 if an older version made that write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The write that created the key.
+    pub first: u64,
+    /// The write that this one replaces, or this one if it creates the key.
+    pub previous: u64,
+    /// This write.
+    pub own: u64,
 }
 
 crate::record!(Stored);

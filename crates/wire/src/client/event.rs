@@ -201,9 +201,12 @@ pub struct SyncResetPayload {
     /// The `ver` of the latest change.
     pub ver: u64,
     /// `ahead` if the client's position is beyond the head, so that it has changes which no longer
-    /// exist. Absent if too many changes are missing.
+    /// exist. Absent if too many changes are missing, or if missing messages have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The messages before this `seq` have expired. Discard them with their reactions and pins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_seq: Option<u64>,
 }
 
 impl SyncResetPayload {

@@ -32,6 +32,9 @@ pub struct GroupPayload {
     pub epoch: u64,
     /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
+    /// The messages before this `seq` have expired under the retention policy. Initially 1.
+    #[serde(default = "initial_first_seq")]
+    pub first_seq: u64,
     /// The total number of members.
     pub member_count: u32,
     /// One page of members.
@@ -42,6 +45,10 @@ pub struct GroupPayload {
     /// The group's settings and pins.
     #[serde(flatten)]
     pub settings: SettingsPayload,
+}
+
+pub(super) fn initial_first_seq() -> u64 {
+    1
 }
 
 /// The group's settings and pins.
@@ -202,11 +209,18 @@ pub struct UpdatedPayload {
     /// The new list of pinned messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
+    /// The messages before this `seq` have expired. Discard them with their reactions and pins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_seq: Option<u64>,
+    /// Whether an erased user's id was replaced in earlier messages and changes. Clients should
+    /// reload what they have cached of the conversation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rewritten: bool,
 }
 
 impl UpdatedPayload {
-    /// Builds the payload for a change to members, settings or pins. For any other change only
-    /// `ver` and `epoch` are set.
+    /// Builds the payload for a change to members, settings or pins, or for an expiry. For any
+    /// other change only `ver`, `epoch` and `rewritten` are set.
     #[must_use]
     pub fn new(change: &Change) -> Self {
         let base = Self { ver: change.ver, epoch: change.epoch.0, ..Self::default() };
@@ -216,8 +230,10 @@ impl UpdatedPayload {
             Self { by: Some(changed.by.to_string()), ..base }.with_settings(&changed.settings)
         } else if let Event::Pinned(pinned) = &change.event {
             Self { by: Some(pinned.by.to_string()), pins: Some(pinned.pins.clone()), ..base }
+        } else if let Event::Expired(expired) = &change.event {
+            Self { first_seq: Some(expired.first_seq), pins: expired.pins.clone(), ..base }
         } else {
-            base
+            Self { rewritten: change.event.rewrites_users(), ..base }
         }
     }
 

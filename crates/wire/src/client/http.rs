@@ -201,6 +201,9 @@ pub struct HistoryResponse {
     pub messages: Vec<MessagePayload>,
     /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
+    /// The messages before this `seq` have expired under the retention policy. Initially 1.
+    #[serde(default = "super::group::initial_first_seq")]
+    pub first_seq: u64,
     /// The `ver` of the latest change. The page shows the messages as of this version.
     pub ver: u64,
     /// Whether more messages exist in the paging direction.

@@ -61,6 +61,9 @@ pub struct View {
     /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
+    /// The messages before this `seq` have expired. 0 from an older node.
+    #[serde(default)]
+    pub first_seq: u64,
 }
 
 impl View {
@@ -238,6 +241,8 @@ pub enum Answer {
         has_more: bool,
         /// Reactions and thread counters, ordered by `seq`. Messages that have none are omitted.
         notes: Vec<MessageAnnotations>,
+        /// The messages before this `seq` have expired. 0 from an older node.
+        first_seq: u64,
     },
     /// Response to [`Query::Changes`](super::Query::Changes).
     Changes {
@@ -363,6 +368,16 @@ pub enum Answer {
         /// Whether more entries follow.
         has_more: bool,
     },
+    /// Response to [`MeshCommand::Scrub`](super::MeshCommand::Scrub).
+    Scrubbed {
+        /// The cursor for the next step, or `None` if the scrub is complete.
+        next: Option<Bytes>,
+        /// Number of messages that this step deleted.
+        deleted: u32,
+        /// Whether the scrub is waiting for replication or a salvage. The caller should pause
+        /// before the next step.
+        is_waiting: bool,
+    },
     /// A response from a newer owner.
     Unknown(Unknown),
 }
@@ -371,7 +386,7 @@ kinds! {
     Answer:
     1 => Ack(ack),
     2 => View { view, created },
-    3 => History { messages, head_seq, head_ver, has_more; notes },
+    3 => History { messages, head_seq, head_ver, has_more; notes, first_seq },
     4 => Changes { changes, head_ver },
     5 => Inbox { lines, next, head_ver },
     6 => Noted,
@@ -392,6 +407,7 @@ kinds! {
     122 => Configured(settings),
     123 => People(users),
     200 => Entries { entries, has_more },
+    220 => Scrubbed { next, deleted, is_waiting },
 }
 
 numbered!(Answer);
@@ -418,6 +434,9 @@ impl Delivery {
     /// Like [`Delivery::to_bytes`], for borrowed parts. The change is not re-encoded.
     #[must_use]
     pub fn encode(change: &Recorded, view: &Option<Box<View>>) -> Bytes {
+        // Rewritten rows never leave the cores.
+        let bare = change.bare().map(Recorded::from);
+        let change = bare.as_ref().unwrap_or(change);
         let mut fields = Vec::with_capacity(change.bytes().len() + 16);
         codec::write(&(change, view), &mut fields);
         let mut record = Vec::with_capacity(fields.len() + 4);

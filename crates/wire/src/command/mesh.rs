@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 
 use crate::change::{Activity, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
-use crate::ids::{ClientMsgId, ConversationId, ShardId, UserId};
+use crate::ids::{ClientMsgId, ConversationId, Position, ShardId, UserId};
 use crate::message::Draft;
 
 /// A command from one core to another.
@@ -73,6 +73,27 @@ pub enum MeshCommand {
         /// The `seq` of the message.
         seq: u64,
     },
+    /// Closes a user stream, group or channel permanently, as the first step of its erasure.
+    Close,
+    /// Performs one step of a scrub. The response is [`Answer::Scrubbed`](super::Answer::Scrubbed).
+    Scrub {
+        /// The data to forget.
+        target: ScrubTarget,
+        /// The cursor that the previous step returned. Empty for the first step.
+        cursor: Bytes,
+    },
+    /// Expires the oldest messages.
+    Expire {
+        /// The first message to keep.
+        first_seq: u64,
+        /// Media ids of the attachments of the expiring messages.
+        detached: Vec<SmolStr>,
+        /// All expiring messages were sent after this `ver`.
+        after_ver: u64,
+        /// The client-visible epoch and the slot of the last expiring message. The command is
+        /// rejected until every region has that message.
+        last_stamp: Position,
+    },
     /// Moves the conversation to another shard of the same zone and durability class.
     Move {
         /// The destination shard.
@@ -88,6 +109,22 @@ pub enum MeshCommand {
         /// The source shard.
         from: ShardId,
     },
+}
+
+/// The data that a [`MeshCommand::Scrub`] removes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScrubTarget {
+    /// A user's membership, messages and reactions. Members see ordinary removals and deletions.
+    Contributions(UserId),
+    /// A user's contributions, and their id in every row.
+    User(UserId),
+    /// Everything that was deleted, replaced or has expired.
+    Superseded {
+        /// Only the changes after this `ver` are examined.
+        after_ver: u64,
+    },
+    /// The whole content of a closed conversation.
+    Everything,
 }
 
 /// See [`MeshCommand::Write`] and [`Stored`](crate::change::Stored).
@@ -126,6 +163,11 @@ impl MeshCommand {
             Self::Write(write) => pack_record(200, write, out),
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
+            Self::Scrub { target, cursor } => pack(220, &(target, cursor), out),
+            Self::Close => pack(221, &(), out),
+            Self::Expire { first_seq, detached, after_ver, last_stamp } => {
+                pack(222, &(first_seq, detached, after_ver, last_stamp), out)
+            }
             Self::Move { to } => pack(66, to, out),
             Self::AcceptTransfer { generation, ver, from } => {
                 pack(67, &(generation, ver, from), out)
@@ -160,6 +202,12 @@ impl MeshCommand {
                 Self::NoteListed { letter, display_name, since }
             }
             200 => Self::Write(fields.record()?),
+            220 => Self::Scrub { target: fields.fields()?, cursor: fields.fields()? },
+            221 => Self::Close,
+            222 => {
+                let (first_seq, detached, after_ver, last_stamp) = fields.fields()?;
+                Self::Expire { first_seq, detached, after_ver, last_stamp }
+            }
             240 => Self::Post(fields.record()?),
             241 => {
                 let (client_msg_id, seq) = fields.fields()?;

@@ -1,5 +1,7 @@
 //! Principals: tenants, users and devices.
 
+use sha2::{Digest as _, Sha256};
+
 use super::{name, opaque};
 
 name! {
@@ -14,12 +16,43 @@ name! {
     /// An opaque device id of 1 to 128 bytes.
     DeviceId, "device id", opaque
 }
+name! {
+    /// A pseudonym that identifies a user in logs, audit entries and erasure records: the first 32
+    /// hex digits of SHA-256 over the tenant id, a zero byte and the user id.
+    Subject, "subject", |text| {
+        let is_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        if is_hex && text.len() == 32 { Ok(()) } else { Err("must be 32 lowercase hex digits") }
+    }
+}
+
+impl Subject {
+    /// Returns the subject of a user.
+    #[must_use]
+    pub fn of(tenant: &TenantId, user: &UserId) -> Self {
+        let hash = Sha256::digest(format!("{}\0{}", tenant.as_str(), user.as_str()));
+        Self(data_encoding::HEXLOWER.encode(&hash[..16]).into())
+    }
+}
 
 impl UserId {
     /// Prefix of bot ids. Tokens from identity providers may not use it.
     pub const BOT_PREFIX: &str = "bot:";
     /// Prefix of incoming webhook ids. No token may use it.
     pub const HOOK_PREFIX: &str = "hook:";
+    /// The id that replaces every erased user. No token may use it as a prefix.
+    pub const ERASED: &str = "erased:";
+
+    /// Returns the id that replaces every erased user.
+    #[must_use]
+    pub fn erased() -> Self {
+        Self(smol_str::SmolStr::new_static(Self::ERASED))
+    }
+
+    /// Returns whether this is [`UserId::erased`].
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.0 == Self::ERASED
+    }
 
     /// Returns whether this is a bot or an incoming webhook.
     #[must_use]

@@ -3,7 +3,7 @@
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
 use crate::command::Refusal;
-use crate::ids::{DeviceId, ShardId, TenantId, UserId};
+use crate::ids::{DeviceId, ShardId, TenantId, UserId, ZoneId};
 use crate::presence::DevicePresence;
 
 /// A request from one node to another.
@@ -47,6 +47,14 @@ pub enum NodeRequest {
         /// the removal are kept.
         age_ms: Option<u64>,
     },
+    /// From a core or worker to an edge of its region: remove the zone's erased users and cached
+    /// history from the edge's memory and from the region cache.
+    PurgeCaches {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// The zone.
+        zone: ZoneId,
+    },
     /// A request from a newer node.
     Unknown(Unknown),
 }
@@ -85,6 +93,7 @@ kinds! {
     32 => Handover { rid, shard },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
     132 => RemoveDevice { rid, tenant, user, device; age_ms },
+    133 => PurgeCaches { rid, zone },
 }
 
 kinds! {

@@ -455,6 +455,7 @@ pub(super) fn view() -> View {
         member_count: 2,
         settings: settings(),
         pins: vec![3, 8],
+        first_seq: 2,
     }
 }
 
@@ -527,6 +528,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
                 head_ver,
                 has_more: true,
                 notes: vec![annotations()],
+                first_seq: 2,
             },
         ),
         ("changes", Answer::Changes { changes: vec![delivery()], head_ver }),

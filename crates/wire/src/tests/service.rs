@@ -37,6 +37,7 @@ fn table_encoding_is_stable_and_extensible() {
     };
     let TableWrite { table, key, value, etag, .. } = write.clone();
     let stored = Stored {
+        lineage: crate::change::Lineage::default(),
         tenant: samples::actor().tenant,
         table,
         key,

@@ -58,6 +58,7 @@ impl MeshCommand {
             Self::NoteBlocked { .. } | Self::NoteListed { .. } => Some(Feature::People),
             Self::Write(_) => Some(Feature::Services),
             Self::Post(_) | Self::Remove { .. } => Some(Feature::Services),
+            Self::Close | Self::Scrub { .. } | Self::Expire { .. } => Some(Feature::Compliance),
             Self::Move { .. } | Self::AcceptTransfer { .. } => Some(Feature::Moves),
         }
     }
@@ -140,6 +141,7 @@ impl NodeRequest {
             // Only sent to the edge that issued the ticket.
             Self::EndSession { .. } => None,
             Self::RemoveDevice { .. } => Some(Feature::Safety),
+            Self::PurgeCaches { .. } => Some(Feature::Compliance),
         }
     }
 }

@@ -14,11 +14,28 @@ use crate::outbox::Queued;
 use crate::outbox::frame::{self, Echo};
 
 impl Runner {
-    /// Handles the home's head for a client whose position this edge has not reached.
-    pub(super) fn on_head(&mut self, conversation: ConversationId, head: ChangePosition) {
+    pub(super) fn begin_reset(&mut self, conversation: ConversationId) {
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
-        if job.verify(head) {
-            let reset = sync::reset(conversation, head, Some(SyncResetPayload::AHEAD));
+        job.step = Step::Reset;
+        self.ready.push(conversation);
+    }
+
+    /// Handles the home's head and retention floor for a client that cannot be caught up, or whose
+    /// position this edge has not reached.
+    pub(super) fn on_head(
+        &mut self,
+        conversation: ConversationId,
+        head: ChangePosition,
+        first_seq: u64,
+    ) {
+        let Some(job) = self.jobs.get_mut(&conversation) else { return };
+        if job.step != Step::Changes {
+            let to = job.skip_missing();
+            // The position of a join has no seq.
+            let to = if to.ver == head.ver { head } else { to };
+            self.session.outbox.push_always(sync::reset(conversation, to, first_seq, None));
+        } else if job.verify(head) {
+            let reset = sync::reset(conversation, head, first_seq, Some(SyncResetPayload::AHEAD));
             self.session.outbox.push_always(reset);
         }
         self.ready.push(conversation);
@@ -33,7 +50,7 @@ impl Runner {
             }
             // The client gets the error and can retry. Continue with the changes, which include the
             // user's removal if there was one.
-            Step::Messages { .. } => {
+            Step::Messages { .. } | Step::Reset => {
                 job.step = Step::Changes;
                 self.ready.push(conversation);
             }

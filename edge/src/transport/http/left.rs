@@ -8,12 +8,14 @@ use conversation::delivery::Deliverable as _;
 use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
 use futures_util::future::join_all;
 use wire::change::Event;
+use wire::client::event::LeftPayload;
 use wire::command::{Delivery, Refusal};
 use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
 use super::missing::{changes, search};
 use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
 use crate::shared::Shared;
 
 /// A `conversation.left` event and its position, or `None` if the home did not respond.
@@ -47,11 +49,21 @@ pub(super) async fn since(
             return Some((id, None));
         };
         // After the loss of a region, this version may hold a different change.
-        let leave = page.pop().filter(|delivery| delivery.change.removes(user))?;
+        let leave = page.pop().filter(|it| it.change.removes(user) || is_erased(it))?;
         // Use the timestamp from the user's stream, so that cursors track the leave for as long as
         // this search finds it.
         let position = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
+        if is_erased(&leave) {
+            let payload = LeftPayload { ver, epoch: position.epoch.0, by: UserId::ERASED.into() };
+            let frame = frame::notice("conversation.left", Some(id.to_string()), payload);
+            return Some((id, Some((position, frame))));
+        }
         Some((id, Some((position, shared.dispatcher.encoder.encode(leave).frame_for(user)?))))
     };
     Ok(join_all(leaves.into_iter().map(read)).await.into_iter().flatten().collect())
+}
+
+/// The erasure of a conversation also blanks the change that removed its members.
+fn is_erased(leave: &Delivery) -> bool {
+    matches!(leave.change.event, Event::Scrubbed(_))
 }

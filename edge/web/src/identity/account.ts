@@ -44,13 +44,14 @@ export function lastAccount(): Account | undefined {
 
 export function saveSignIn(account: Account, token: string): Account {
   firstToken = token;
+  writeStored("erased", undefined, "sessionStorage");
   writeStored("account", account);
   writeStored("account", account, "sessionStorage");
   return account;
 }
 
 export async function devLogin(user: string, admin: boolean): Promise<Account> {
-  const account = { user, roles: admin ? ["tenant_admin"] : undefined };
+  const account = { user, roles: admin ? ["tenant_admin", "compliance"] : undefined };
   return saveSignIn(account, await devToken(account));
 }
 

@@ -18,7 +18,7 @@ import { Receipts } from "./receipts.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeline.ts";
 
-interface Cached {
+export interface Cached {
   window: Window;
   cursor: Cursor;
   group?: GroupPayload;
@@ -54,6 +54,7 @@ export class Conversation {
   private pendingTarget?: Target;
   private readonly saveSoon = coalesce(300, () => this.save());
   private readonly readGroupSoon = coalesce(150, () => inBackground(this.readGroup()));
+  private readonly resetSoon = coalesce(500, () => this.reset({ seq: this.timeline.position }));
 
   constructor(readonly id: string) {
     this.timeline = new Timeline((page) => this.history(page), me);
@@ -160,6 +161,8 @@ export class Conversation {
     this.openThread?.apply(change);
     const ver = this.cursor?.ver ?? 0;
     if (payload.ver <= ver) return;
+    // Messages have expired, or an erasure has rewritten them.
+    if (type === "updated" && (payload.first_seq || payload.rewritten)) this.resetSoon();
     // The cursor never skips a gap: a live change may arrive before those that `follow` requested.
     if (this.cursor && payload.ver === ver + 1) {
       const position = type === "message" ? payload : this.cursor;
@@ -178,6 +181,8 @@ export class Conversation {
     this.quoted.value = [];
     this.timeline.clearChanges();
     this.openThread?.clearChanges();
+    // The reload fails if the thread's root has expired.
+    this.openThread?.show({ messages: [], hasOlder: false, hasNewer: true }, 0);
     this.readGroupSoon();
     inBackground(
       Promise.all([cache.delete(this.id), this.reload(target), this.openThread?.load()]),

@@ -31,7 +31,7 @@ const changedAt = new Map<string, number>();
 const configuredAt = new Map<string, number>();
 const firstPageLoaded = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
-const refreshSoon = coalesce(500, () => inBackground(refresh()));
+export const refreshSoon = coalesce(500, () => inBackground(refresh()));
 const recountSoon = coalesce(RECOUNT_MS, refreshSoon);
 
 /** Updated whenever a mute may have expired, so that the badge and the rows are recomputed. */

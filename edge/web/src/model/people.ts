@@ -15,6 +15,9 @@ import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
+/** The id that replaces every erased user. */
+export const ERASED = "erased:";
+
 const PROFILES_MAX = 2_000;
 /** Profiles expire because events report only the changes of watched users. */
 const PROFILE_TTL_MS = 60_000;
@@ -36,6 +39,7 @@ const expireSoon = coalesce(PROFILE_TTL_MS, () => requested.clear());
 let watched: string[] = [];
 
 export function profile(user: string): UserPayload | undefined {
+  if (user === ERASED) return undefined;
   if (!requested.has(user) && fetchQueue.length < PROFILES_MAX) {
     requested.add(user);
     fetchQueue.push(user);
@@ -46,6 +50,7 @@ export function profile(user: string): UserPayload | undefined {
 }
 
 export function nameOf(user: string): string {
+  if (user === ERASED) return t.erasedUser;
   // A hook has no profile, and its id is not meaningful to users.
   if (user.startsWith("hook:")) return t.bot;
   return profile(user)?.display_name ?? user;
@@ -116,6 +121,13 @@ export function apply(event: ClientEvent): void {
     const others = blocked.value.filter((user) => user !== event.payload.user_id);
     blocked.value = event.payload.blocked ? [...others, event.payload.user_id] : others;
   }
+}
+
+/** Drops the cached profiles. Those on display are fetched again. */
+export function clearProfiles(): void {
+  requested.clear();
+  profiles.value = new Map();
+  cache.delete("profiles");
 }
 
 async function fetchQueued(): Promise<void> {

@@ -6,6 +6,7 @@ import { http, openSession, state, tabs } from "../connection/session.ts";
 import type { Account } from "../identity/account.ts";
 import { writeStored } from "../storage/local.ts";
 import { opened } from "./conversation.ts";
+import * as deletion from "./deletion.ts";
 import * as inbox from "./inbox.ts";
 import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
@@ -28,7 +29,7 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  for (const part of [notices, inbox, outbox, people, push, typing]) part.apply(event);
+  for (const part of [notices, inbox, outbox, people, push, typing, deletion]) part.apply(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }
 

@@ -19,7 +19,7 @@ function messageEvent(seq: number, thread?: number): Change {
 async function timelineAtEnd(): Promise<Timeline> {
   const read = async ({ before = HEAD + 1, limit = 0 }: Page) => {
     const messages = Array.from({ length: limit }, (_, index) => message(before - limit + index));
-    return { messages, head_seq: HEAD, ver: HEAD, has_more: true };
+    return { messages, first_seq: 1, head_seq: HEAD, ver: HEAD, has_more: true };
   };
   const timeline = new Timeline(read, "ann");
   await timeline.load();

@@ -14,6 +14,8 @@ export interface Window {
   messages: Message[];
   hasOlder: boolean;
   hasNewer: boolean;
+  /** The seq of the oldest message that has not expired. */
+  firstSeq?: number;
 }
 
 /** The initial position of the list: a message, or the end if `seq` is absent. */
@@ -79,10 +81,16 @@ export class Timeline {
     const after = target.seq && Math.max(0, target.seq - PAGE / 2);
     const page = await this.read({ after, limit: PAGE });
     if (jump !== this.jumpId) return page;
-    const hasOlder = after === undefined ? page.has_more : after >= (this.thread ?? 1);
+    const hasOlder =
+      after === undefined ? page.has_more : after >= (this.thread ?? page.first_seq ?? 1);
     batch(() => {
       this.show(
-        { messages: page.messages, hasOlder, hasNewer: after !== undefined && page.has_more },
+        {
+          messages: page.messages,
+          hasOlder,
+          hasNewer: after !== undefined && page.has_more,
+          firstSeq: page.first_seq,
+        },
         page.ver,
       );
       this.setTarget(target);
@@ -151,7 +159,7 @@ export class Timeline {
     const messages = window.messages.map((message) => applyChange(message, change, this.me));
     if (change.type === "message" && !window.hasNewer) {
       const { seq, thread } = change.payload;
-      const last = messages.at(-1)?.seq ?? 0;
+      const last = messages.at(-1)?.seq ?? (window.firstSeq ?? 1) - 1;
       if (this.thread ? thread === this.thread && seq > last : seq === last + 1)
         messages.push(change.payload);
       else if (!this.thread && seq > last) return { ...window, messages, hasNewer: true };

@@ -36,3 +36,8 @@ export function formatShort(ms: number): string {
   const days = daysBetween(ms, Date.now());
   return days === 0 ? formatTime(ms) : formats.value[days > 300 ? "year" : "date"].format(ms);
 }
+
+/** Formats a full date and time, which may be in the future. */
+export function formatDate(ms: number): string {
+  return new Date(ms).toLocaleString(language.value, { dateStyle: "medium", timeStyle: "short" });
+}

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Account, devLogin } from "../identity/account.ts";
 import { config, type Issuer, refreshConfig } from "../identity/config.ts";
 import { route } from "../route.ts";
+import { readStored } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
 import { Field, Form, Switch } from "./controls/form.tsx";
 import { LanguageSelect } from "./dialogs/settings.tsx";
@@ -27,6 +28,7 @@ export function SignIn({ error, onDone }: Props) {
       <h1>Hearth</h1>
       <p class="lead">{route.value.view === "invite" ? t.signInToJoin : t.tagline}</p>
       <div class="card stack">
+        {readStored<boolean>("erased", "sessionStorage") && <p role="status">{t.accountDeleted}</p>}
         {error && (
           <p class="error" role="alert">
             {t.signInFailed} {error.message}

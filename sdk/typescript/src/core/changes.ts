@@ -37,6 +37,13 @@ export class ChangeBuffer {
     this.#changes.shift();
   }
 
+  /** Drops the messages before `firstSeq`, with their edits and reactions. */
+  dropBefore(firstSeq: number): void {
+    this.#changes = this.#changes.filter(
+      ({ type, payload }) => type === "updated" || payload.seq >= firstSeq,
+    );
+  }
+
   clear(): void {
     this.#changes = [];
     this.#droppedFromVer = Infinity;

@@ -64,6 +64,8 @@ export class ChangeOrder {
    * they were lost.
    */
   #isUnconfirmed = false;
+  /** The seq of the last message that is known to have expired. */
+  #expiredSeq = 0;
 
   /** Without a cursor, delivery starts at the first change that arrives. */
   constructor(conversation: string, cursor?: Cursor) {
@@ -110,8 +112,8 @@ export class ChangeOrder {
    */
   interrupt(forked: boolean = this.#probe?.forked ?? false): void {
     const { seq = 0, epoch } = this.#position;
-    if (forked || (this.#traits.mayFork && seq > 0 && epoch !== undefined)) {
-      this.#probe = { afterSeq: Math.max(seq - 1, 0), forked };
+    if (forked || (this.#traits.mayFork && seq > this.#expiredSeq && epoch !== undefined)) {
+      this.#probe = { afterSeq: Math.max(seq - 1, this.#expiredSeq), forked };
     }
     this.#buffer.clear();
     this.#repair = this.isCaughtUp || this.wantsSync ? "needed" : "stale";
@@ -133,11 +135,14 @@ export class ChangeOrder {
   }
 
   /**
-   * Handles `sync.reset`: the edge will not send that many changes, so the messages are requested
-   * by `seq`.
+   * Handles `sync.reset`: the edge will not send that many changes, or some have expired, so the
+   * messages from `firstSeq` on are requested by `seq`.
    */
-  *reset(head: Head): Generator<ClientEvent> {
-    this.#position.seq ??= head.seq;
+  *reset(head: Head, firstSeq = 1): Generator<ClientEvent> {
+    this.#position.seq = Math.max(this.#position.seq ?? head.seq, firstSeq - 1);
+    this.#expiredSeq = firstSeq - 1;
+    if (this.#probe) this.#probe.afterSeq = Math.max(this.#probe.afterSeq, this.#expiredSeq);
+    this.#buffer.dropBefore(firstSeq);
     this.#bySeq = true;
     if (this.#repair === "requested") this.#repair = "stale";
     yield { type: "outdated", conversation: this.#conversation };
@@ -171,13 +176,13 @@ export class ChangeOrder {
 
   *#finishProbe(probe: Probe, head: Head): Generator<ClientEvent> {
     const { seq = 0 } = this.#position;
-    if (!probe.shared && probe.afterSeq > 0) {
+    if (!probe.shared && probe.afterSeq > this.#expiredSeq) {
       const twiceAsFar = seq - 2 * (seq - probe.afterSeq);
-      probe.afterSeq = Math.max(Math.min(twiceAsFar, head.seq - 1), 0);
+      probe.afterSeq = Math.max(Math.min(twiceAsFar, head.seq - 1), this.#expiredSeq);
       return;
     }
     this.#probe = undefined;
-    const shared = probe.shared ?? { seq: 0 };
+    const shared = probe.shared ?? { seq: this.#expiredSeq };
     this.#isUnconfirmed = !probe.forked && shared.seq < seq;
     if (probe.forked) return yield* this.#rewind(shared);
     // Drop the buffered changes. They are sent again and evaluated then.

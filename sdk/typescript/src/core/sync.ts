@@ -126,9 +126,12 @@ export class Syncs {
     if (seq < toSeq) this.#announced.set(conversation, toSeq);
   }
 
-  reset(conversation: string, { head_seq: seq, ver, reason }: SyncResetPayload): void {
+  reset(conversation: string, { head_seq: seq, ver, reason, first_seq }: SyncResetPayload): void {
     const [order, head] = [this.#orders.get(conversation), { seq, ver }];
-    this.#deliver(conversation, reason === "ahead" ? order?.ahead(head) : order?.reset(head));
+    this.#deliver(
+      conversation,
+      reason === "ahead" ? order?.ahead(head) : order?.reset(head, first_seq ?? 1),
+    );
   }
 
   /** Returns the first frame of a session that replaces no other. */

@@ -58,6 +58,11 @@ export class Tab {
     for (const name of names) await this.button(name).last().click();
   }
 
+  /** Returns the cached messages as JSON. */
+  cached(): Promise<string> {
+    return this.page.evaluate(cachedWindows);
+  }
+
   async toggle(name: string, checked: boolean): Promise<void> {
     await this.page.getByRole("switch", { name, checked: !checked }).click();
     await expect(this.page.getByRole("switch", { name, checked })).toBeVisible();

@@ -196,7 +196,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn spawn(&mut self, region: RegionId, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(
+        &mut self,
+        region: RegionId,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         if let Some(handle) = self.cluster.clients(region).and_then(|machine| machine.handle()) {
             handle.spawn(task.boxed());
         }

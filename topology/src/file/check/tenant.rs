@@ -59,6 +59,9 @@ pub(super) fn tenant(
         limits: raw.limits,
         edit_window_s: raw.edit_window_s,
         custom_reactions,
+        self_erasure: raw.self_erasure,
+        retention_grace_s: raw.retention_grace_s,
+        sweep_s: raw.sweep_s,
     })
 }
 

@@ -98,14 +98,7 @@ impl Service {
             Frame::Blocked(blocked) => self.emit(Event::Blocked(blocked)),
             Frame::Presence(presence) => self.emit(Event::Presence(presence)),
             Frame::Joined(joined) => self.receive_joined(joined),
-            Frame::Updated(update) => {
-                let at = ChangeVersion { epoch: update.epoch, ver: update.ver };
-                let update = Box::new(update);
-                self.on_change(&envelope, at, |conversation| Event::Updated {
-                    conversation,
-                    update,
-                });
-            }
+            Frame::Updated(update) => self.receive_update(&envelope, Box::new(update)),
             Frame::Left(left) => self.receive_left(&envelope, &left),
             Frame::SyncReset(reset) => {
                 conversation_of(&envelope)
@@ -159,6 +152,14 @@ impl Service {
         self.update_order(conversation, |order| {
             order.receive(message.seq, message.epoch, Box::new(message))
         });
+    }
+
+    fn receive_update(&mut self, envelope: &Envelope<()>, update: Box<event::UpdatedPayload>) {
+        if let Some(first_seq) = update.first_seq {
+            self.emit_for(envelope, |conversation| Event::Expired { conversation, first_seq });
+        }
+        let at = ChangeVersion { epoch: update.epoch, ver: update.ver };
+        self.on_change(envelope, at, |conversation| Event::Updated { conversation, update });
     }
 
     /// Handles a change other than a new message.

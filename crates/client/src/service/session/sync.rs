@@ -176,6 +176,10 @@ impl Service {
 
     /// Handles `sync.reset`: the edge cannot continue from the requested position.
     pub(super) fn on_sync_reset(&mut self, conversation: ConversationId, reset: &SyncResetPayload) {
+        if let Some(first_seq) = reset.first_seq {
+            self.emit(Event::Expired { conversation, first_seq });
+            self.update_order(conversation, |order| order.expire_before(first_seq));
+        }
         if reset.reason.as_deref() != Some(SyncResetPayload::AHEAD) {
             if let Some(changes) = self.changes.get_mut(&conversation) {
                 changes.mark_truncated();

@@ -24,6 +24,7 @@ commented example file, and `hearth topology check FILE` validates a world file.
 | [Core and worker](#core-and-worker) | `hearth core --config` and `hearth worker --config` |
 | [Edge](#edge) | `hearth edge --config` |
 | [services.toml](#servicestoml) | cores and workers that set `[services] file`, and `hearth up --services` |
+| [kms.toml](#kmstoml) | cores and workers of encrypted zones, and `hearth up` from its data directory |
 | [Limits of a local mesh](#limits-of-a-local-mesh) | `hearth up --limits` |
 
 Scenario files are described in [Simulation](../internals/simulation.md).
@@ -52,6 +53,11 @@ fn reference() -> String {
             "services.toml",
             "A node runs each service whose section is present. `hearth up` runs all of them.",
             Services::FIELDS,
+        ),
+        (
+            "kms.toml",
+            "The keys for [encryption at rest](../guides/encryption.md).",
+            kms::Config::FIELDS,
         ),
         (
             "Limits of a local mesh",

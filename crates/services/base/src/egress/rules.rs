@@ -41,12 +41,16 @@ pub(super) fn permits(allow: &[IpNet], address: IpAddr, has_tls: bool) -> bool {
     is_in(allow) || (has_tls && !is_in(&NOT_PUBLIC))
 }
 
-/// Returns whether the host matches one of the patterns, each of the form `host` or `*.domain`.
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Returns whether the host matches one of the patterns: `host`, `*.domain` or `*`.
 pub(super) fn matches_any(patterns: &[String], host: &str) -> bool {
     let host = host.to_ascii_lowercase();
     patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).any(|pattern| {
         let domain = pattern.strip_prefix('*').filter(|domain| domain.starts_with('.'));
-        host == pattern || domain.is_some_and(|domain| host.ends_with(domain))
+        pattern == "*" || host == pattern || domain.is_some_and(|domain| host.ends_with(domain))
     })
 }
 

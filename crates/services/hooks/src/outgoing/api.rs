@@ -92,6 +92,11 @@ impl Outgoing {
         if events.is_empty() {
             return Err(bad_request("events: must not be empty"));
         }
+        if conversation_id.is_some() && events.contains(&EventType::UserErased) {
+            return Err(bad_request(
+                "events: user.erased requires a subscription to the whole tenant",
+            ));
+        }
         let conversation = conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let conversation = conversation.transpose()?;
         if let Some(conversation) = conversation {
@@ -224,7 +229,11 @@ impl Outgoing {
     }
 
     /// Removes the subscriptions, which must all have the same owner, and their dead letters.
-    async fn remove(&self, tenant: &TenantId, removed: &[Subscription]) -> Result<(), Refusal> {
+    pub(super) async fn remove(
+        &self,
+        tenant: &TenantId,
+        removed: &[Subscription],
+    ) -> Result<(), Refusal> {
         let Some(first) = removed.first() else { return Ok(()) };
         let remove = |list: &mut Vec<Subscription>| {
             list.retain(|kept| removed.iter().all(|it| it.id != kept.id));

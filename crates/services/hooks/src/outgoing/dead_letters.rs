@@ -15,7 +15,12 @@ const ENTRIES_MAX: usize = 200;
 #[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(super) struct DeadLetter {
-    pub(super) conversation_id: ConversationId,
+    /// Absent for `user.erased`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) conversation_id: Option<ConversationId>,
+    /// The erasure, if the event was `user.erased`. Both versions are then 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) erasure_id: Option<String>,
     /// The `ver` of the first event.
     pub(super) from_ver: u64,
     /// The `ver` of the last event.
@@ -50,7 +55,9 @@ impl<'a> DeadLetters<'a> {
 
     /// Adds an entry, replacing any entry that starts at the same event.
     pub(super) async fn add(&self, letter: &DeadLetter) -> Result<(), Refusal> {
-        let start = |letter: &DeadLetter| (letter.conversation_id, letter.from_ver);
+        let start = |letter: &DeadLetter| {
+            (letter.conversation_id, letter.erasure_id.clone(), letter.from_ver)
+        };
         let add = |stored: Option<Vec<DeadLetter>>| {
             let mut letters = stored.unwrap_or_default();
             letters.retain(|other| start(other) != start(letter));

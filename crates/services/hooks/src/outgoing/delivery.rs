@@ -30,6 +30,8 @@ const PAGE_CHANGES: u16 = 50;
 /// If a slow receiver keeps a page waiting for this long, the rest is read again, because its text
 /// may have been edited or deleted, or the subscriber removed.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(2);
+/// Time after an edit or deletion during which the former content may still be delivered.
+const ORIGINAL_AGE_MS_MAX: u64 = 2_000;
 /// A delivery ends after this long without an event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a busy delivery stores its cursor. After a crash, the events since the last
@@ -272,12 +274,15 @@ impl Delivery {
             return Err(Refusal::new(ErrorCode::HomeUnavailable, "a change is not projected yet"));
         }
         let read_at = Instant::now();
-        for recorded in &changes {
+        for (index, recorded) in changes.iter().enumerate() {
             if read_at.elapsed() > PAGE_AGE_MAX {
                 self.mailbox.state.lock().originals.clear();
                 return Ok(Next::Read);
             }
-            let original = self.mailbox.original(&recorded.change);
+            let later = changes[index + 1..].iter().map(|it| &*it.change);
+            let is_recent =
+                unix_ms() < replaced_ms_min(&recorded.change, later) + ORIGINAL_AGE_MS_MAX;
+            let original = self.mailbox.original(&recorded.change).filter(|_| is_recent);
             let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) {
                 let Some(current) = self.receiver().await? else { return Ok(Next::End) };
@@ -353,7 +358,8 @@ impl Delivery {
     async fn dead_letter(&mut self, subscription: &Subscription, ver: u64, attempt: Attempt) {
         let conversation = self.cursor.conversation;
         let letter = DeadLetter {
-            conversation_id: conversation,
+            conversation_id: Some(conversation),
+            erasure_id: None,
             from_ver: *self.dead_from_ver.get_or_insert(ver),
             to_ver: ver,
             failed_ms: unix_ms(),
@@ -382,4 +388,10 @@ impl Delivery {
     async fn store(&self, write: Write) -> Result<Option<u64>, Refusal> {
         retry_until_final(|| self.cursor.store(&self.outgoing.context, &self.tenant, write)).await
     }
+}
+
+/// Returns a lower bound for the time at which the content of a change was replaced, if it was.
+fn replaced_ms_min<'a>(change: &'a Change, mut later: impl Iterator<Item = &'a Change>) -> u64 {
+    let may_replace = |it: &&Change| !matches!(it.event, Event::Message(_) | Event::Reacted(_));
+    later.find(may_replace).unwrap_or(change).ts_ms
 }

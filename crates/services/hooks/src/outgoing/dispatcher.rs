@@ -17,6 +17,7 @@ use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 
 use super::cursor::Cursor;
 use super::delivery::{Claimed, Handle, Wanted};
+use super::erasures::Announcers;
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, retry_until_final};
 
@@ -30,11 +31,17 @@ pub(crate) struct Dispatcher {
     outgoing: Arc<Outgoing>,
     deliveries: Arc<Mutex<Deliveries>>,
     resuming: Vec<AbortOnDropHandle<()>>,
+    announcers: Announcers,
 }
 
 impl Dispatcher {
     pub(crate) fn new(outgoing: Arc<Outgoing>) -> Self {
-        Self { outgoing, deliveries: Arc::default(), resuming: Vec::new() }
+        Self {
+            announcers: Announcers::new(outgoing.clone()),
+            outgoing,
+            deliveries: Arc::default(),
+            resuming: Vec::new(),
+        }
     }
 
     /// Wakes or starts the deliveries that subscribe to this change. Returns the claims of the
@@ -85,6 +92,7 @@ impl Consumer for Dispatcher {
         for tenant in
             context.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
         {
+            self.announcers.resume(&tenant.id, shard);
             let deliveries = Arc::downgrade(&self.deliveries);
             let resume = resume(self.outgoing.clone(), deliveries, tenant.id.clone(), shard);
             let task = context.tasks.spawn_until_stop("resume webhooks", resume);
@@ -99,6 +107,7 @@ impl Consumer for Dispatcher {
     ) -> Result<Done, ConsumerError> {
         let mut claims = Vec::new();
         for change in &frame.changes {
+            self.announcers.on_change(change);
             // A creation event contains the tenant. Caching it now saves a read for the first
             // message.
             let is_creation = matches!(change.event, Event::Created(_));

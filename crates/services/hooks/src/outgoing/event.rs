@@ -26,6 +26,8 @@ pub(super) enum EventType {
     Reaction,
     #[serde(rename = "conversation.updated")]
     Updated,
+    #[serde(rename = "user.erased")]
+    UserErased,
 }
 
 impl EventType {
@@ -42,7 +44,7 @@ impl EventType {
             Event::MembersChanged(changed) => {
                 (!is_channel || channel::announces_members(changed)).then_some(Self::Updated)
             }
-            Event::SettingsChanged(_) | Event::Pinned(_) => Some(Self::Updated),
+            Event::SettingsChanged(_) | Event::Pinned(_) | Event::Expired(_) => Some(Self::Updated),
             Event::Created(_)
             | Event::InvitesChanged(_)
             | Event::MovedOut(_)
@@ -54,6 +56,8 @@ impl EventType {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
             | Event::Stored(_)
             | Event::Unknown(_) => None,
         }

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
 use service::pools::{self, Exhausted, PoolPermit};
 use service::{Body, Call, Reply};
 use tasks::clock::unix_ms;
@@ -15,10 +14,10 @@ use wire::service::{CallHead, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use super::uploads::check_open;
+use crate::access;
 use crate::inspect::{OPAQUE, disposition};
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
-use crate::storage::{self, failed};
 use crate::ticket::{Action, Ticket, Variant};
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
@@ -38,48 +37,35 @@ pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
 }
 
 pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
-    let range = call.header("range").and_then(parse_range);
+    let range = call.header("range");
     let (file, record, ticket) = authorize(shared, &call.head).await?;
     let Action::Read(variant) = ticket.action else { return Err(invalid()) };
+    access::check_not_replaced(&file, &record).await?;
     let content = record.content().ok_or_else(not_found)?;
-    let (objects, key) =
-        (&file.storage().await?.objects, file.keys.object(&content.attempt, variant));
+    let (storage, key) = (file.storage().await?, file.keys.object(&content.attempt, variant));
     let (content_type, size) = match variant {
         Variant::Full => (&content.content_type, content.bytes),
         Variant::Thumbnail => {
             let image = content.image.as_ref().ok_or_else(not_found)?;
-            (&image.thumbnail_type, objects.head(&key).await.map_err(failed)?.size)
+            (&image.thumbnail_type, storage.size(&key).await?)
         }
     };
-    let span = range.as_ref().map_or(0..size, |range| range.as_range(size).unwrap_or_default());
-    if span.is_empty() {
-        let reply = Reply::stream(416, stream::empty().boxed());
-        return Ok(reply.header("content-range", format!("bytes */{size}")));
-    }
+    let span = objects::requested_span(size, range);
     // A single-chunk download needs no permit: it never waits for the client, and a page loads many
     // thumbnails concurrently.
     let is_long = span.end - span.start > service::CHUNK_BYTES as u64;
     let transfer = is_long.then(|| Transfer::begin(&file, ticket)).transpose()?;
-    let options = GetOptions { range: Some(span.clone().into()), ..GetOptions::default() };
-    let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
-    let body = match transfer {
-        Some(transfer) => transfer.limit(body),
-        None => body,
-    };
-    let reply = match range {
-        Some(_) => Reply::stream(206, body)
-            .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),
-        None => Reply::stream(200, body),
-    };
+    let mut reply = storage.download(&key, size, range).await?;
+    if span.is_empty() {
+        return Ok(reply);
+    }
+    if let Some(transfer) = transfer {
+        reply.body = transfer.limit(reply.body);
+    }
     Ok(reply
         .header("content-type", content_type.as_str())
-        .header("content-length", span.end - span.start)
         .header("content-disposition", disposition(&record.declared.name, content.image.is_some()))
-        .header("accept-ranges", "bytes")
-        .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s))
-        // The edge has the same origin as the web chat, so downloaded content must never execute.
-        .header("x-content-type-options", "nosniff")
-        .header("content-security-policy", "default-src 'none'; sandbox"))
+        .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s)))
 }
 
 async fn authorize(
@@ -156,16 +142,4 @@ fn require_length(body: Body, bytes: u64) -> Body {
         Ok(Some((chunk, (body, remaining))))
     })
     .boxed()
-}
-
-/// Parses a single byte range (RFC 9110, section 14.1.2). `None` means that the header is ignored.
-fn parse_range(header: &str) -> Option<GetRange> {
-    match header.strip_prefix("bytes=")?.split_once('-')? {
-        ("", length) => length.parse().ok().map(GetRange::Suffix),
-        (first, "") => first.parse().ok().map(GetRange::Offset),
-        (first, last) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-            (first <= last).then(|| GetRange::Bounded(first..last.saturating_add(1)))
-        }
-    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Method;
+use objects::{UrlSigner, failed};
 use serde::Deserialize;
 use service::Call;
 use tasks::clock::unix_ms;
@@ -15,7 +16,6 @@ use wire::service::locator;
 use crate::inspect::OPAQUE;
 use crate::record::{Record, State, WHOLE};
 use crate::shared::{File, not_found};
-use crate::storage::{Backend, failed};
 use crate::ticket::{Action, Ticket, Variant, holder};
 
 #[derive(Deserialize)]
@@ -29,7 +29,7 @@ struct Parameters {
 pub(super) struct Links<'a> {
     file: &'a File,
     /// The bucket that the client accesses directly, or `None` if the client goes through the edge.
-    direct: Option<&'a Backend>,
+    direct: Option<&'a dyn UrlSigner>,
     edge_url: String,
     holder: u32,
     expires_at_ms: u64,
@@ -40,7 +40,7 @@ impl<'a> Links<'a> {
         let Parameters { proxy } = call.parameters()?;
         Ok(Self {
             file,
-            direct: file.bucket().filter(|_| !proxy).map(|bucket| &bucket.backend),
+            direct: file.bucket().filter(|_| !proxy).and_then(|bucket| bucket.url_signer()),
             edge_url: call.head.public_url.trim_end_matches('/').to_owned(),
             holder: holder(&call.actor()?.user),
             expires_at_ms: unix_ms() + u64::from(file.shared.config.url_ttl_s) * 1000,
@@ -117,7 +117,7 @@ impl<'a> Links<'a> {
 
     /// Returns the bucket's own URL, or `None` if the client must go through the edge.
     async fn presigned_url(&self, record: &Record, action: Action) -> Result<Option<Url>, Refusal> {
-        let Some(Backend::Bucket(signer)) = self.direct else { return Ok(None) };
+        let Some(signer) = self.direct else { return Ok(None) };
         let File { shared, keys, .. } = self.file;
         let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
         match action {

@@ -60,7 +60,7 @@ pub(super) async fn resume(file: File, call: Call) -> Result<Reply, Refusal> {
     let links = Links::new(&file, &call)?;
     let record = owned_record(&file, &call.actor()?).await?;
     check_open(&record)?;
-    let uploaded = file.storage().await?.uploaded_parts(&file.keys).await?;
+    let uploaded = file.keys.uploaded_parts(file.storage().await?).await?;
     Ok(Reply::json(200, &links.upload(&record, &uploaded).await?))
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
     let mut record = owned_record(&file, actor).await?;
     if record.state == State::Uploading {
         let storage = file.storage().await?;
-        if record.source_parts(&storage.uploaded_parts(&file.keys).await?).is_none() {
+        if record.source_parts(&file.keys.uploaded_parts(storage).await?).is_none() {
             delete_oversized(&file, &record).await?;
             return Err(Refusal::new(ErrorCode::Conflict, "the upload is incomplete; resume it"));
         }
@@ -95,7 +95,7 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
 /// Deletes the parts that are larger than announced, in case a bucket ignores the signed length.
 async fn delete_oversized(file: &File, record: &Record) -> Result<(), Refusal> {
     let storage = file.storage().await?;
-    for (part, bytes) in storage.uploaded_parts(&file.keys).await? {
+    for (part, bytes) in file.keys.uploaded_parts(storage).await? {
         if record.part_bytes(part).is_none_or(|announced| bytes > announced) {
             storage.delete(&file.keys.part(part)).await?;
         }

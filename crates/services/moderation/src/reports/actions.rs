@@ -9,10 +9,10 @@ use service::{ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::change::Message;
 use wire::command::{Actor, Command, MeshCommand, Refusal, UserCommand};
-use wire::{ClientMsgId, ConversationId, ErrorCode};
+use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
 use super::evidence::Evidence;
-use super::{Action, Decision, Report, ReportView, Reports, Row};
+use super::{Action, Decision, Report, ReportView, Reports, Row, erasure};
 use crate::rules::Verdict;
 use crate::suspensions::{self, SuspendUser};
 
@@ -42,8 +42,16 @@ pub(crate) async fn resolve(
     ResolveReport { action, reason, duration_s }: ResolveReport,
 ) -> Result<ReportView, Refusal> {
     let reports = Reports::new(context, &moderator.tenant);
-    let row = reports.row(&id).await?;
+    let mut row = reports.row(&id).await?;
+    // The audit entry must not bring the id back.
+    if row.erased.includes_sender {
+        row.report.sender = UserId::erased();
+    }
     let audit_action = match action {
+        Action::SuspendUser if row.erased.includes_sender => "report.suspend_user",
+        Action::Release if !row.erased.ids.is_empty() => {
+            return Err(conflict("the sender or the conversation was erased"));
+        }
         Action::Dismiss => "report.dismiss",
         Action::DeleteMessage if row.report.has(Action::Release) => {
             return Err(conflict(
@@ -66,13 +74,17 @@ pub(crate) async fn resolve(
         }
     };
     audit::record(context, moderator, audit_action, row.report.detail(&id)).await?;
+    erasure::release(context, &moderator.tenant, &id, &row).await?;
     let decision = Decision { action, by: moderator.user.clone(), ts_ms: unix_ms() };
     let mark = |row: &mut Row| {
         if !row.report.has(action) {
             row.report.actions.push(decision.clone());
         }
+        row.anonymize_if_resolved();
     };
     let row = reports.update(&id, mark).await?;
+    // An erasure may have kept the report since it was read.
+    erasure::release(context, &moderator.tenant, &id, &row).await?;
     reports.view(id, row).await
 }
 
@@ -156,7 +168,10 @@ pub(crate) async fn erase_evidence(
     id: &EntryId,
 ) -> Result<(), Refusal> {
     let reports = Reports::new(context, &by.tenant);
-    let row = reports.row(id).await?;
+    let mut row = reports.row(id).await?;
+    if row.erased.includes_sender {
+        row.report.sender = UserId::erased();
+    }
     reports.evidence.delete(&row.evidence).await?;
     audit::record(context, by, "report.erase_evidence", row.report.detail(id)).await
 }

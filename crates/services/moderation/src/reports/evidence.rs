@@ -69,6 +69,23 @@ impl Evidence {
         this
     }
 
+    pub(super) fn sender(&self) -> &UserId {
+        &self.message.sender
+    }
+
+    pub(super) fn without_note(self) -> Self {
+        Self { note: None, ..self }
+    }
+
+    /// Removes an erased user from the context and the mentions. Returns whether anything changed.
+    pub(super) fn forget(&mut self, user: &UserId) -> bool {
+        let (count, mentions) = (self.context.len(), &mut self.message.mentions);
+        let is_mentioned = mentions.contains(user);
+        mentions.iter_mut().filter(|it| *it == user).for_each(|it| *it = UserId::erased());
+        self.context.retain(|copy| copy.sender != *user);
+        is_mentioned || self.context.len() < count
+    }
+
     /// Converts the evidence to a draft, so that the message can be posted again.
     pub(super) fn into_draft(self, client_msg_id: ClientMsgId) -> Draft {
         let MessageCopy { body, reply_to, thread, mentions, meta_json, .. } = self.message;

@@ -33,6 +33,10 @@ impl RecentSends {
         }
         earlier
     }
+
+    pub(crate) fn forget(&mut self, id: ConversationId, sender: &UserId) {
+        self.0.pop(&(id, sender.clone()));
+    }
 }
 
 /// Returns the number of timestamps within the window that ends at `ts_ms`.

@@ -43,16 +43,20 @@ impl Apns {
         })
     }
 
+    pub(crate) fn url(&self, environment: Environment) -> &str {
+        self.url.as_deref().unwrap_or(match environment {
+            Environment::Production => "https://api.push.apple.com",
+            Environment::Sandbox => "https://api.sandbox.push.apple.com",
+        })
+    }
+
     pub(crate) async fn send(
         &self,
         client: Client<'_>,
         (token, topic, environment): (&str, &str, Environment),
         notification: &Notification,
     ) -> Outcome {
-        let url = self.url.as_deref().unwrap_or(match environment {
-            Environment::Production => "https://api.push.apple.com",
-            Environment::Sandbox => "https://api.sandbox.push.apple.com",
-        });
+        let url = self.url(environment);
         let Notification { kind, tag, badge, .. } = notification;
         let mut payload = json!(notification.limited_to(PushPreview::None));
         let (push_type, priority, aps) = match kind {

@@ -29,7 +29,7 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) struct Fcm {
     account: Account,
     key: Rs256,
-    send_url: String,
+    pub(crate) send_url: String,
     /// The last result from the token endpoint and its expiry time.
     access: Mutex<Option<(Instant, Result<String, Failure>)>>,
 }

@@ -5,7 +5,7 @@ use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use super::schema::FIELDS;
 use super::*;
-use crate::document::{Document, tag, version};
+use crate::document::{Document, Floor, tag, version};
 use crate::engine::{NUMBER_MAX, Order, Readable, Request};
 use crate::query::Query;
 use crate::words::Language;
@@ -121,4 +121,19 @@ async fn a_prefix_with_too_many_terms_is_not_expanded() {
     commit(&mut index, &[(1, 1, 1, &words), (2, 1, 2, "lamp")]).await.unwrap();
     assert_eq!(seqs(&index, "xy1*").await, [1]);
     assert_eq!(seqs(&index, "xy*").await, [2, 1], "every message is a candidate");
+}
+
+#[tokio::test]
+async fn a_floor_deletes_only_the_earlier_messages_of_its_conversation() {
+    let (_dir, _, mut index) = fresh().await;
+    commit(&mut index, &[(1, 1, 1, "lamp"), (256, 1, 256, "lamp")]).await.unwrap();
+    for unique in [[6; 16], [8; 16]] {
+        let conversation = ConversationId { unique, ..conversation() };
+        index.writer.raise_floor(Floor { conversation, first_seq: u64::MAX });
+    }
+    commit(&mut index, &[]).await.unwrap();
+    assert_eq!(seqs(&index, "lamp").await, [256, 1]);
+    index.writer.raise_floor(Floor { conversation: conversation(), first_seq: 3 });
+    commit(&mut index, &[(2, 1, 2, "lamp"), (3, 1, 3, "lamp")]).await.unwrap();
+    assert_eq!(seqs(&index, "lamp").await, [256, 3]);
 }

@@ -1,16 +1,19 @@
 //! Writes batches to the embedded index.
 
 use std::cmp::Reverse;
+use std::ops::Bound;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use tantivy::indexer::IndexWriterOptions;
+use tantivy::query::RangeQuery;
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocSet as _, IndexReader, IndexWriter, Searcher, TERMINATED, TantivyDocument, Term};
+use wire::ConversationId;
 
 use super::folder::IndexDir;
 use super::schema::FIELDS;
-use crate::document::{Document, tag};
+use crate::document::{Document, Floor, tag};
 use crate::engine::{EngineError, Purge, Writer, blocking};
 use crate::words::Terms;
 
@@ -18,11 +21,13 @@ pub(super) struct DirWriter {
     dir: IndexDir,
     /// The tantivy writer. While open, it holds three threads and the directory's lock.
     writer: Option<IndexWriter>,
+    /// The floors for the next commit.
+    floors: Vec<Floor>,
 }
 
 impl DirWriter {
     pub(super) fn new(dir: IndexDir) -> Self {
-        Self { dir, writer: None }
+        Self { dir, writer: None, floors: Vec::new() }
     }
 
     /// Runs `work` on a blocking thread. That thread owns the writer while it runs, and drops it if
@@ -62,14 +67,25 @@ impl Writer for DirWriter {
         batch: Vec<Document>,
         checkpoint: String,
     ) -> Result<(), EngineError> {
+        let floors = std::mem::take(&mut self.floors);
         self.with_writer(move |writer, reader| {
             add(writer, &reader.searcher(), batch)?;
+            for Floor { conversation, first_seq } in floors {
+                let term = |seq| Term::from_field_bytes(FIELDS.key, &key(conversation, seq));
+                let below =
+                    RangeQuery::new(Bound::Included(term(0)), Bound::Excluded(term(first_seq)));
+                writer.delete_query(Box::new(below))?;
+            }
             let mut commit = writer.prepare_commit()?;
             commit.set_payload(&checkpoint);
             commit.commit()?;
             reader.reload()
         })
         .await
+    }
+
+    fn raise_floor(&mut self, floor: Floor) {
+        self.floors.push(floor);
     }
 
     async fn purge(&mut self) -> Result<Purge, EngineError> {
@@ -102,7 +118,7 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
     batch.sort_unstable_by_key(|it| (it.conversation, it.seq, Reverse(it.version)));
     batch.dedup_by_key(|it| (it.conversation, it.seq));
     for document in batch {
-        let key = [&document.conversation.to_bytes()[..], &document.seq.to_be_bytes()].concat();
+        let key = key(document.conversation, document.seq);
         let term = Term::from_field_bytes(FIELDS.key, &key);
         if let Some(indexed) = indexed_version(searcher, &term)? {
             if indexed >= document.version {
@@ -124,6 +140,10 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
         writer.add_document(fields)?;
     }
     Ok(())
+}
+
+fn key(conversation: ConversationId, seq: u64) -> Vec<u8> {
+    [&conversation.to_bytes()[..], &seq.to_be_bytes()].concat()
 }
 
 fn indexed_version(searcher: &Searcher, key: &Term) -> tantivy::Result<Option<u64>> {

@@ -52,7 +52,7 @@ impl Schema<'_> {
                     zone.0
                 ),
                 hint: "restore the original founding_regions and founding_shards: changing them \
-                 would map users to different conversations"
+                 would map users to different conversations. Encryption cannot be switched either"
                     .to_owned(),
             }),
             None => Some(SchemaIssue {

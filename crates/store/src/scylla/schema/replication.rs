@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use wire::ZoneId;
+use wire::{RegionId, ZoneId};
 
-use super::{Dialect, Schema, SchemaError, SchemaIssue, missing, zone_datacenters};
+use super::{Dialect, Schema, SchemaError, SchemaIssue, keyspaces, missing, zone_datacenters};
 
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
@@ -15,17 +15,47 @@ const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 type Copies = BTreeMap<String, usize>;
 
 impl Schema<'_> {
+    /// Returns each keyspace of a zone that is replicated to a datacenter outside the zone, with
+    /// that datacenter and its region, if it has one.
+    ///
+    /// # Errors
+    /// Fails if the cluster's schema cannot be read.
+    pub async fn foreign_replicas(
+        &self,
+        zone: ZoneId,
+    ) -> Result<Vec<(String, String, Option<RegionId>)>, SchemaError> {
+        let allowed = zone_datacenters(self.options, zone);
+        let mut foreign = Vec::new();
+        for keyspace in <[String; 2]>::from(keyspaces(self.options, zone)) {
+            for (datacenter, copies) in self.replication(&keyspace).await?.unwrap_or_default() {
+                if datacenter != "class" && copies != "0" && !allowed.contains(&*datacenter) {
+                    let mut known = self.options.datacenters.iter();
+                    let region = known.find(|(_, name)| *name == datacenter).map(|(id, _)| *id);
+                    foreign.push((keyspace.clone(), datacenter, region));
+                }
+            }
+        }
+        Ok(foreign)
+    }
+
+    async fn replication(
+        &self,
+        keyspace: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, SchemaError> {
+        let query = format!(
+            "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = '{keyspace}'"
+        );
+        let found: Vec<(BTreeMap<String, String>,)> = self.read(&query).await?;
+        Ok(found.into_iter().next().map(|(settings,)| settings))
+    }
+
     pub(super) async fn check_replication(
         &self,
         dialect: Dialect,
         zone: ZoneId,
         keyspace: &str,
     ) -> Result<Option<SchemaIssue>, SchemaError> {
-        let query = format!(
-            "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = '{keyspace}'"
-        );
-        let found: Vec<(BTreeMap<String, String>,)> = self.read(&query).await?;
-        let Some((mut actual,)) = found.into_iter().next() else {
+        let Some(mut actual) = self.replication(keyspace).await? else {
             return Ok(Some(missing(format!("keyspace {keyspace} does not exist"))));
         };
         let keyspace = format!("keyspace {keyspace} of zone {}", zone.0);

@@ -46,14 +46,20 @@ impl Table {
             self.ttl_secs(options, zone).map(|ttl| format!("default_time_to_live = {ttl}")),
         );
         with.extend(self.only_expires().then(|| expiry_option(dialect)));
+        with.extend(self.keeps_removals().then(|| removal_option(options, zone)));
         with.extend((!self.with.is_empty()).then(|| self.with.to_owned()));
         with.join(" AND ")
     }
 
-    /// Returns whether rows are removed only by their TTL. Every replica expires its own copy, so
-    /// dropping the tombstones early cannot resurrect a row.
+    /// Returns whether rows have a TTL. Every replica expires its own copy, so dropping the
+    /// tombstones early cannot bring a row back for longer than that.
     fn only_expires(&self) -> bool {
         self.ttl_days.is_some() && !self.conditional
+    }
+
+    /// Returns whether only a tombstone keeps a removed row from being projected again for good.
+    fn keeps_removals(&self) -> bool {
+        self.name.starts_with(ROW_TABLES) && !self.only_expires()
     }
 
     /// Compares the options of the existing table with the expected ones.
@@ -90,6 +96,13 @@ impl Table {
         }
         if self.only_expires() && !actual.drops_expired_rows(dialect) {
             report("keeps expired rows on disk".to_owned(), expiry_option(dialect));
+        }
+        let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
+        if self.keeps_removals() && grace <= log_secs(options, zone) {
+            report(
+                format!("has gc_grace_seconds = {grace}, which does not exceed log_days"),
+                removal_option(options, zone),
+            );
         }
         issues
     }
@@ -128,11 +141,42 @@ fn expiry_option(dialect: Dialect) -> String {
     }
 }
 
+fn log_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
+    let log = TABLES.iter().find(|table| table.name == LOG);
+    log.and_then(|log| log.ttl_secs(options, zone)).expect("the log has a TTL")
+}
+
+/// Returns how long a removal is kept. It outlives every frame that could write its row again, and
+/// leaves at least the servers' default of 10 days for a repair.
+fn removal_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
+    const DAY: u64 = 24 * 60 * 60;
+    (log_secs(options, zone) + DAY).max(10 * DAY)
+}
+
+fn removal_option(options: &ScyllaOptions, zone: ZoneId) -> String {
+    format!("gc_grace_seconds = {}", removal_secs(options, zone))
+}
+
+/// Returns the tables of projection rows, each with its normal `gc_grace_seconds`.
+pub(in crate::scylla) fn row_table_graces(
+    options: &ScyllaOptions,
+    zone: ZoneId,
+) -> Vec<(&'static str, u64)> {
+    let (long, short) = (removal_secs(options, zone), GC_GRACE_SECS.unsigned_abs().into());
+    let tables = TABLES.iter().filter(|table| table.name.starts_with(ROW_TABLES));
+    tables.map(|table| (table.name, if table.keeps_removals() { long } else { short })).collect()
+}
+
 const LOG: &str = "shard_log";
+const ROW_TABLES: &str = "row_by_";
 
 const fn table(name: &'static str, columns: &'static str) -> Table {
     Table { conditional: false, name, columns, ttl_days: None, with: "" }
 }
+
+/// The wrapped encryption keys. It is not required, because only a new zone can be encrypted.
+pub(super) const KEY_RECORD: Table =
+    Table { conditional: true, ..table("key_record", "zone int PRIMARY KEY, record blob") };
 
 pub(super) const TABLES: &[Table] = &[
     Table {
@@ -227,6 +271,22 @@ mod tests {
         let log = TABLES.iter().find(|table| table.name == LOG).unwrap();
         let issues = log.check("log", &actual, &options, dialect, ZoneId(1));
         issues.into_iter().map(|issue| issue.hint).collect()
+    }
+
+    #[test]
+    fn a_table_that_drops_removals_before_the_log_expires_is_reported() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let table = TABLES.iter().find(|table| table.name == "row_by_bucket").unwrap();
+        let check = |days: i32| {
+            let actual = ExistingTable {
+                speculative_retry: Some("15ms".into()),
+                gc_grace_seconds: Some(days * 86_400),
+                ..ExistingTable::default()
+            };
+            table.check("rows", &actual, &options, Dialect::Cassandra, ZoneId(1))
+        };
+        assert_eq!(check(14)[0].hint, "ALTER TABLE rows WITH gc_grace_seconds = 1296000");
+        assert_eq!(check(15), []);
     }
 
     #[test]

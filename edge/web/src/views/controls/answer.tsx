@@ -2,11 +2,13 @@ import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
+const POLL_MS = 1_500;
+
 /**
  * Fetches data when the view mounts. `status` is a placeholder to render while loading or after an
- * error.
+ * error. The request is repeated while `isPending` returns true.
  */
-export function useFetch<T>(read: () => Promise<T>) {
+export function useFetch<T>(read: () => Promise<T>, isPending?: (data: T) => boolean) {
   const [{ data, error }, setState] = useState<{ data?: T; error?: string }>({});
   const reload = () =>
     read().then(
@@ -14,6 +16,11 @@ export function useFetch<T>(read: () => Promise<T>) {
       (error) => setState({ error: errorText(error) }),
     );
   useEffect(() => void reload(), []);
+  useEffect(() => {
+    if (!data || !isPending?.(data)) return;
+    const timer = setTimeout(reload, POLL_MS);
+    return () => clearTimeout(timer);
+  }, [data]);
   const status = error ? (
     <p class="setting error" role="alert">
       {error}

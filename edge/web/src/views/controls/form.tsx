@@ -46,6 +46,7 @@ interface FieldProps {
   required?: boolean;
   autoFocus?: boolean;
   autocapitalize?: "none";
+  pattern?: string;
 }
 
 export function Field({ label, initial, ...rest }: FieldProps) {

@@ -3,7 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import * as inbox from "../../model/inbox.ts";
-import { matches, nameOf, search } from "../../model/people.ts";
+import { ERASED, matches, nameOf, search } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
 import { Icon } from "./icon.tsx";
@@ -29,7 +29,8 @@ export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
     return () => clearTimeout(timer);
   }, [query]);
 
-  const allowed = (user: string) => user && user !== me && !except.includes(user);
+  const allowed = (user: string) =>
+    user && user !== me && user !== ERASED && !except.includes(user);
   const contacts = inbox.sorted.value.flatMap(({ counterpart }) => counterpart ?? []);
   const known = [...new Set([...contacts, ...searchResults])]
     .filter((user) => allowed(user) && matches(user, query))

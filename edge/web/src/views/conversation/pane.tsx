@@ -8,7 +8,7 @@ import { type Draft, draftOf } from "../../model/draft.ts";
 import * as inbox from "../../model/inbox.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { entries, failures } from "../../model/outbox.ts";
-import { blocked, nameOf, presence, setBlocked } from "../../model/people.ts";
+import { blocked, ERASED, nameOf, presence, setBlocked } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { rowsOf } from "../../model/rows.ts";
 import type { Timeline } from "../../model/timeline.ts";
@@ -92,7 +92,9 @@ function Footer({ pane }: { pane: PaneState }) {
   const failed = failures(id).filter((entry) => !thread || threadOf(entry) === thread);
   const restriction = suspension.value
     ? t.suspended(isolate(suspension.value))
-    : !mayPost.value && t.adminsOnly;
+    : other === ERASED
+      ? t.accountDeleted
+      : !mayPost.value && t.adminsOnly;
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>

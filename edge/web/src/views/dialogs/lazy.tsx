@@ -15,3 +15,13 @@ export function showReports(): void {
 export function showHooks(conversation?: string): void {
   toastOnError(import("./hooks.tsx").then(({ Hooks }) => show(<Hooks id={conversation} />)));
 }
+
+export function showOwnData(view: "DownloadData" | "DeleteAccount"): void {
+  toastOnError(import("./own-data.tsx").then(({ [view]: View }) => show(<View />)));
+}
+
+export function showDataProtection(): void {
+  toastOnError(
+    import("./data-protection.tsx").then(({ DataProtection }) => show(<DataProtection />)),
+  );
+}

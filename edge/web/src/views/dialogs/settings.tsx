@@ -29,7 +29,7 @@ import { useFetch } from "../controls/answer.tsx";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { showHooks, showReports } from "./lazy.tsx";
+import { showDataProtection, showHooks, showOwnData, showReports } from "./lazy.tsx";
 
 const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
@@ -60,6 +60,17 @@ export function Settings() {
       </section>
       {profile && <Privacy profile={profile} />}
       <Devices />
+      {hasFeature("compliance") && (
+        <section>
+          <h3>{t.myData}</h3>
+          <button type="button" class="setting" onClick={() => showOwnData("DownloadData")}>
+            {t.downloadData}
+          </button>
+          <button type="button" class="setting" onClick={() => showOwnData("DeleteAccount")}>
+            {t.deleteAccount}
+          </button>
+        </section>
+      )}
       <Administration />
       <button
         type="button"
@@ -127,7 +138,8 @@ function Administration() {
       hasFeature("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),
   );
   const bots = useFetch(async () => hasFeature("hooks") && http.get("/v1/bots"));
-  if (!reports.data && !bots.data) return null;
+  const erasures = useFetch(async () => hasFeature("compliance") && http.get("/v1/erasures"));
+  if (!reports.data && !bots.data && !erasures.data) return null;
   return (
     <section>
       <h3>{t.forEveryone}</h3>
@@ -135,6 +147,12 @@ function Administration() {
         <button type="button" class="setting" onClick={showReports}>
           {t.reports}
           <Icon name="flag" />
+        </button>
+      )}
+      {erasures.data && (
+        <button type="button" class="setting" onClick={showDataProtection}>
+          {t.dataProtection}
+          <Icon name="settings" />
         </button>
       )}
       {bots.data && (

@@ -1,0 +1,288 @@
+//! Scrubbing rules for events. A change is never removed, because `ver` has no gaps.
+
+use wire::change::{
+    Change, Created, Event, Listed, Message, ProfileChanged, Reacted, Scrubbed, Setting, Stored,
+};
+use wire::command::ScrubTarget;
+use wire::person::fold_case;
+use wire::{ClientMsgId, Position, UserId};
+
+use super::anonymize::Anonymizer;
+use super::{Plan, Stage, directory_letters, erased_count, superseded_after};
+use crate::dedupe::{DedupeEntry, FORGOTTEN};
+use crate::projection::{
+    ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, Partition,
+    ReactorIndexRow, ReactorRow, RowId, change_content,
+};
+
+/// Returns the event that replaces a forgotten one.
+fn blank() -> Event {
+    Event::Scrubbed(Scrubbed::default())
+}
+
+/// Like [`blank`], but keeps what later scrubs need to find the data that the change led to.
+fn trace_of(change: &Change) -> Event {
+    let (letters, superseded_after) = (directory_letters(&change.event), superseded_after(change));
+    Event::Scrubbed(Scrubbed { letters, superseded_after, ..Scrubbed::default() })
+}
+
+impl Plan<'_> {
+    pub(super) fn forget_change(&mut self, entry: &ChangeEntry) {
+        let change: &Change = match &entry.content {
+            ChangeContent::Change(change) | ChangeContent::Revised(_, change) => change,
+            ChangeContent::Message(seq) => match self.page.message(*seq) {
+                Some((sent, _)) => sent,
+                None => return,
+            },
+        };
+        if self.is_revocation(&change.event) && matches!(self.cursor.stage, Stage::Changes(_)) {
+            self.cursor.deferred_ver.get_or_insert(change.ver);
+            return;
+        }
+        let event = match &self.scrub.target {
+            ScrubTarget::Contributions(_) => return,
+            ScrubTarget::User(user) => self.without_user(change, user),
+            ScrubTarget::Superseded { .. } => self.without_superseded(change, entry.at),
+            ScrubTarget::Everything => without_anything(&change.event),
+        };
+        if event == change.event {
+            return;
+        }
+        if event.request() != change.event.request() {
+            self.remove_request(&change.event);
+        }
+        let rewritten = Change { event, ..*change };
+        if rewritten.event.message().is_some() {
+            self.put_message(rewritten);
+        } else {
+            let Change { conversation, ver, .. } = *change;
+            let content = change_content(&rewritten.into());
+            self.put(&ChangeRow { conversation, ver, at: entry.at, content });
+        }
+    }
+
+    /// Returns whether a replay would restore something if only this event were forgotten.
+    fn is_revocation(&self, event: &Event) -> bool {
+        match &self.scrub.target {
+            ScrubTarget::User(user) => {
+                matches!(event, Event::MembersChanged(it) if it.removed.contains(user))
+            }
+            ScrubTarget::Superseded { .. } => {
+                matches!(event, Event::Stored(stored) if self.is_obsolete_deletion(stored))
+            }
+            // A closed conversation stays closed whatever precedes that.
+            ScrubTarget::Contributions(_) | ScrubTarget::Everything => false,
+        }
+    }
+
+    /// Returns whether this deletes a key whose earlier writes are all covered by the scrub.
+    pub(super) fn is_obsolete_deletion(&self, stored: &Stored) -> bool {
+        let ScrubTarget::Superseded { after_ver } = self.scrub.target else { return false };
+        stored.value.is_none()
+            && stored.lineage.first.saturating_sub(1) >= after_ver
+            && stored.lineage.own <= self.cursor.start_ver
+    }
+
+    fn without_user(&mut self, change: &Change, user: &UserId) -> Event {
+        let mut event = change.event.clone();
+        Anonymizer::new(user).event(&mut event, change.ver);
+        if event != change.event {
+            self.anonymized.push((change.ver, erased_count(&event)));
+        }
+        if let Event::Reacted(reacted) = &change.event
+            && reacted.reactor() == Some(user)
+        {
+            self.remove_reactor(reacted);
+        }
+        event
+    }
+
+    fn without_superseded(&mut self, change: &Change, at: Position) -> Event {
+        let (horizon, first_seq) = (self.horizon, self.cursor.first_seq);
+        let mut event = change.event.clone();
+        match &mut event {
+            Event::Created(created) => created.name.clone_from(&horizon.name),
+            Event::SettingsChanged(it) => replace_content(&mut it.settings, &horizon.settings),
+            Event::Message(message) if message.seq < first_seq => {
+                self.on_expired(message.seq);
+                return Event::expired_message(message.seq);
+            }
+            Event::Revised(revised) if revised.message.seq < first_seq => return blank(),
+            Event::Pinned(pinned) if pinned.seq < first_seq => return blank(),
+            Event::Revised(revised) => {
+                let Change { epoch, ts_ms, ver, .. } = *change;
+                let (seq, fingerprint) = (revised.message.seq, revised.fingerprint);
+                let entry = DedupeEntry { seq, epoch, ts_ms, fingerprint, at, ver };
+                self.forget_fingerprint(change.event.request(), entry);
+                self.forget_original_text(seq);
+                revised.fingerprint = FORGOTTEN;
+                clear_sent_fingerprint(&mut revised.message);
+            }
+            Event::Reacted(reacted) if reacted.seq < first_seq || self.is_deleted(reacted.seq) => {
+                let partition = Partition::bucket(self.scrub.id, reacted.seq);
+                let key = ClusteringKey::Reaction(reacted.seq, reacted.emoji.clone());
+                self.remove(RowId { partition, kind: Kind::Reaction, key });
+                self.remove_reactor(reacted);
+                return blank();
+            }
+            Event::Joined(joined) => joined.name = None,
+            Event::ProfileChanged(changed) if changed.since != horizon.person.since() => {
+                return trace_of(change);
+            }
+            Event::ProfileChanged(changed) => shorten_former_name(changed),
+            Event::Configured(it) if it.settings != horizon.inbox.settings(&it.conversation) => {
+                return blank();
+            }
+            Event::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => return blank(),
+            Event::Listed(listed) => clear_unlisted_name(listed),
+            Event::Stored(stored) if self.is_obsolete_write(stored) => return trace_of(change),
+            // An interrupted scrub may have left the message's rows.
+            Event::Unknown(_) => change.event.expired_seq().map_or((), |seq| self.on_expired(seq)),
+            // These are current, or contain nothing that can be superseded.
+            Event::Message(_)
+            | Event::Pinned(_)
+            | Event::Reacted(_)
+            | Event::Configured(_)
+            | Event::Stored(_)
+            | Event::MembersChanged(_)
+            | Event::InvitesChanged(_)
+            | Event::Blocked(_)
+            | Event::Left(_)
+            | Event::Active(_)
+            | Event::MovedOut(_)
+            | Event::MovedIn(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_) => {}
+        }
+        event
+    }
+
+    fn is_obsolete_write(&self, stored: &Stored) -> bool {
+        let is_replaced = self.horizon.entries.get(&stored.key) != Some(&stored.since);
+        (stored.value.is_some() && is_replaced) || self.is_obsolete_deletion(stored)
+    }
+
+    fn is_deleted(&self, seq: u64) -> bool {
+        let revision = self.page.message(seq).and_then(|(_, message)| message.revision.as_ref());
+        revision.is_some_and(|it| it.deleted && it.ts_ms <= self.horizon.ts_ms)
+    }
+
+    fn on_expired(&mut self, seq: u64) {
+        if seq < self.cursor.first_seq {
+            self.cursor.expired_seq.get_or_insert(seq);
+            self.touch(seq);
+        }
+    }
+
+    fn touch(&mut self, seq: u64) {
+        let (first, last) = self.cursor.touched.unwrap_or((seq, seq));
+        self.cursor.touched = Some((first.min(seq), last.max(seq)));
+    }
+
+    /// Forgets the fingerprint of an edited or deleted message as it was sent.
+    fn forget_original_text(&mut self, seq: u64) {
+        self.touch(seq);
+        let Some((sent, message)) = self.page.message(seq) else { return };
+        if let Some(entry) = self.page.sends.iter().find(|entry| entry.seq == seq) {
+            self.forget_fingerprint(sent.event.request(), *entry);
+        }
+        let mut cleared = message.clone();
+        clear_sent_fingerprint(&mut cleared);
+        if cleared != *message {
+            self.put_message(Change { event: Event::Message(cleared), ..*sent });
+        }
+    }
+
+    /// Clears the fingerprint in a dedupe row, so that a retry is still recognized by its id.
+    fn forget_fingerprint(&mut self, request: Option<(&UserId, &ClientMsgId)>, entry: DedupeEntry) {
+        let Some((sender, id)) = request.filter(|_| entry.fingerprint != FORGOTTEN) else { return };
+        let row = DedupeRow {
+            conversation: self.scrub.id,
+            sender: sender.clone(),
+            client_msg_id: id.clone(),
+            entry: DedupeEntry { fingerprint: FORGOTTEN, ..entry },
+        };
+        if entry.is_live(self.now_ms) {
+            self.put(&row);
+        } else {
+            self.remove(RowId::of(&row));
+        }
+    }
+
+    pub(super) fn remove_request(&mut self, event: &Event) {
+        if let Some((sender, id)) = event.request() {
+            let partition = Partition::Sender(self.scrub.id, sender.clone());
+            let key = ClusteringKey::Send(id.clone());
+            self.remove(RowId { partition, kind: Kind::Dedupe, key });
+        }
+    }
+
+    fn remove_reactor(&mut self, reacted: &Reacted) {
+        let Some(user) = reacted.reactor().cloned() else { return };
+        let Reacted { seq, emoji, active, generation, .. } = reacted.clone();
+        let (conversation, at) = (self.scrub.id, Position::default());
+        let row = ReactorRow { conversation, seq, emoji, user, active, generation, at };
+        self.remove(RowId::of(&row));
+        self.remove(RowId::of(&ReactorIndexRow(row)));
+    }
+}
+
+fn replace_content(former: &mut [Setting], current: &[Setting]) {
+    for old in former.iter_mut().filter(|old| old.is_content()) {
+        if let Some(new) = current.iter().find(|new| new.kind() == old.kind()) {
+            old.clone_from(new);
+        }
+    }
+}
+
+fn clear_sent_fingerprint(message: &mut Message) {
+    if let Some(revision) = &mut message.revision {
+        revision.sent_fingerprint = FORGOTTEN;
+    }
+}
+
+/// Reduces the former name to its initial, which identifies the directory that listed it.
+fn shorten_former_name(changed: &mut ProfileChanged) {
+    if let Some(name) = &mut changed.name_before
+        && *name != changed.profile.display_name
+    {
+        *name = name.chars().take(1).collect();
+    }
+}
+
+/// Clears a name that belongs to another directory. This one is not told when it changes again.
+pub(super) fn clear_unlisted_name(listed: &mut Listed) {
+    if !fold_case(&listed.display_name).starts_with(listed.letter) {
+        listed.display_name = "".into();
+    }
+}
+
+/// Keeps only what a replay needs to locate the conversation and find it closed.
+fn without_anything(event: &Event) -> Event {
+    match event {
+        Event::Created(Created { tenant, .. }) => {
+            let (tenant, by) = (tenant.clone(), UserId::erased());
+            Event::Created(Created { tenant, name: None, by, members: Vec::new() })
+        }
+        Event::MovedOut(_) | Event::MovedIn(_) | Event::Closed(_) => event.clone(),
+        Event::Message(_)
+        | Event::MembersChanged(_)
+        | Event::Joined(_)
+        | Event::Left(_)
+        | Event::Active(_)
+        | Event::Revised(_)
+        | Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::Pinned(_)
+        | Event::InvitesChanged(_)
+        | Event::ProfileChanged(_)
+        | Event::Blocked(_)
+        | Event::Configured(_)
+        | Event::Listed(_)
+        | Event::Stored(_)
+        | Event::Scrubbed(_)
+        | Event::Expired(_)
+        | Event::Unknown(_) => blank(),
+    }
+}

@@ -1,0 +1,139 @@
+//! Collects the writes of one step and advances the cursor.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use wire::Position;
+use wire::change::{Change, Recorded, RowWrite, Scrubbed};
+use wire::command::ScrubTarget;
+use wire::limits::LOG_FRAME_BYTES;
+
+use super::{Cursor, Horizon, PAGE_ROWS, Page, RowQuery, Scrub, Stage};
+use crate::projection::{Projection, RowId, StampedRow};
+use crate::sequencer::Conversation;
+
+/// A step ends with the change or row at which its writes reach this size.
+const STEP_BYTES: usize = LOG_FRAME_BYTES * 3 / 4;
+
+/// A step that is being decided.
+pub(crate) struct Plan<'a> {
+    pub(super) state: &'a Conversation,
+    pub(super) scrub: &'a Scrub,
+    pub(super) horizon: &'a Horizon,
+    pub(super) page: &'a Page,
+    pub(super) now_ms: u64,
+    pub(super) cursor: Cursor,
+    pub(super) anonymized: Vec<(u64, u32)>,
+    rows: BTreeMap<RowId, RowWrite>,
+    /// The rewritten messages by `ver`.
+    messages: BTreeMap<u64, Recorded>,
+    bytes: usize,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) fn new(
+        state: &'a Conversation,
+        scrub: &'a Scrub,
+        horizon: &'a Horizon,
+        page: &'a Page,
+        now_ms: u64,
+    ) -> Self {
+        let (cursor, anonymized) = (scrub.cursor.clone(), Vec::new());
+        let (rows, messages) = (BTreeMap::new(), BTreeMap::new());
+        Self { state, scrub, horizon, page, now_ms, cursor, anonymized, rows, messages, bytes: 0 }
+    }
+
+    /// Returns the event to commit, if any, and the next cursor unless the scrub is complete.
+    pub(crate) fn decide(mut self) -> (Option<Scrubbed>, Option<Cursor>) {
+        self.cursor.stage = match self.scrub.cursor.stage {
+            Stage::Changes(after) => match self.walk_changes(after) {
+                Some(after) => Stage::Changes(after),
+                None => self.end_changes(),
+            },
+            Stage::Revocations(after) => {
+                self.walk_changes(after).map_or(FIRST_ROWS, Stage::Revocations)
+            }
+            Stage::Rows { query, .. } => self.walk_rows(query).unwrap_or_else(|| {
+                self.require_head();
+                Stage::Confirm
+            }),
+            Stage::Confirm => Stage::Confirm,
+        };
+        let is_complete =
+            self.cursor.stage == Stage::Confirm && self.cursor.required_ver <= self.horizon.ver;
+        let scrubbed = Scrubbed {
+            user: self.scrub.user().cloned(),
+            messages: self.messages.into_values().collect(),
+            rows: self.rows.into_values().collect(),
+            anonymized: self.anonymized,
+            ..Scrubbed::default()
+        };
+        ((self.bytes > 0).then_some(scrubbed), (!is_complete).then_some(self.cursor))
+    }
+
+    /// Returns the `ver` after which to continue, or `None` after the last change.
+    fn walk_changes(&mut self, mut after: u64) -> Option<u64> {
+        for entry in &self.page.entries {
+            if self.bytes >= STEP_BYTES {
+                break;
+            }
+            self.forget_change(entry);
+            after += 1;
+        }
+        (after < self.scrub.last_ver()).then_some(after)
+    }
+
+    fn end_changes(&mut self) -> Stage {
+        // A replay stops at a change whose message is missing.
+        let removes_messages =
+            self.cursor.expired_seq.is_some() || self.scrub.target == ScrubTarget::Everything;
+        if removes_messages || self.cursor.deferred_ver.is_some() {
+            self.require_head();
+        }
+        self.cursor.deferred_ver.map_or(FIRST_ROWS, |ver| Stage::Revocations(ver - 1))
+    }
+
+    /// Makes the next step wait until every region has this one.
+    fn require_head(&mut self) {
+        self.cursor.required_ver = self.scrub.head_ver + u64::from(self.bytes > 0);
+    }
+
+    /// Returns where to continue, or `None` after the last query.
+    fn walk_rows(&mut self, mut query: usize) -> Option<Stage> {
+        for (read, rows) in self.scrub.queries().iter().zip(&self.page.rows) {
+            let is_paged = matches!(read, RowQuery::Range { .. } | RowQuery::Changes { .. });
+            for (index, row) in rows.iter().enumerate() {
+                self.forget_row(row);
+                if self.bytes >= STEP_BYTES || (is_paged && index + 1 == PAGE_ROWS) {
+                    let from = [row.id.key.to_bytes(), vec![0]].concat();
+                    return Some(Stage::Rows { query, from });
+                }
+            }
+            query += 1;
+        }
+        self.scrub.has_query(query).then(|| Stage::Rows { query, from: Vec::new() })
+    }
+
+    pub(super) fn put<T: Projection>(&mut self, row: &T) {
+        let StampedRow { id, value, .. } = StampedRow::new(row, Position::default());
+        self.write(id, Some(value), None);
+    }
+
+    pub(super) fn remove(&mut self, id: RowId) {
+        self.write(id, None, None);
+    }
+
+    pub(super) fn write(&mut self, id: RowId, value: Option<Bytes>, up_to_seq: Option<u64>) {
+        let write = RowWrite { value, up_to_seq, ..id.removal() };
+        self.bytes += wire::codec::size(&write);
+        self.rows.insert(id, write);
+    }
+
+    pub(super) fn put_message(&mut self, sent: Change) {
+        let sent = Recorded::from(sent);
+        self.bytes += sent.bytes().len();
+        self.messages.insert(sent.ver, sent);
+    }
+}
+
+const FIRST_ROWS: Stage = Stage::Rows { query: 0, from: Vec::new() };

@@ -1,0 +1,210 @@
+//! Selects the rows of each kind that a scrub reads.
+
+use wire::command::ScrubTarget;
+use wire::limits::{CHANNEL_SEGMENTS, SEQS_PER_BUCKET};
+use wire::{ConversationId, ConversationKind, Durability, UserId};
+
+use super::{Scrub, Stage};
+use crate::projection::{ClusteringKey, DeliveredRow, Kind, Partition, RowId};
+
+/// Maximum number of queries per step.
+const STEP_QUERIES: usize = 24;
+
+/// A read of undecoded rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowQuery {
+    /// One row.
+    One(RowId),
+    /// All rows of a kind in a [`Partition::Conversation`].
+    State(ConversationId, Kind),
+    /// The first [`PAGE_ROWS`](super::PAGE_ROWS) rows of a bucket from the first key up to but
+    /// excluding the second. A store may include matching rows of the conversation's other buckets.
+    Range { kind: Kind, bucket: Partition, keys: [Vec<u8>; 2] },
+    /// The first [`PAGE_ROWS`](super::PAGE_ROWS) change rows from a `ver` to the end of its bucket.
+    Changes { id: ConversationId, from_ver: u64 },
+    /// The dedupe rows of a user, without their values, if the store can list them.
+    Sends(ConversationId, UserId),
+}
+
+/// The place of a kind's rows.
+enum Layout {
+    /// Contains only positions and the tenant, and is never scrubbed.
+    Permanent,
+    /// In the conversation's partition. The flags tell which scrubs must read it.
+    State { names_users: bool, is_superseded: bool },
+    /// In [`Partition::of_member`], keyed by user.
+    Member,
+    /// In the first bucket, with the user as key prefix.
+    Device,
+    /// In the bucket of a message, with its seq as key prefix.
+    BySeq,
+    /// In the bucket of a message, with a user as key prefix.
+    ByUser,
+    /// Found by walking the changes.
+    Walked,
+}
+
+fn layout(kind: Kind) -> Layout {
+    let state = |names_users, is_superseded| Layout::State { names_users, is_superseded };
+    match kind {
+        Kind::Head | Kind::Home | Kind::Closed | Kind::Floor | Kind::ScrubMark => Layout::Permanent,
+        Kind::Facts | Kind::Listed => state(true, true),
+        Kind::Summary | Kind::Preview | Kind::Invite | Kind::Restriction | Kind::Block => {
+            state(true, false)
+        }
+        Kind::Inbox | Kind::Entry => state(false, true),
+        Kind::LastMessage
+        | Kind::LastDeleted
+        | Kind::Setting
+        | Kind::Pins
+        | Kind::Profile
+        | Kind::Activity
+        | Kind::Configured => state(false, false),
+        Kind::Member
+        | Kind::Role
+        | Kind::ReadCursor
+        | Kind::ReadReceipt
+        | Kind::LastMention
+        | Kind::LastReply => Layout::Member,
+        Kind::Delivered => Layout::Device,
+        Kind::Message
+        | Kind::Reaction
+        | Kind::ReactorIndex
+        | Kind::Thread
+        | Kind::Reply
+        | Kind::DeletedReply => Layout::BySeq,
+        Kind::Mention | Kind::Reactor => Layout::ByUser,
+        Kind::Change | Kind::Dedupe => Layout::Walked,
+    }
+}
+
+impl Scrub {
+    /// Returns the queries of this step.
+    #[must_use]
+    pub fn queries(&self) -> Vec<RowQuery> {
+        let Stage::Rows { query, from } = &self.cursor.stage else { return Vec::new() };
+        let mut queries: Vec<RowQuery> =
+            self.all_queries().skip(*query).take(STEP_QUERIES).collect();
+        // Other queries are simply repeated. Rows that are already scrubbed cause no writes.
+        if let Some(RowQuery::Range { keys: [start, _], .. }) = queries.first_mut()
+            && *start < *from
+        {
+            start.clone_from(from);
+        }
+        queries
+    }
+
+    pub(super) fn has_query(&self, index: usize) -> bool {
+        self.all_queries().nth(index).is_some()
+    }
+
+    /// The buckets come last, so that indexes stay valid while the conversation grows.
+    fn all_queries(&self) -> impl Iterator<Item = RowQuery> {
+        let fixed = Kind::ALL.into_iter().flat_map(|kind| self.fixed_queries(kind));
+        let sends = self.user().map(|user| RowQuery::Sends(self.id, user.clone()));
+        // Rows from the lost side of a fork may lie beyond the head.
+        let margin = if self.may_fork() { SEQS_PER_BUCKET } else { 0 };
+        let seqs = match self.target {
+            ScrubTarget::Contributions(_) => None,
+            ScrubTarget::User(_) => Some((1, self.head_seq + margin)),
+            ScrubTarget::Superseded { .. } => self.cursor.touched,
+            // The head seq is itself forgotten, but is never above the head `ver`.
+            ScrubTarget::Everything => Some((1, self.cursor.start_ver + margin)),
+        };
+        let buckets = seqs.filter(|_| self.id.kind.is_chat()).into_iter().flat_map(|(from, to)| {
+            (Partition::first_of_bucket(from)..=to).step_by(SEQS_PER_BUCKET as usize)
+        });
+        let bucketed = buckets.flat_map(move |seq| {
+            Kind::ALL.into_iter().filter_map(move |kind| self.bucket_query(kind, seq))
+        });
+        fixed.chain(sends).chain(self.beyond_head()).chain(bucketed)
+    }
+
+    fn may_fork(&self) -> bool {
+        self.id.shard.durability == Durability::Region
+    }
+
+    fn fixed_queries(&self, kind: Kind) -> Vec<RowQuery> {
+        let (id, is_everything) = (self.id, self.target == ScrubTarget::Everything);
+        match (layout(kind), self.user()) {
+            (Layout::State { names_users, is_superseded }, user) => {
+                let applies = if user.is_some() { names_users } else { is_superseded };
+                Vec::from_iter((is_everything || applies).then_some(RowQuery::State(id, kind)))
+            }
+            (Layout::Member, Some(user)) => {
+                let key = ClusteringKey::of_member(id, user);
+                vec![RowQuery::One(RowId { partition: Partition::of_member(id, user), kind, key })]
+            }
+            (Layout::Member | Layout::Device, None) if !is_everything => Vec::new(),
+            (Layout::Member, None) if id.kind == ConversationKind::Channel => {
+                let segment = |n| with_prefix(kind, Partition::segment(id, n), &[n]);
+                (0..CHANNEL_SEGMENTS).map(segment).collect()
+            }
+            (Layout::Member, None) => vec![RowQuery::State(id, kind)],
+            (Layout::Device, _) => vec![self.by_user(kind, DeliveredRow::partition_of(id))],
+            (Layout::Permanent | Layout::BySeq | Layout::ByUser | Layout::Walked, _) => Vec::new(),
+        }
+    }
+
+    /// Returns the query for the bucket that starts at `seq`.
+    fn bucket_query(&self, kind: Kind, seq: u64) -> Option<RowQuery> {
+        let (bucket, last) = (Partition::bucket(self.id, seq), Partition::last_of_bucket(seq));
+        match layout(kind) {
+            Layout::BySeq if self.target == ScrubTarget::Everything => {
+                Some(self.by_seq(kind, seq, last))
+            }
+            Layout::BySeq => {
+                let from = self.cursor.expired_seq?.max(seq);
+                let to = last.min(self.cursor.first_seq - 1);
+                (from <= to).then(|| self.by_seq(kind, from, to))
+            }
+            Layout::ByUser => {
+                // Superseded reactions are found through their changes.
+                let is_walked =
+                    kind == Kind::Reactor && matches!(self.target, ScrubTarget::Superseded { .. });
+                (!is_walked).then(|| self.by_user(kind, bucket))
+            }
+            Layout::Permanent
+            | Layout::State { .. }
+            | Layout::Member
+            | Layout::Device
+            | Layout::Walked => None,
+        }
+    }
+
+    /// Returns the queries for lost messages and changes that no later one has overwritten.
+    fn beyond_head(&self) -> Vec<RowQuery> {
+        let starts = |head: u64| [head + 1, Partition::last_of_bucket(head + 1) + 1];
+        let changes = |from_ver| RowQuery::Changes { id: self.id, from_ver };
+        let messages = |seq| self.by_seq(Kind::Message, seq, Partition::last_of_bucket(seq));
+        let mut queries = Vec::new();
+        if self.may_fork() {
+            queries.extend(starts(self.head_ver).map(changes));
+            if self.id.kind.is_chat() && self.target != ScrubTarget::Everything {
+                queries.extend(starts(self.head_seq).map(messages));
+            }
+        }
+        queries
+    }
+
+    fn by_seq(&self, kind: Kind, from: u64, to: u64) -> RowQuery {
+        let keys = [from.to_be_bytes().to_vec(), end_of(&to.to_be_bytes())];
+        RowQuery::Range { kind, bucket: Partition::bucket(self.id, from), keys }
+    }
+
+    fn by_user(&self, kind: Kind, bucket: Partition) -> RowQuery {
+        match self.user() {
+            Some(user) => with_prefix(kind, bucket, &ClusteringKey::user_prefix(user)),
+            None => RowQuery::Range { kind, bucket, keys: [vec![0], end_of(&[])] },
+        }
+    }
+}
+
+fn with_prefix(kind: Kind, bucket: Partition, prefix: &[u8]) -> RowQuery {
+    RowQuery::Range { kind, bucket, keys: [prefix.to_vec(), end_of(prefix)] }
+}
+
+/// Returns a key after all those that continue the prefix with text, a seq or a device number.
+fn end_of(prefix: &[u8]) -> Vec<u8> {
+    [prefix, &[u8::MAX; 2]].concat()
+}

@@ -1,0 +1,170 @@
+//! Scrubbing rules for each kind of row. [`queries`](super::queries) selects the rows.
+
+use wire::UserId;
+use wire::command::ScrubTarget;
+
+use super::anonymize::Anonymizer;
+use super::changes::clear_unlisted_name;
+use super::{Plan, Scrub};
+use crate::projection::{
+    ClusteringKey, EntryRow, FactsRow, InboxRow, InviteRow, Kind, ListedRow, MentionRow,
+    MessageRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow, ReplyRow, RestrictionRow,
+    RowId, StampedRow, SummaryRow, WholeRow,
+};
+
+impl Scrub {
+    /// If this row is a mention that an edit, a deletion or expiry may have ended, returns its seq.
+    pub(super) fn mention_to_check(&self, row: &StampedRow) -> Option<u64> {
+        let ((first, last), seq) = (self.cursor.touched?, row.read::<MentionRow>()?.seq);
+        (first..=last).contains(&seq).then_some(seq)
+    }
+}
+
+impl Plan<'_> {
+    pub(super) fn forget_row(&mut self, row: &StampedRow) {
+        if self.scrub.target == ScrubTarget::Everything {
+            return self.erase_row(row);
+        }
+        let (user, horizon) = (self.scrub.user(), self.horizon);
+        let anonymize = |id: &mut UserId| _ = user.map(|user| Anonymizer::new(user).id(id));
+        match row.id.kind {
+            Kind::Facts => self.update(row, |facts: &mut FactsRow| {
+                anonymize(&mut facts.by);
+                if user.is_none() {
+                    facts.name.clone_from(&horizon.name);
+                }
+            }),
+            Kind::Summary => {
+                self.update(row, |it: &mut SummaryRow| it.pair.iter_mut().for_each(anonymize));
+            }
+            Kind::Preview => {
+                self.update(row, |it: &mut PreviewRow| anonymize(&mut it.message.sender));
+            }
+            Kind::Invite => self.update(row, |it: &mut InviteRow| anonymize(&mut it.invite.by)),
+            Kind::Restriction => self.update(row, |it: &mut RestrictionRow| {
+                if let Some(user) = user {
+                    Anonymizer::new(user).restriction(&mut it.restriction);
+                }
+            }),
+            Kind::Inbox => self.clear_cached_name(row),
+            Kind::Listed => self.forget_listing(row),
+            Kind::Entry => self.remove_tombstone(row),
+            Kind::Mention if user.is_none() => self.remove_ended_mention(row),
+            Kind::Reactor => self.remove_with_index(row),
+            // A thread stays readable after its root has expired.
+            Kind::Reply if self.is_unexpired_reply(row) => {}
+            // Only the rows of the user, of expired messages, or beyond the head are selected.
+            Kind::Member
+            | Kind::Role
+            | Kind::ReadCursor
+            | Kind::ReadReceipt
+            | Kind::Delivered
+            | Kind::LastMention
+            | Kind::LastReply
+            | Kind::Mention
+            | Kind::Block
+            | Kind::Dedupe
+            | Kind::Message
+            | Kind::Change
+            | Kind::Reaction
+            | Kind::ReactorIndex
+            | Kind::Thread
+            | Kind::Reply
+            | Kind::DeletedReply => self.remove(row.id.clone()),
+            // These name no other user, and each change overwrites the former value.
+            Kind::Head
+            | Kind::Home
+            | Kind::Closed
+            | Kind::Floor
+            | Kind::ScrubMark
+            | Kind::LastMessage
+            | Kind::LastDeleted
+            | Kind::Setting
+            | Kind::Pins
+            | Kind::Profile
+            | Kind::Activity
+            | Kind::Configured => {}
+        }
+    }
+
+    fn erase_row(&mut self, row: &StampedRow) {
+        if row.id.kind == Kind::Facts {
+            // Consumers look up the tenant here.
+            return self
+                .update(row, |it: &mut FactsRow| (it.name, it.by) = (None, UserId::erased()));
+        }
+        // A message from the lost side of a fork has no change that leads to its dedupe row.
+        if let Some(sent) = row.read::<MessageRow>() {
+            self.remove_request(&sent.event);
+        }
+        self.remove(row.id.clone());
+    }
+
+    /// Rewrites a row if `edit` changes it. The row keeps its `at`, and therefore its validity.
+    fn update<T>(&mut self, row: &StampedRow, edit: impl FnOnce(&mut T))
+    where
+        T: WholeRow + Clone + PartialEq,
+    {
+        let Some(old) = row.read::<T>() else { return };
+        let mut new = old.clone();
+        edit(&mut new);
+        if new != old {
+            self.put(&new);
+        }
+    }
+
+    fn is_unexpired_reply(&self, row: &StampedRow) -> bool {
+        row.read::<ReplyRow>().is_some_and(|it| it.seq >= self.cursor.first_seq)
+    }
+
+    fn clear_cached_name(&mut self, row: &StampedRow) {
+        let inbox = &self.horizon.inbox;
+        self.update(row, |it: &mut InboxRow| {
+            if inbox.get(&it.conversation).is_some() {
+                it.name = None;
+            }
+        });
+    }
+
+    fn forget_listing(&mut self, row: &StampedRow) {
+        match self.scrub.user() {
+            Some(user) if row.id.key == ClusteringKey::User(user.clone()) => {
+                self.remove(row.id.clone());
+            }
+            Some(_) => {}
+            None => self.update(row, |it: &mut ListedRow| clear_unlisted_name(&mut it.listed)),
+        }
+    }
+
+    fn remove_tombstone(&mut self, row: &StampedRow) {
+        let Some(EntryRow { stored, .. }) = row.read::<EntryRow>() else { return };
+        // The row may come from the lost side of a fork and cover a valid one.
+        let is_current = self.state.entry_since(&stored.key).is_none_or(|it| it == stored.since);
+        if is_current && self.is_obsolete_deletion(&stored) {
+            self.remove(row.id.clone());
+        }
+    }
+
+    fn remove_with_index(&mut self, row: &StampedRow) {
+        self.remove(row.id.clone());
+        if let Some(reactor) = row.read::<ReactorRow>() {
+            self.remove(RowId::of(&ReactorIndexRow(reactor)));
+        }
+    }
+
+    fn remove_ended_mention(&mut self, row: &StampedRow) {
+        let mention = self.scrub.mention_to_check(row).and_then(|_| row.read::<MentionRow>());
+        let Some(MentionRow { conversation, user, seq }) = mention else { return };
+        let message = self.page.message(seq).filter(|_| seq >= self.cursor.first_seq);
+        if message.is_some_and(|(_, message)| message.draft.mentions.contains(&user)) {
+            return;
+        }
+        self.remove(row.id.clone());
+        // A member's row also covers their earlier mentions.
+        if !self.state.members().contains_key(&user) {
+            let partition = Partition::of_member(conversation, &user);
+            let key = ClusteringKey::of_member(conversation, &user);
+            self.write(RowId { partition, kind: Kind::LastMention, key }, None, Some(seq));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Closed conversations, and direct conversations with an erased user.
+
+use wire::change::{Closed, Event};
+use wire::command::{Actor, Command, MeshCommand, Refusal};
+use wire::{ConversationKind, ErrorCode, UserId};
+
+use super::{Conversation, Decision, Outcome, not_found};
+use crate::moving::DecisionContext;
+use crate::people::Person;
+
+impl Conversation {
+    /// Returns whether this is an erased user's stream, or an erased group or channel.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    pub(super) fn close(&mut self) {
+        (self.is_closed, self.person) = (true, Person::default());
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), Refusal> {
+        if self.is_closed { Err(self.closed_error()) } else { Ok(()) }
+    }
+
+    fn closed_error(&self) -> Refusal {
+        if self.id.kind == ConversationKind::User {
+            Refusal::new(ErrorCode::Erased, "this user has been erased")
+        } else {
+            not_found()
+        }
+    }
+
+    /// Checks that the conversation does not belong to another tenant, even if it is closed.
+    pub(super) fn check_tenant(&self, actor: &Actor) -> Result<(), Refusal> {
+        let is_foreign = self.facts.as_ref().is_some_and(|facts| facts.tenant != actor.tenant);
+        if is_foreign { Err(not_found()) } else { Ok(()) }
+    }
+
+    pub(super) fn decide_close(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+    ) -> Result<Decision, Refusal> {
+        self.check_tenant(actor)?;
+        if self.is_closed {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        let is_group = self.id.kind.has_roles() && self.facts.is_some();
+        if !is_group && self.id.kind != ConversationKind::User {
+            return Err(not_found());
+        }
+        Ok(self.commit(context, Event::Closed(Closed { tenant: actor.tenant.clone() })))
+    }
+
+    /// Returns the decision of a closed conversation, or `None` if the usual rules apply.
+    pub(super) fn decide_if_closed(&self, command: &Command) -> Option<Decision> {
+        if !self.is_closed {
+            return None;
+        }
+        let rejected = Some(Decision::Reject(self.closed_error()));
+        let ignored = Some(Decision::AlreadyApplied(Outcome::Noted));
+        let Command::Mesh(command) = command else { return rejected };
+        match command {
+            MeshCommand::Close | MeshCommand::Scrub { .. } | MeshCommand::AcceptTransfer { .. } => {
+                None
+            }
+            // Services delete the user's entries after the stream is closed.
+            MeshCommand::Write(write) if write.value.is_none() => {
+                ignored.filter(|_| self.entry_since(&write.key).is_none())
+            }
+            MeshCommand::NoteLeft { .. } | MeshCommand::NoteActive { .. } => ignored,
+            // The sender of a rejected `NoteJoined` has the user removed from that conversation.
+            MeshCommand::NoteJoined { .. }
+            | MeshCommand::NoteBlocked { .. }
+            | MeshCommand::NoteListed { .. }
+            | MeshCommand::Write(_)
+            | MeshCommand::Post(_)
+            | MeshCommand::Remove { .. }
+            | MeshCommand::Expire { .. }
+            | MeshCommand::Move { .. } => rejected,
+        }
+    }
+
+    /// Returns whether a stranded event is dropped because the conversation is closed. The erasure
+    /// of a user still needs to know where they were a member.
+    pub(super) fn is_closed_to(&self, stranded: &Event) -> bool {
+        self.is_closed
+            && !matches!(
+                stranded,
+                Event::Created(_) | Event::Joined(_) | Event::Left(_) | Event::Scrubbed(_)
+            )
+    }
+
+    /// Rejects new content in a direct conversation whose other user was erased.
+    pub(super) fn check_counterpart(&self) -> Result<(), Refusal> {
+        if self.id.kind == ConversationKind::Direct && self.members.len() == 1 {
+            return Err(Refusal::new(ErrorCode::Forbidden, "the other user has been erased"));
+        }
+        Ok(())
+    }
+}
+
+/// Checks that `erased:` is not among the users whom a request makes members.
+pub(super) fn check_not_reserved(users: &[UserId]) -> Result<(), Refusal> {
+    if users.iter().any(UserId::is_erased) {
+        return Err(Refusal::new(ErrorCode::BadRequest, "the user id \"erased:\" is reserved"));
+    }
+    Ok(())
+}

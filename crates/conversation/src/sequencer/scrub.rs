@@ -1,0 +1,193 @@
+//! Decides the steps of a [scrub](crate::scrub), and applies them to the state in memory.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use wire::change::{Event, RowPartition, RowWrite, Scrubbed};
+use wire::command::{Actor, Refusal, ScrubTarget};
+use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, UserId, codec};
+
+use super::{Conversation, Facts, LoadedConversation};
+use crate::inbox::Join;
+use crate::moving::DecisionContext;
+use crate::projection::Kind;
+use crate::scrub::{Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
+
+impl Conversation {
+    /// Returns the step of a scrub that follows `cursor`.
+    ///
+    /// # Errors
+    /// Returns `not_found` for another tenant's conversation, and `bad_request` if the target does
+    /// not apply to this conversation.
+    pub fn resume_scrub(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        target: &ScrubTarget,
+        cursor: &[u8],
+    ) -> Result<Scrub, Refusal> {
+        let (applies, after_ver) = match target {
+            ScrubTarget::Contributions(user) | ScrubTarget::User(user) => {
+                self.check_tenant(actor)?;
+                let has_users = self.id.kind.is_chat() || self.id.kind == ConversationKind::People;
+                (has_users && !user.is_erased(), 0)
+            }
+            ScrubTarget::Superseded { after_ver } => (true, *after_ver),
+            ScrubTarget::Everything => {
+                self.check_tenant(actor)?;
+                (self.is_closed || self.head_ver == 0, 0)
+            }
+        };
+        if !applies {
+            let message = "this scrub does not apply to the conversation";
+            return Err(Refusal::new(ErrorCode::BadRequest, message));
+        }
+        let (id, head_ver) = (self.id, self.head_ver);
+        // A closed conversation forgets its head seq. Its messages must not pass for lost ones
+        // beyond the head, because their changes and dedupe rows could then not be erased.
+        let head_seq = if self.is_closed { head_ver } else { self.head_seq };
+        let epoch = self.visible_epoch(context);
+        // A new term may have lost earlier steps. Starting over is always safe.
+        let cursor = codec::read::<Cursor>(cursor).ok().filter(|cursor| {
+            (cursor.epoch == epoch || id.shard.durability == Durability::MultiRegion)
+                && cursor.required_ver <= head_ver
+        });
+        let mut cursor = cursor.unwrap_or(Cursor {
+            stage: Stage::Changes(after_ver),
+            epoch,
+            start_ver: head_ver,
+            first_seq: self.first_seq(),
+            required_ver: head_ver,
+            deferred_ver: None,
+            expired_seq: None,
+            touched: None,
+        });
+        // This would copy the current name into rows that the erasure has already cleared.
+        if self.is_closed && matches!(target, ScrubTarget::Superseded { .. }) {
+            cursor.stage = Stage::Confirm;
+        }
+        Ok(Scrub { id, target: target.clone(), cursor, head_ver, head_seq })
+    }
+
+    /// Returns the step that removes the members whom the scrub concerns, if there are any. It
+    /// takes precedence over every other step and restarts the scrub, so that no send can land
+    /// behind the walk.
+    #[must_use]
+    pub fn remove_before_scrub(&self, context: DecisionContext<'_>, scrub: &Scrub) -> Option<Step> {
+        let changed = self.erased_members(&scrub.target)?;
+        let changes = vec![self.new_change(context, 0, Event::MembersChanged(changed))];
+        Some(Step { changes, next: Some(Bytes::new()) })
+    }
+
+    /// Takes a snapshot of the current values.
+    #[must_use]
+    pub fn horizon(&self) -> Horizon {
+        Horizon {
+            ver: self.head_ver,
+            ts_ms: self.last_ts_ms,
+            name: self.name(),
+            settings: self.settings.list(),
+            person: self.person.clone(),
+            inbox: self.inbox.clone(),
+            entries: self.table.positions(),
+            listed: self.directory.positions(),
+        }
+    }
+
+    /// Decides a step. The conversation must not have changed since `page` was read, and `horizon`
+    /// must satisfy [`Scrub::required_ver`] and [`Scrub::needs_replication`].
+    ///
+    /// If the step has changes, no message may be loaded until they are projected.
+    #[must_use]
+    pub fn decide_scrub(
+        &self,
+        context: DecisionContext<'_>,
+        scrub: &Scrub,
+        horizon: &Horizon,
+        page: &Page,
+    ) -> Step {
+        let (mut events, done_ver) = self.withdrawals(context, scrub, page);
+        let next = if matches!(scrub.target, ScrubTarget::Contributions(_)) {
+            let stage = Stage::Changes(done_ver);
+            (done_ver < scrub.last_ver()).then(|| Cursor { stage, ..scrub.cursor.clone() })
+        } else if events.is_empty() {
+            let (scrubbed, next) = Plan::new(self, scrub, horizon, page, context.now_ms).decide();
+            events.extend(scrubbed.map(Event::Scrubbed));
+            next
+        } else {
+            // If these were lost after the id is gone, nothing would lead to them again.
+            let required_ver = self.head_ver + events.len() as u64;
+            Some(Cursor { required_ver, ..scrub.cursor.clone() })
+        };
+        let changes = (0..).zip(events).map(|(n, event)| self.new_change(context, n, event));
+        Step { changes: changes.collect(), next: next.map(|cursor| cursor.to_bytes()) }
+    }
+
+    /// Empties the message cache and invalidates the reads in progress. Call this for each step
+    /// that has changes, because it may affect messages that are not cached.
+    pub fn clear_messages(&mut self) {
+        self.targets.clear();
+    }
+
+    /// Mirrors a scrub's writes in memory. In a replay the event has none, because the earlier
+    /// changes are already rewritten.
+    pub(super) fn apply_scrubbed(&mut self, scrubbed: &Scrubbed) {
+        let mut rewritten = LoadedConversation::default();
+        for write in &scrubbed.rows {
+            let Some(kind) = Kind::from_code(write.kind) else { continue };
+            let key = std::str::from_utf8(&write.key).unwrap_or_default();
+            if let RowPartition::Sender(sender) = &write.partition {
+                if let Ok(id) = ClientMsgId::new(key) {
+                    self.dedupe.forget(sender, &id, write.value.is_none());
+                }
+            } else if let Some(value) = &write.value {
+                // This node has just encoded the row.
+                _ = rewritten.add(kind, value);
+            } else {
+                self.apply_removal(kind, key);
+            }
+        }
+        if let Some(row) = rewritten.facts {
+            self.facts = Some(Facts { tenant: row.tenant, name: row.name, by: row.by });
+        }
+        rewritten.invites.iter().for_each(|row| self.invites.apply(&row.invite));
+        rewritten.listed.iter().for_each(|row| self.directory.insert(&row.listed));
+        rewritten.restrictions.iter().for_each(|row| self.restrictions.apply(&row.restriction));
+        for row in rewritten.inbox {
+            if let Some(join) = self.inbox.get(&row.conversation).cloned() {
+                let join = Join { name: row.name, ..join };
+                Arc::make_mut(&mut self.inbox).put(row.conversation, join);
+            }
+        }
+        if let Some(user) = &scrubbed.user {
+            self.removals.set(user, 0);
+        } else if self.is_closed && self.members.is_empty() {
+            let Self { id, head_ver, last_epoch, last_ts_ms, .. } = *self;
+            let (location, facts) = (self.location.clone(), self.facts.take());
+            *self = Self { location, facts, head_ver, last_epoch, last_ts_ms, ..Self::empty(id) };
+            self.close();
+        }
+    }
+
+    fn apply_removal(&mut self, kind: Kind, key: &str) {
+        if kind == Kind::Entry {
+            self.table.remove(key);
+        } else if let Ok(user) = UserId::new(key) {
+            if kind == Kind::Listed {
+                self.directory.remove(&user);
+            } else if kind == Kind::Block {
+                self.person.remove_block(&user);
+            } else if kind == Kind::Member {
+                self.members.remove(&user);
+            }
+        }
+    }
+}
+
+/// Returns the part of a stranded scrub that is repeated (R7). The caller starts the scrub again,
+/// but cannot find a dedupe row if the rewrite of its change was replicated without it.
+pub(super) fn recover_scrubbed(stranded: &Scrubbed) -> Option<Scrubbed> {
+    let is_dedupe = |write: &&RowWrite| matches!(write.partition, RowPartition::Sender(_));
+    let rows: Vec<RowWrite> = stranded.rows.iter().filter(is_dedupe).cloned().collect();
+    (!rows.is_empty()).then(|| Scrubbed { rows, ..Scrubbed::default() })
+}

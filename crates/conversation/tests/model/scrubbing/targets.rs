@@ -1,0 +1,184 @@
+//! Scrubs and closures of the other kinds of conversation, and their limits.
+
+use hearth_conversation::projection::{SummaryRow, project};
+use hearth_conversation::scrub::{directory_letters, superseded_after};
+use hearth_conversation::sequencer::Decision;
+use wire::change::{Role, StreamPosition};
+use wire::command::{Amendment, Command, MeshCommand, ScrubTarget, UserCommand};
+use wire::limits::LOG_FRAME_BYTES;
+use wire::person::ProfileChange;
+use wire::{ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
+
+use super::shard::{Shard, actor, amend, draft, user, write};
+
+const SUPERSEDED: ScrubTarget = ScrubTarget::Superseded { after_ver: 0 };
+
+fn since(ver: u64) -> StreamPosition {
+    StreamPosition { epoch: Epoch(1), ver }
+}
+
+fn error(shard: &mut Shard, by: &str, command: impl Into<Command>) -> Option<ErrorCode> {
+    let Decision::Reject(refusal) = shard.try_run(by, command) else { return None };
+    Some(refusal.code)
+}
+
+#[track_caller]
+fn assert_forgets(shard: &mut Shard, target: &ScrubTarget, gone: &[&str], kept: &str) {
+    gone.iter().for_each(|marker| assert_ne!(shard.rows.find(marker), [], "{marker}"));
+    shard.scrub(target);
+    gone.iter().for_each(|marker| assert_eq!(shard.rows.find(marker), [], "{marker}"));
+    assert_ne!(shard.rows.find(kept), []);
+}
+
+#[test]
+fn a_user_stream_forgets_former_values_and_rejects_everything_once_closed() {
+    let key = ConversationId::user_key(&actor("eve").tenant, &user("eve"));
+    let mut shard = Shard::new(ConversationKind::User, key);
+    let unknown = shard.owner.person_view(false);
+    let rename = |name: &str| {
+        UserCommand::ChangeProfile(ProfileChange {
+            display_name: Some(name.into()),
+            ..Default::default()
+        })
+    };
+    let (conversation, name) =
+        (Shard::new(ConversationKind::Group, [1; 16]).id, Some("Chess".into()));
+    let joined =
+        MeshCommand::NoteJoined { conversation, name, joined_seq: 1, at_ver: 1, since: since(1) };
+    ["Alpha", "Beta", "Gamma"].into_iter().for_each(|name| shard.run("eve", rename(name)));
+    for command in [joined.clone(), write("a", Some("token-1"), 1), write("a", Some("token-2"), 2)]
+    {
+        shard.run("eve", command);
+    }
+    assert_forgets(&mut shard, &SUPERSEDED, &["Alpha", "Beta", "Chess", "token-1"], "Gamma");
+    assert_eq!(shard.replayed(u64::MAX).person(), shard.owner.person());
+    assert_eq!(shard.replayed(u64::MAX).inbox(), shard.owner.inbox());
+    assert_eq!(directory_letters(&shard.rows.changes()[1].1.event), ['a', 'e']);
+
+    let early =
+        shard.owner.resume_scrub(shard.context(), &actor("x"), &ScrubTarget::Everything, &[]);
+    assert_eq!(early.unwrap_err().code, ErrorCode::BadRequest);
+    shard.run("erased:", MeshCommand::Close);
+    assert_eq!(shard.loaded().person_view(false), unknown);
+    shard.run("eve", write("a", None, 3));
+    assert_forgets(&mut shard, &ScrubTarget::Everything, &["eve", "Gamma", "token-2"], "demo");
+    for state in [shard.owner.clone(), shard.loaded(), shard.replayed(u64::MAX)] {
+        shard.owner = state;
+        assert_eq!(error(&mut shard, "eve", rename("Back")), Some(ErrorCode::Erased));
+        for command in [joined.clone(), write("a", Some("x"), 4)] {
+            assert_eq!(error(&mut shard, "eve", command), Some(ErrorCode::Erased));
+        }
+        assert!(matches!(
+            shard.try_run("erased:", MeshCommand::Close),
+            Decision::AlreadyApplied(_)
+        ));
+    }
+}
+
+#[test]
+fn a_direct_conversation_with_an_erased_user_is_read_only() {
+    let (ann, eve) = (actor("ann"), user("eve"));
+    let key = ConversationId::direct_key(&ann.tenant, &ann.user, &eve);
+    let mut shard = Shard::new(ConversationKind::Direct, key);
+    shard.run("eve", UserCommand::OpenDirect { with: user("ann") });
+    shard.run("ann", UserCommand::Send(draft("m-1", "hello", &[])));
+    let block = MeshCommand::NoteBlocked { user: user("ann"), active: true, since: since(2) };
+    shard.run("eve", block.clone());
+    assert_forgets(&mut shard, &ScrubTarget::User(eve), &["eve"], "hello");
+    assert_eq!(shard.rows.all::<SummaryRow>()[0].pair, [user("ann"), UserId::erased()]);
+    for state in [shard.owner.clone(), shard.loaded(), shard.replayed(u64::MAX)] {
+        shard.owner = state;
+        assert_eq!(shard.owner.readable_by(&ann.tenant, &ann.user), Ok(()));
+        let send = UserCommand::Send(draft("m-2", "x", &[]));
+        assert_eq!(error(&mut shard, "ann", send), Some(ErrorCode::Forbidden));
+        assert!(matches!(shard.try_run("eve", block.clone()), Decision::AlreadyApplied(_)));
+    }
+    shard.run("ann", amend("d", 1, Amendment::Delete));
+}
+
+#[test]
+fn a_directory_forgets_former_names_and_erased_users() {
+    let key = ConversationId::directory_key(&actor("x").tenant, 'a');
+    let mut shard = Shard::new(ConversationKind::People, key);
+    for (ver, by, name) in [(1, "bob", "Alpha"), (2, "bob", "Beta"), (1, "eve", "Aster")] {
+        shard.run(
+            by,
+            MeshCommand::NoteListed { letter: 'a', display_name: name.into(), since: since(ver) },
+        );
+    }
+    assert_forgets(&mut shard, &SUPERSEDED, &["Alpha", "Beta"], "Aster");
+    assert_eq!(shard.owner.directory().find("a", 9), [user("eve")]);
+    assert_forgets(&mut shard, &ScrubTarget::User(user("eve")), &["eve", "Aster"], "bob");
+    assert_eq!(shard.owner.directory().find("a", 9), []);
+    assert_eq!(shard.replayed(u64::MAX).directory(), shard.owner.directory());
+}
+
+#[test]
+fn a_deleted_key_frees_its_place_without_a_walk_of_the_whole_table() {
+    let mut shard = Shard::new(ConversationKind::Registry, [1; 16]);
+    (1..=16_384).for_each(|n| shard.run("x", write(&format!("key-{n}"), Some("1"), n)));
+    shard.run("x", write("key-16384", None, 1));
+    assert_eq!(error(&mut shard, "x", write("new", Some("1"), 1)), Some(ErrorCode::QuotaExceeded));
+    let after_ver =
+        shard.log.iter().filter_map(|it| superseded_after(&it.changes[0])).min().unwrap();
+    assert_eq!(shard.scrub(&ScrubTarget::Superseded { after_ver }), 3);
+    shard.run("x", write("new", Some("1"), 1));
+}
+
+#[test]
+fn a_scrub_that_misses_the_first_write_of_a_key_keeps_its_deletion() {
+    let mut shard = Shard::new(ConversationKind::Registry, [1; 16]);
+    for command in [write("k", Some("one"), 1), write("k", Some("two"), 2), write("k", None, 3)] {
+        shard.run("x", command);
+    }
+    assert_forgets(&mut shard, &ScrubTarget::Superseded { after_ver: 1 }, &["two"], "one");
+    assert_eq!(shard.replayed(u64::MAX).entries("", None, 9), shard.owner.entries("", None, 9));
+    assert_eq!(superseded_after(&shard.rows.changes()[1].1), Some(0));
+}
+
+#[test]
+fn a_retry_of_a_deleted_send_is_a_duplicate_whatever_its_text() {
+    let mut shard = Shard::group(ConversationKind::Group, &["ann"]);
+    let send = |text| UserCommand::Send(draft("m", text, &["outsider"]));
+    shard.run("ann", send("123456"));
+    assert_eq!(error(&mut shard, "ann", send("000000")), Some(ErrorCode::ClientMsgIdReused));
+    shard.run("ann", amend("d", 1, Amendment::Delete));
+    assert_forgets(&mut shard, &SUPERSEDED, &["outsider"], "ann");
+    for text in ["123456", "000000"] {
+        assert!(matches!(shard.try_run("ann", send(text)), Decision::AlreadyApplied(_)));
+    }
+}
+
+#[test]
+fn a_last_owner_is_erased_in_bounded_steps_across_buckets() {
+    for (kind, heir) in
+        [(ConversationKind::Group, Role::Owner), (ConversationKind::Channel, Role::Member)]
+    {
+        let mut shard = Shard::group(kind, &["mallory", "ann"]);
+        let add = UserCommand::ChangeMembers {
+            add: vec![UserId::erased()],
+            remove: vec![],
+            roles: vec![],
+        };
+        assert_eq!(error(&mut shard, "mallory", add), Some(ErrorCode::BadRequest));
+        for n in 0..2_100 {
+            shard.run("mallory", UserCommand::Send(draft(&format!("m-{n}"), "x", &["mallory"])));
+        }
+        assert_forgets(&mut shard, &ScrubTarget::User(user("mallory")), &["mallory"], "ann");
+        assert_eq!(shard.owner.members()[&user("ann")].role, heir);
+        assert!(shard.log.iter().all(|frame| frame.to_bytes().len() <= LOG_FRAME_BYTES));
+    }
+}
+
+#[test]
+fn a_write_in_the_frame_of_a_scrub_wins() {
+    let mut shard = Shard::new(ConversationKind::Registry, [1; 16]);
+    shard.run("x", write("k", Some("old"), 1));
+    shard.run("x", write("k", None, 2));
+    shard.scrub(&SUPERSEDED);
+    let mut frame = shard.log.last().unwrap().clone();
+    assert!(project(&frame).iter().any(|row| row.is_removal()));
+    shard.run("x", write("k", Some("new"), 3));
+    frame.changes.extend(shard.log.pop().unwrap().changes);
+    assert!(!project(&frame).iter().any(|row| row.is_removal()));
+}

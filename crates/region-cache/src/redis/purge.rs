@@ -1,0 +1,126 @@
+//! Removes erased users and cached pages from Redis.
+//!
+//! An erased user is known only by a hash of their id, so the keys must be scanned. A deleted key
+//! stays in the append-only file and the snapshot until the server rewrites them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ::redis::cluster_routing::{Route, RoutingInfo, SingleNodeRoutingInfo, SlotAddr};
+use ::redis::{Cmd, FromRedisValue, InfoDict, Value, cmd};
+
+use super::connect::Connection;
+use super::{Redis, keys, run_all, unavailable};
+use crate::contract::{Unavailable, UserFilter};
+
+const SCAN_KEYS: usize = 1_000;
+const REWRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A single server, or the primary that serves `slot` in a cluster.
+struct Server<'a> {
+    redis: &'a Redis,
+    slot: u16,
+}
+
+pub(super) async fn run(redis: &Redis, users: UserFilter<'_>) -> Result<(), Unavailable> {
+    for slot in slot_per_primary(redis).await? {
+        let server = Server { redis, slot };
+        server.delete_keys(users).await?;
+        server.rewrite_files().await?;
+    }
+    Ok(())
+}
+
+async fn slot_per_primary(redis: &Redis) -> Result<Vec<u16>, Unavailable> {
+    if let Connection::Single(_) = redis.connector.connection()? {
+        return Ok(vec![0]);
+    }
+    let ranges: Vec<Vec<Value>> = redis.query(cmd("CLUSTER").arg("SLOTS")).await?;
+    let mut slots = BTreeMap::new();
+    for range in &ranges {
+        // A range is its first and last slot, followed by its servers as host, port and id.
+        if let [first, _, Value::Array(primary), ..] = &range[..]
+            && let [_, _, id, ..] = &primary[..]
+        {
+            slots.insert(parse::<String>(id.clone())?, parse(first.clone())?);
+        } else {
+            return Err(Unavailable("malformed response to CLUSTER SLOTS".to_owned()));
+        }
+    }
+    Ok(slots.into_values().collect())
+}
+
+fn parse<T: FromRedisValue>(value: Value) -> Result<T, Unavailable> {
+    T::from_redis_value(value).map_err(|error| Unavailable(error.to_string()))
+}
+
+fn is_positive(info: &InfoDict, field: &str) -> bool {
+    info.get::<u64>(field).is_some_and(|value| value > 0)
+}
+
+impl Server<'_> {
+    async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Unavailable> {
+        let Connection::Cluster(mut cluster) = self.redis.connector.connection()? else {
+            return self.redis.query(command).await;
+        };
+        let node = SingleNodeRoutingInfo::SpecificNode(Route::new(self.slot, SlotAddr::Master));
+        let response = cluster.route_command(command.clone(), RoutingInfo::SingleNode(node)).await;
+        parse(response.and_then(Value::extract_error).map_err(|error| unavailable(&error))?)
+    }
+
+    async fn delete_keys(&self, users: UserFilter<'_>) -> Result<(), Unavailable> {
+        let (pattern, mut cursor) = (self.redis.keys.tenants_pattern(), 0);
+        loop {
+            let mut scan = cmd("SCAN");
+            scan.arg(cursor).arg("MATCH").arg(&pattern).arg("COUNT").arg(SCAN_KEYS);
+            let (next, mut found): (u64, Vec<String>) = self.query(&scan).await?;
+            found.retain(|key| {
+                keys::holds_pages(key) || keys::user_of(key).is_some_and(|user| users(&user))
+            });
+            let deletions: Vec<_> = found.into_iter().map(|key| self.delete(key)).collect();
+            run_all(deletions).await?;
+            if next == 0 {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+
+    async fn delete(&self, key: String) -> Result<(), Unavailable> {
+        self.redis.query(cmd("DEL").arg(key)).await
+    }
+
+    /// Rewrites the files that exist. A server without persistence writes nothing.
+    async fn rewrite_files(&self) -> Result<(), Unavailable> {
+        // A rewrite that is already running may have started before the keys were deleted.
+        let info = self.wait_until_idle().await?;
+        let has_log = is_positive(&info, "aof_enabled");
+        // With an append-only file, the loaded keys came from that file and not from a snapshot.
+        let has_snapshot = is_positive(&info, "rdb_saves")
+            || (!has_log && is_positive(&info, "rdb_last_load_keys_loaded"));
+        for (exists, command, status) in [
+            (has_log, "BGREWRITEAOF", "aof_last_bgrewrite_status"),
+            (has_snapshot, "BGSAVE", "rdb_last_bgsave_status"),
+        ] {
+            if exists {
+                self.query::<()>(&cmd(command)).await?;
+                if self.wait_until_idle().await?.get::<String>(status).as_deref() != Some("ok") {
+                    return Err(Unavailable(format!("{command} failed")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait_until_idle(&self) -> Result<InfoDict, Unavailable> {
+        loop {
+            let info = self.query(cmd("INFO").arg("persistence")).await?;
+            let busy =
+                ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress"];
+            if !busy.iter().any(|field| is_positive(&info, field)) {
+                return Ok(info);
+            }
+            tokio::time::sleep(REWRITE_POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Passes each call to the module that its operation names, such as `erasure.create`.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use service::{Call, Forget, Forgotten, Handler, Reply};
+use wire::ZoneId;
+use wire::command::Refusal;
+
+use crate::Shared;
+
+pub(crate) struct Api(pub(crate) Arc<Shared>);
+
+#[async_trait]
+impl Handler for Api {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        let shared = &self.0;
+        match call.operation().split('.').next().unwrap_or_default() {
+            "retention" => Box::pin(crate::retention::call(shared, call)).await,
+            "erasure" => Box::pin(crate::erasure::call(shared, call)).await,
+            "holds" => Box::pin(crate::holds::call(shared, call)).await,
+            "takeout" => Box::pin(crate::takeout::call(shared, call)).await,
+            "audit" => Box::pin(crate::audit::call(shared, call)).await,
+            "purge" => Box::pin(crate::purge::call(shared, call)).await,
+            "residency" => Box::pin(crate::residency::call(shared, call)).await,
+            "signing" => Box::pin(crate::signing::call(shared, call)).await,
+            _ => Err(call.unsupported()),
+        }
+    }
+
+    /// The erasure job handles this service's own state.
+    async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
+        Ok(Forgotten::default())
+    }
+
+    async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
+        for tenant in self.0.context.world.current_tenants() {
+            if tenant.zone == zone {
+                Box::pin(crate::holds::sweep(&self.0, &tenant.id)).await?;
+                Box::pin(crate::takeout::sweep(&self.0, &tenant.id)).await?;
+            }
+        }
+        self.0.context.purge_edges(zone).await
+    }
+}

@@ -1,0 +1,183 @@
+//! This region's object storage for a zone: a bucket, or else the service folder, which all zones
+//! share. Keys have the form `AREA/TENANT/...`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use objects::{ObjectLock, Path, Storage, Writer};
+use parking_lot::Mutex;
+use service::{Body, ServiceContext, StartError};
+use wire::command::Refusal;
+use wire::service::locator;
+use wire::{ErrorCode, TenantId, ZoneId};
+
+use crate::Config;
+
+pub(crate) const HOLDS: &str = "legal-holds";
+pub(crate) const TAKEOUTS: &str = "takeouts";
+
+/// Returns `AREA/TENANT`. A tenant name with unusual characters is encoded as in a URL locator.
+pub(crate) fn prefix(area: &str, tenant: &TenantId) -> String {
+    let locator = locator(tenant, None, "");
+    let name = locator.split('.').next().unwrap_or_default();
+    // `Path` would escape the tilde that marks an encoded name.
+    format!("{area}/{}", name.replace('~', "hex."))
+}
+
+/// The archives of a node.
+pub(crate) struct Archives {
+    context: ServiceContext,
+    reserve_bytes: u64,
+    /// Buckets are opened at the start, and folders on first use.
+    opened: Mutex<HashMap<ZoneId, Archive>>,
+}
+
+impl Archives {
+    pub(crate) fn new(context: &ServiceContext, config: &Config) -> Result<Self, StartError> {
+        let mut buckets = objects::open_buckets(context, &config.buckets).map_err(StartError)?;
+        let (region, mut opened) = (context.node.region, HashMap::new());
+        if config.object_lock && config.buckets.is_empty() {
+            return Err(StartError("object_lock requires a [[compliance.bucket]]".into()));
+        }
+        for zone in context.world.zones_of(region) {
+            let Some(storage) = buckets.remove(&(zone.id, region)) else {
+                if config.object_lock {
+                    tracing::warn!(zone = %zone.name, "no compliance bucket, objects are not locked");
+                }
+                continue;
+            };
+            let lock = storage.lock.clone().filter(|_| config.object_lock);
+            if config.object_lock && lock.is_none() {
+                return Err(StartError("object_lock requires s3:// buckets".into()));
+            }
+            let retention = Duration::from_secs(u64::from(config.audit_lock_days) * 86_400);
+            opened.insert(zone.id, Archive { storage: Arc::new(storage), lock, retention });
+        }
+        let reserve_bytes = config.reserve_bytes;
+        Ok(Self { context: context.clone(), reserve_bytes, opened: Mutex::new(opened) })
+    }
+
+    /// Returns archives that keep all zones in the given storage.
+    pub(crate) fn with_storage(context: &ServiceContext, storage: &Arc<Storage>) -> Self {
+        let zones = context.world.zones_of(context.node.region);
+        let opened = zones.map(|zone| (zone.id, Archive::unlocked(storage.clone()))).collect();
+        Self { context: context.clone(), reserve_bytes: 0, opened: Mutex::new(opened) }
+    }
+
+    pub(crate) async fn open(&self, zone: ZoneId) -> Result<Archive, Refusal> {
+        if let Some(archive) = self.opened.lock().get(&zone) {
+            return Ok(archive.clone());
+        }
+        let storage = Storage::local(self.context.dir.clone(), self.reserve_bytes).await?;
+        let storage = storage.with_keys(self.context.store.zone_keys(zone));
+        let archive = Archive::unlocked(Arc::new(storage));
+        self.opened.lock().insert(zone, archive.clone());
+        Ok(archive)
+    }
+
+    /// Opens the archive of a tenant's zone.
+    pub(crate) async fn of(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
+        let zone = self.context.world.zone_of(tenant).map(|zone| zone.id);
+        self.open(zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?).await
+    }
+}
+
+/// One zone's storage in this region. Writes are atomic and durable. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Archive {
+    pub(crate) storage: Arc<Storage>,
+    /// Present if Object Lock is configured.
+    lock: Option<Arc<dyn ObjectLock>>,
+    retention: Duration,
+}
+
+impl Archive {
+    pub(crate) fn unlocked(storage: Arc<Storage>) -> Self {
+        Self { storage, lock: None, retention: Duration::ZERO }
+    }
+
+    pub(crate) fn is_bucket(&self) -> bool {
+        matches!(self.storage.backend, objects::Backend::Bucket(_))
+    }
+
+    /// Writes a small object, even if the disk is nearly full.
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Refusal> {
+        self.writer(key).using_reserve().put(bytes).await
+    }
+
+    /// Like [`Archive::put`]. With Object Lock, nobody can delete it for `audit_lock_days`.
+    pub(crate) async fn put_retained(&self, key: &str, bytes: Bytes) -> Result<(), Refusal> {
+        self.put(key, bytes).await?;
+        let Some(lock) = &self.lock else { return Ok(()) };
+        lock.retain(&key.into(), self.retention).await
+    }
+
+    pub(crate) async fn put_stream(&self, key: &str, mut body: Body) -> Result<(), Refusal> {
+        self.writer(key).put_stream(&mut body).await
+    }
+
+    /// Like [`Archive::put_stream`]. With Object Lock, the object is protected until
+    /// [`Archive::delete_under`] removes it.
+    pub(crate) async fn put_held(&self, key: &str, body: Body) -> Result<(), Refusal> {
+        self.put_stream(key, body).await?;
+        let Some(lock) = &self.lock else { return Ok(()) };
+        lock.hold(&key.into()).await
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Bytes>, Refusal> {
+        found(collect(self.read(key)).await)
+    }
+
+    /// Streams an object. The stream fails with `not_found` if there is none.
+    pub(crate) fn read(&self, key: &str) -> Body {
+        self.storage_for(key).read(vec![key.into()])
+    }
+
+    /// Returns the keys of all objects under a directory, in ascending order.
+    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>, Refusal> {
+        let objects = self.storage.list(&prefix.into()).await?;
+        let mut keys: Vec<String> = objects.into_iter().map(|it| it.location.into()).collect();
+        keys.sort_unstable();
+        Ok(keys)
+    }
+
+    /// Returns the names of a directory's subdirectories.
+    pub(crate) async fn children(&self, prefix: &str) -> Result<Vec<String>, Refusal> {
+        self.storage.directories(&prefix.into()).await
+    }
+
+    /// Deletes a directory. With Object Lock, this includes all earlier versions of its objects.
+    pub(crate) async fn delete_under(&self, prefix: &str) -> Result<(), Refusal> {
+        match &self.lock {
+            Some(lock) => lock.destroy(&prefix.into()).await,
+            None => self.storage.delete_under(&prefix.into()).await,
+        }
+    }
+
+    /// The ledger is never encrypted. It names no user, and it must be readable after the store is
+    /// restored from a backup that lacks the latest key version.
+    fn storage_for(&self, key: &str) -> Storage {
+        let storage = Storage::clone(&self.storage);
+        if key.starts_with("ledger/") { storage.with_keys(None) } else { storage }
+    }
+
+    fn writer(&self, key: &str) -> Writer {
+        self.storage_for(key).writer(Path::from(key), "application/octet-stream", "attachment")
+    }
+}
+
+/// Reads a body whose size is bounded by its writer.
+pub(crate) async fn collect(body: Body) -> Result<Bytes, Refusal> {
+    Ok(body.try_collect::<Vec<Bytes>>().await?.concat().into())
+}
+
+/// Converts `not_found` to `None`.
+pub(crate) fn found<T>(result: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    match result {
+        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,141 @@
+//! Waits until the changes that are acknowledged now can no longer be lost or salvaged.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conversation::shard::Starts;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use service::{ServiceContext, Unfinished};
+use store::{Mark, Store, StoreError};
+use tokio::time::{Instant, sleep};
+use wire::command::Refusal;
+use wire::{Durability, ErrorCode, RegionId, ShardId, Slot, ZoneId};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+const ROWS_PER_READ: usize = 256;
+const CONCURRENT_SHARDS_MAX: usize = 64;
+
+/// The reason why background work must be retried later.
+#[derive(Clone, Debug)]
+pub(crate) struct Blocked {
+    /// The regions that are known to be the cause.
+    pub(crate) regions: BTreeSet<RegionId>,
+    pub(crate) refusal: Refusal,
+}
+
+impl Blocked {
+    pub(crate) fn by(regions: impl IntoIterator<Item = RegionId>, reason: &str) -> Self {
+        let refusal = Refusal::new(ErrorCode::HomeUnavailable, reason);
+        Self { regions: regions.into_iter().collect(), refusal }
+    }
+}
+
+impl From<Refusal> for Blocked {
+    fn from(refusal: Refusal) -> Self {
+        Self { regions: BTreeSet::new(), refusal }
+    }
+}
+
+impl From<StoreError> for Blocked {
+    fn from(error: StoreError) -> Self {
+        Self::by(None, &error.to_string())
+    }
+}
+
+impl From<Unfinished> for Blocked {
+    fn from(Unfinished { regions, refusal }: Unfinished) -> Self {
+        Self { regions, refusal }
+    }
+}
+
+impl From<Blocked> for Refusal {
+    fn from(blocked: Blocked) -> Self {
+        blocked.refusal
+    }
+}
+
+/// Fails if a region of the zone has no live core.
+pub(crate) fn require_regions(context: &ServiceContext, zone: ZoneId) -> Result<(), Blocked> {
+    let away = context.regions_away(zone);
+    if away.is_empty() { Ok(()) } else { Err(Blocked::by(away, "a region is unreachable")) }
+}
+
+/// Like [`replicated`] for every shard of the zone, and also waits until the notes of these changes
+/// have reached the user streams.
+pub(crate) async fn settled(context: &ServiceContext, zone: ZoneId) -> Result<(), Blocked> {
+    require_regions(context, zone)?;
+    let mut shards = context.world.all_shards();
+    shards.retain(|shard| shard.zone == zone);
+    let waits = stream::iter(shards).map(|shard| wait(context, shard, Some("notes")));
+    waits.buffer_unordered(CONCURRENT_SHARDS_MAX).try_collect().await
+}
+
+/// Waits until everything that the shard has acknowledged is projected in every region that could
+/// take it over. Fails while the shard has an open fork.
+pub(crate) async fn replicated(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
+    wait(context, shard, None).await
+}
+
+async fn wait(
+    context: &ServiceContext,
+    shard: ShardId,
+    consumer: Option<&'static str>,
+) -> Result<(), Blocked> {
+    let lease = context.store.lease(shard).await?;
+    if let Some(fork) = lease.forks.first() {
+        return Err(Blocked::by([fork.from], "stranded changes are not salvaged yet"));
+    }
+    let Some(acting) = lease.acting.map(|acting| acting.region) else { return Ok(()) };
+    let end = log_end(&context.store.at(acting), shard, &lease.starts).await?;
+    let mut marks = vec![(acting, Mark::Checkpoint)];
+    marks.extend(consumer.map(|name| (acting, Mark::Consumer(name.into()))));
+    if let (Durability::Region, Some(zone)) = (shard.durability, context.world.zone(shard.zone)) {
+        let followers = zone.regions.iter().filter(|region| **region != acting);
+        marks.extend(followers.map(|region| (*region, Mark::Follower(*region))));
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    for (region, mark) in marks {
+        loop {
+            let at = context.store.at(region).mark(shard, &mark).await;
+            let at = at.map_err(|error| Blocked::by([region], &error.to_string()))?;
+            if lease.starts.bound(at.unwrap_or_default()) >= end {
+                break;
+            }
+            if Instant::now() >= deadline {
+                return Err(Blocked::by([region], "a region is lagging"));
+            }
+            sleep(POLL_INTERVAL).await;
+            require_term(context, shard, &lease.starts).await?;
+        }
+    }
+    require_term(context, shard, &lease.starts).await
+}
+
+/// Fails if a new term has started, because it may have discarded the end of the log.
+async fn require_term(
+    context: &ServiceContext,
+    shard: ShardId,
+    starts: &Starts,
+) -> Result<(), Blocked> {
+    let is_same = context.store.lease(shard).await?.starts == *starts;
+    if is_same { Ok(()) } else { Err(Blocked::by(None, "a shard has changed its owner")) }
+}
+
+/// Returns a slot after every acknowledged frame. The committed mark alone can lag behind them.
+pub(crate) async fn log_end(
+    store: &Arc<dyn Store>,
+    shard: ShardId,
+    starts: &Starts,
+) -> Result<Slot, StoreError> {
+    let mut end = starts.bound(store.mark(shard, &Mark::Committed).await?.unwrap_or_default());
+    loop {
+        let rows = store.read_log(shard, end, ROWS_PER_READ).await?;
+        let Some(last) = rows.iter().rfind(|row| starts.owns(row.at)) else { return Ok(end) };
+        end = last.at.slot.next();
+        if rows.len() < ROWS_PER_READ {
+            return Ok(end);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Erasure of users and conversations.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`api`] | accepts requests and reports their state |
+//! | [`records`] | the permanent record of each erasure |
+//! | [`ledger`] | each region's copy of the requests, outside the store |
+//! | [`gate`] | the list of erased users that edges poll |
+//! | [`runner`] | schedules the work in the [queue](crate::erasure_queue) |
+//! | [`job`], [`walk`] | the steps of an erasure, and its passes over conversations |
+//! | [`restore`] | repeats the erasures that the store has lost |
+//!
+//! Only the queue ever contains a user id, and no longer does when an erasure becomes `hidden`.
+
+mod api;
+mod gate;
+mod job;
+mod ledger;
+mod records;
+mod restore;
+mod runner;
+mod walk;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use service::Cache;
+use tokio::time::{Instant, sleep};
+use topology::world::Zone;
+use wire::command::Refusal;
+use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+
+pub(crate) use self::api::call;
+#[cfg(feature = "schema")]
+pub(crate) use self::api::{CreateErasure, ErasurePage};
+use self::records::{Attested, Records};
+pub(crate) use self::restore::start;
+pub(crate) use self::runner::JOB;
+use crate::Shared;
+use crate::archive::Archives;
+use crate::barrier::Blocked;
+use crate::erasure_queue::{ErasureId, Queue};
+
+/// Maximum number of records that one operation reads concurrently.
+const READS_MAX: usize = 32;
+const LATE_JOINS_WAIT: Duration = Duration::from_secs(10);
+
+/// The erasure state of one node.
+pub(crate) struct Erasures {
+    ledgers: Archives,
+    gate: gate::Gate,
+    pace: walk::Pace,
+    /// Lets concurrent jobs share one barrier.
+    barriers: Cache<ZoneId, Result<(), Blocked>>,
+}
+
+impl Erasures {
+    pub(crate) fn new(ledgers: Archives) -> Self {
+        let barriers = Cache::new(usize::MAX, Duration::ZERO);
+        Self { ledgers, gate: gate::Gate::default(), pace: walk::Pace::default(), barriers }
+    }
+}
+
+/// An erasure that is hidden but not yet purged.
+pub(crate) struct Hidden {
+    pub(crate) id: ErasureId,
+    pub(crate) hidden_ms: u64,
+    pub(crate) attested: BTreeSet<RegionId>,
+}
+
+/// Returns the erasures that await an attestation. First waits briefly for the removal of erased
+/// users who were added to a conversation again, so that a purge that follows covers those too.
+pub(crate) async fn hidden(shared: &Shared, tenant: &TenantId) -> Result<Vec<Hidden>, Refusal> {
+    let (queue, deadline) = (Queue::new(shared, tenant), Instant::now() + LATE_JOINS_WAIT);
+    while Instant::now() < deadline && !queue.late_joins(None).await?.is_empty() {
+        sleep(LATE_JOINS_WAIT / 40).await;
+    }
+    let records = &Records::new(shared, tenant);
+    let read = |(id, ()): (ErasureId, ())| async move {
+        let Some(record) = records.get(&id).await? else { return Ok(None) };
+        if let Some(purged_ms) = record.purged_ms {
+            // The last call of `attest` was interrupted.
+            return records.retire(&id, purged_ms).await.map(|()| None);
+        }
+        let attested = record.attestations.iter().map(|it| it.region).collect();
+        Ok(record.hidden_ms.map(|hidden_ms| Hidden { id, hidden_ms, attested }))
+    };
+    let reads = stream::iter(records.unpurged().all().await?).map(read).buffered(READS_MAX);
+    Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+}
+
+/// Adds a region's attestation to a hidden erasure, unless it already has one. The last region of
+/// the zone makes the erasure `purged`.
+pub(crate) async fn attest(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: &ErasureId,
+    region: RegionId,
+    jws: String,
+    purged_ms: u64,
+) -> Result<(), Refusal> {
+    let (records, zone) = (Records::new(shared, tenant), zone_of(shared, tenant)?);
+    let attested = Attested { region, jws, purged_ms };
+    let record = records.update(id, |record| record.attest(&attested, &zone.regions)).await?;
+    match record.purged_ms {
+        Some(purged_ms) => records.retire(id, purged_ms).await,
+        None => Ok(()),
+    }
+}
+
+fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
+    shared.context.world.zone_of(tenant).ok_or_else(no_tenant)
+}
+
+fn no_tenant() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such tenant")
+}

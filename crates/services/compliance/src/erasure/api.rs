@@ -1,0 +1,271 @@
+//! `DELETE /v1/users/me` and the routes under `/v1/erasures`.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use service::journal::EntryId;
+use service::{Call, Reply, bad_request};
+use tasks::clock::unix_ms;
+use wire::command::{Query, Refusal};
+use wire::version::Feature;
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+
+use super::ledger::{self, Milestone};
+use super::records::{Listed, Record, Records};
+use super::{READS_MAX, gate, job, no_tenant, zone_of};
+use crate::Shared;
+use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
+
+const READERS: &[&str] = &["tenant_admin", "compliance"];
+/// Set by an edge on the calls of an erased user.
+const ERASED_HEADER: &str = "hearth-erased";
+const PAGE_DEFAULT: u16 = 50;
+const PAGE_MAX: u16 = 200;
+
+/// Body of `POST /v1/erasures`. Exactly one field is required.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct CreateErasure {
+    /// The user to erase, who need not exist.
+    user_id: Option<String>,
+    /// The group or channel to erase.
+    conversation_id: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListQuery {
+    limit: Option<u16>,
+    cursor: Option<String>,
+}
+
+/// Response to `GET /v1/erasures`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ErasurePage {
+    /// Newest first.
+    erasures: Vec<Erasure>,
+    /// The `cursor` for the next page, or null on the last page.
+    next: Option<String>,
+}
+
+/// The erasure of a user or a conversation.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct Erasure {
+    erasure_id: String,
+    /// The pseudonym of the erased user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    /// The erased conversation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conversation_id: Option<ConversationId>,
+    state: ErasureState,
+    /// When the erasure was first requested, in Unix milliseconds.
+    requested_ms: u64,
+    /// When it became `hidden`, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hidden_ms: Option<u64>,
+    /// When the last region purged it, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    purged_ms: Option<u64>,
+    /// The regions that delay the next state.
+    waiting_for: Vec<String>,
+    counts: Counts,
+    /// What is kept on purpose: `audit`, `reports` or `legal_hold`.
+    kept: Vec<&'static str>,
+    attestations: Vec<Attestation>,
+}
+
+/// `hidden` means that the API no longer returns the data, and `purged` that no region stores it.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+enum ErasureState {
+    Pending,
+    Hidden,
+    Purged,
+}
+
+/// A region's signed statement that it has purged the data.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct Attestation {
+    region: String,
+    /// A compact JWS, signed with a key from `GET /v1/attestation-keys`.
+    jws: String,
+}
+
+pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let tenant = &call.head.tenant.clone();
+    let api = Api { shared, tenant, sees_confidential: call.require(&["compliance"]).is_ok() };
+    match call.operation() {
+        "erasure.create_own" => Box::pin(api.create_own(call)).await,
+        "erasure.create" => Box::pin(api.create(call)).await,
+        "erasure.show" => Box::pin(api.show(call)).await,
+        "erasure.list" => Box::pin(api.list(call)).await,
+        // These operations have no public route.
+        "erasure.poll" => gate::poll(shared, call).await,
+        ledger::WRITE_OPERATION => Box::pin(ledger::serve_write(shared, call)).await,
+        _ => Err(call.unsupported()),
+    }
+}
+
+struct Api<'a> {
+    shared: &'a Shared,
+    tenant: &'a TenantId,
+    /// Whether the caller may know of confidential legal holds.
+    sees_confidential: bool,
+}
+
+impl Api<'_> {
+    async fn create_own(&self, call: Call) -> Result<Reply, Refusal> {
+        let user = call.actor()?.user;
+        let tenancy = self.shared.context.world.tenancy(self.tenant).ok_or_else(no_tenant)?;
+        if !tenancy.self_erasure && call.header(ERASED_HEADER).is_none() {
+            let message = "this tenant does not allow users to erase their own accounts";
+            return Err(Refusal::new(ErrorCode::Forbidden, message));
+        }
+        self.accept(self.user_job(user.clone())?, user).await
+    }
+
+    async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
+        call.require(&["tenant_admin"])?;
+        let CreateErasure { user_id, conversation_id } = call.json().await?;
+        let by = call.actor()?.user;
+        let job = match (user_id, conversation_id) {
+            (Some(user), None) => self.user_job(
+                UserId::new(user).map_err(|error| bad_request(format!("user_id: {error}")))?,
+            )?,
+            (None, Some(id)) => self.conversation_job(&id).await?,
+            (None, None) | (Some(_), Some(_)) => {
+                return Err(bad_request("exactly one of user_id and conversation_id is required"));
+            }
+        };
+        self.accept(job, by).await
+    }
+
+    fn user_job(&self, user: UserId) -> Result<Job, Refusal> {
+        if user.as_str().starts_with(UserId::ERASED) {
+            return Err(bad_request("user_id: this id is reserved"));
+        }
+        let world = &self.shared.context.world;
+        let target = world.user_stream_id(self.tenant, &user).ok_or_else(no_tenant)?;
+        let erasure_id = ErasureId::User(Subject::of(self.tenant, &user));
+        let request = Request { erasure_id, target, requested_ms: unix_ms() };
+        Ok(Job { user: Some(user), ..Job::new(request) })
+    }
+
+    async fn conversation_job(&self, text: &str) -> Result<Job, Refusal> {
+        let context = &self.shared.context;
+        let target = context.conversation(self.tenant, text)?;
+        if !target.kind.has_roles() {
+            return Err(bad_request("conversation_id: only a group or a channel can be erased"));
+        }
+        let erasure_id = ErasureId::Conversation(target);
+        if self.records().get(&erasure_id).await?.is_none() {
+            context.query(target, None, Query::Changes { after_ver: 0, limit: 1 }).await?;
+            if context.tenant_of_chat(target).await? != *self.tenant {
+                return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
+            }
+        }
+        Ok(Job::new(Request { erasure_id, target, requested_ms: unix_ms() }))
+    }
+
+    /// Queues the job before any other write, so that it completes an interrupted request.
+    async fn accept(&self, job: Job, by: UserId) -> Result<Reply, Refusal> {
+        let (shared, tenant, id) = (self.shared, self.tenant, job.request.erasure_id.clone());
+        if let Some(record) = self.records().get(&id).await?.filter(|it| it.hidden_ms.is_some()) {
+            return Ok(Reply::json(202, &self.view(&id, record).await?));
+        }
+        shared.context.require_feature(Feature::Compliance)?;
+        let job = Queue::new(shared, tenant).add(Job { by: Some(by), ..job }).await?;
+        let record = job::announce(shared, tenant, &job).await?;
+        // One ledger suffices here, because the job retries the others.
+        if let Err(failed) = ledger::write(shared, tenant, &job.request, Milestone::Requested).await
+            && failed.regions.len() == zone_of(shared, tenant)?.regions.len()
+        {
+            return Err(failed.into());
+        }
+        Ok(Reply::json(202, &self.view(&id, record).await?))
+    }
+
+    async fn show(&self, call: Call) -> Result<Reply, Refusal> {
+        let own = ErasureId::User(Subject::of(self.tenant, &call.actor()?.user));
+        if call.path(0)? != own.to_string() {
+            if call.header(ERASED_HEADER).is_some() {
+                return Err(Refusal::new(ErrorCode::Erased, "this account has been erased"));
+            }
+            call.require(READERS)?;
+        }
+        let id = call.path(0)?.parse()?;
+        let record = self.records().get(&id).await?.ok_or_else(not_found)?;
+        Ok(Reply::json(200, &self.view(&id, record).await?))
+    }
+
+    async fn list(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(READERS)?;
+        let ListQuery { limit, cursor } = call.parameters()?;
+        let limit = limit.unwrap_or(PAGE_DEFAULT);
+        if !(1..=PAGE_MAX).contains(&limit) {
+            return Err(bad_request(format!("limit must be between 1 and {PAGE_MAX}")));
+        }
+        let after = cursor.filter(|it| !it.is_empty()).map(|it| it.parse::<EntryId>());
+        let after = after.transpose().map_err(|_| bad_request("invalid cursor"))?;
+        let mut page = self.records().page(after.as_ref(), limit + 1).await?;
+        let has_more = page.len() > usize::from(limit);
+        page.truncate(limit.into());
+        let next = page.last().filter(|_| has_more).map(|(entry, _)| entry.to_string());
+        let view = |(_, Listed { id, requested_ms })| async move {
+            let record = self.records().get(&id).await?;
+            self.view(&id, record.unwrap_or(Record { requested_ms, ..Record::default() })).await
+        };
+        let erasures = stream::iter(page).map(view).buffered(READS_MAX).try_collect().await?;
+        Ok(Reply::json(200, &ErasurePage { erasures, next }))
+    }
+
+    async fn view(&self, id: &ErasureId, record: Record) -> Result<Erasure, Refusal> {
+        let (context, zone) = (&self.shared.context, zone_of(self.shared, self.tenant)?);
+        let mut kept = vec!["audit"];
+        if record.has_reports && context.keeps_reports(self.tenant, &id.to_string()).await? {
+            kept.push("reports");
+        }
+        if record.holds.is_kept(self.shared, self.tenant, self.sees_confidential).await? {
+            kept.push("legal_hold");
+        }
+        let state = match (record.hidden_ms, record.purged_ms) {
+            (None, _) => ErasureState::Pending,
+            (Some(_), None) => ErasureState::Hidden,
+            (Some(_), Some(_)) => ErasureState::Purged,
+        };
+        let away = context.regions_away(zone.id);
+        let awaited = zone.regions.iter().copied().filter(|region| match state {
+            ErasureState::Pending => away.contains(region) || record.blocked_by.contains(region),
+            ErasureState::Hidden if record.attestations.is_empty() => away.contains(region),
+            ErasureState::Hidden => !record.is_attested_by(*region),
+            ErasureState::Purged => false,
+        });
+        let waiting_for = awaited.map(|region| context.world.region_name(region)).collect();
+        let attestations = (record.attestations.into_iter())
+            .map(|it| Attestation { region: context.world.region_name(it.region), jws: it.jws });
+        Ok(Erasure {
+            erasure_id: id.to_string(),
+            subject: id.subject().map(|subject| subject.to_string()),
+            conversation_id: id.conversation(),
+            state,
+            requested_ms: record.requested_ms,
+            hidden_ms: record.hidden_ms,
+            purged_ms: record.purged_ms,
+            waiting_for,
+            counts: record.counts,
+            kept,
+            attestations: attestations.collect(),
+        })
+    }
+
+    fn records(&self) -> Records<'_> {
+        Records::new(self.shared, self.tenant)
+    }
+}

@@ -1,0 +1,198 @@
+//! The subjects of a tenant's erased users, which edges poll in order to reject them. A node merges
+//! its region's ledger and the tenant's journal in memory, so it can respond while either is
+//! unreachable.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use service::{Call, Reply};
+use tasks::clock::unix_ms;
+use tokio::time::{Instant, timeout};
+use wire::command::Refusal;
+use wire::{ErrorCode, Subject, TenantId};
+
+use super::records::Records;
+use crate::Shared;
+
+const SUBJECTS_PER_PAGE: usize = 100_000;
+const ENTRIES_PER_READ: u16 = 256;
+/// Timeout for reading the journal. A tenant's first requests at an edge wait for the poll.
+const REFRESH_WAIT: Duration = Duration::from_millis(700);
+/// The journal is ordered by request time, so a refresh rereads this much before the previous one.
+const OVERLAP_MS: u64 = 60_000;
+/// Interval at which a changed journal is read completely, to find entries that were added later
+/// than [`OVERLAP_MS`] allows.
+const FULL_READ_INTERVAL: Duration = Duration::from_secs(300);
+
+#[derive(Default)]
+pub(super) struct Gate(Mutex<HashMap<TenantId, List>>);
+
+/// An append-only list. A cursor is a position in it.
+struct List {
+    /// Distinguishes this list's cursors from those of other nodes and processes.
+    nonce: u64,
+    subjects: Vec<Subject>,
+    contained: HashSet<Subject>,
+    store: StoreState,
+    reader: Arc<tokio::sync::Mutex<Reader>>,
+}
+
+/// The result of comparing the store with the ledger.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StoreState {
+    /// Polls fail, so running edges keep their list and new edges wait.
+    Unchecked,
+    /// The store contains data that was already erased. Edges stop serving the tenant.
+    Restored,
+    Current,
+}
+
+/// The position of a list in the journal.
+#[derive(Default)]
+struct Reader {
+    version: u64,
+    read_ms: u64,
+    full_read_due: Option<Instant>,
+}
+
+#[derive(Deserialize)]
+struct PollQuery {
+    cursor: Option<String>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct Page {
+    cursor: String,
+    subjects: Vec<Subject>,
+    more: bool,
+    restoring: bool,
+}
+
+impl Gate {
+    pub(super) fn add(&self, tenant: &TenantId, subjects: impl IntoIterator<Item = Subject>) {
+        self.with(tenant, |list| {
+            let new = subjects.into_iter().filter(|it| list.contained.insert(it.clone()));
+            list.subjects.extend(new);
+        });
+    }
+
+    pub(super) fn state(&self, tenant: &TenantId) -> StoreState {
+        self.with(tenant, |list| list.store)
+    }
+
+    pub(super) fn set_state(&self, tenant: &TenantId, state: StoreState) {
+        self.with(tenant, |list| list.store = state);
+    }
+
+    /// Returns the subjects after a cursor, or `None` if its holder is up to date.
+    fn page(&self, tenant: &TenantId, known: &str) -> Option<Page> {
+        self.with(tenant, |list| {
+            let (restoring, length) = (list.store == StoreState::Restored, list.subjects.len());
+            let prefix = format!("{:x}-{}-", list.nonce, u8::from(restoring));
+            let from = known.strip_prefix(&prefix).and_then(|from| from.parse::<usize>().ok());
+            let from = from.filter(|from| *from <= length).unwrap_or(0);
+            let to = length.min(from + SUBJECTS_PER_PAGE);
+            let (cursor, subjects) = (format!("{prefix}{to}"), list.subjects[from..to].to_vec());
+            let more = to < length;
+            (restoring || cursor != known).then_some(Page { cursor, subjects, more, restoring })
+        })
+    }
+
+    fn with<T>(&self, tenant: &TenantId, action: impl FnOnce(&mut List) -> T) -> T {
+        action(self.0.lock().entry(tenant.clone()).or_insert_with(|| List {
+            nonce: rand::random(),
+            subjects: Vec::new(),
+            contained: HashSet::new(),
+            store: StoreState::Current,
+            reader: Arc::default(),
+        }))
+    }
+}
+
+pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let PollQuery { cursor } = call.parameters()?;
+    let (gate, tenant) = (&shared.erasures.gate, &call.head.tenant);
+    let reader = gate.with(tenant, |list| list.reader.clone());
+    if let Ok(mut reader) = reader.clone().try_lock_owned() {
+        let (node, tenant) = (shared.clone(), tenant.clone());
+        shared.context.tasks.spawn_until_stop("erasure list", async move {
+            if let Err(error) = reader.refresh(&node, &tenant).await {
+                tracing::debug!(%tenant, %error, "failed to refresh the list of erased users");
+            }
+        });
+    }
+    drop(timeout(REFRESH_WAIT, reader.lock()).await);
+    if gate.state(tenant) == StoreState::Unchecked {
+        return Err(Refusal::new(
+            ErrorCode::HomeUnavailable,
+            "the erasure ledger is being checked",
+        ));
+    }
+    let page = gate.page(tenant, &cursor.unwrap_or_default());
+    Ok(page.map_or_else(Reply::empty, |page| Reply::json(200, &page)))
+}
+
+impl Reader {
+    async fn refresh(&mut self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+        let (records, now_ms) = (Records::new(shared, tenant), unix_ms());
+        let version = records.version().await?;
+        let is_full = self.full_read_due.is_some_and(|due| due <= Instant::now());
+        if version == self.version && !is_full {
+            return Ok(());
+        }
+        let since_ms = if is_full { 0 } else { self.read_ms.saturating_sub(OVERLAP_MS) };
+        let mut after = None;
+        loop {
+            let mut page = records.page(after.as_ref(), ENTRIES_PER_READ).await?;
+            shared.erasures.gate.add(tenant, page.iter().filter_map(|(_, it)| it.id.subject()));
+            let has_more = page.len() == usize::from(ENTRIES_PER_READ);
+            let last = page.pop().filter(|(_, it)| has_more && it.requested_ms >= since_ms);
+            let Some((last, _)) = last else { break };
+            after = Some(last);
+        }
+        let due = self.full_read_due.unwrap_or_else(|| Instant::now() + FULL_READ_INTERVAL);
+        *self = Self { version, read_ms: now_ms, full_read_due: (since_ms > 0).then_some(due) };
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subject(n: usize) -> Subject {
+        Subject::new(format!("{n:032x}")).unwrap()
+    }
+
+    #[test]
+    fn a_cursor_yields_each_subject_once_and_a_foreign_cursor_yields_all() {
+        let (gate, tenant) = (Gate::default(), TenantId::new("demo").unwrap());
+        gate.add(&tenant, (0..=SUBJECTS_PER_PAGE).map(subject));
+        let first = gate.page(&tenant, "").unwrap();
+        assert_eq!((first.subjects.len(), first.more), (SUBJECTS_PER_PAGE, true));
+        let second = gate.page(&tenant, &first.cursor).unwrap();
+        assert_eq!((second.subjects, second.more), (vec![subject(SUBJECTS_PER_PAGE)], false));
+        gate.add(&tenant, [subject(3)]);
+        assert_eq!(gate.page(&tenant, &second.cursor), None);
+
+        let other = Gate::default();
+        other.add(&tenant, [subject(1)]);
+        assert!(gate.page(&tenant, &other.page(&tenant, "").unwrap().cursor) == Some(first));
+    }
+
+    #[test]
+    fn every_poll_reports_a_restore_and_one_more_reports_its_end() {
+        let (gate, tenant) = (Gate::default(), TenantId::new("demo").unwrap());
+        let mut cursor = gate.page(&tenant, "").unwrap().cursor;
+        for state in [StoreState::Restored, StoreState::Restored, StoreState::Current] {
+            gate.set_state(&tenant, state);
+            let page = gate.page(&tenant, &cursor).unwrap();
+            assert_eq!(page.restoring, state == StoreState::Restored);
+            cursor = page.cursor;
+        }
+        assert_eq!(gate.page(&tenant, &cursor), None);
+    }
+}

@@ -1,0 +1,173 @@
+//! The permanent records of a tenant's erasures. They are spread over 256 tables by id, and a
+//! journal lists them by time.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use service::journal::{EntryId, Journal};
+use service::{ServiceContext, Table, audit};
+use wire::command::Refusal;
+use wire::{RegionId, TenantId, UserId};
+
+use crate::Shared;
+use crate::erasure_queue::{Buckets, Counts, ErasureId, not_found, table_name};
+use crate::holds::Coverage;
+
+const INDEX: &str = "erasure-index";
+const VERSION_KEY: &str = "version";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Record {
+    pub(super) requested_ms: u64,
+    pub(super) hidden_ms: Option<u64>,
+    pub(super) purged_ms: Option<u64>,
+    /// The regions that blocked the job's last attempt.
+    pub(super) blocked_by: BTreeSet<RegionId>,
+    pub(super) counts: Counts,
+    /// Whether there were open reports about the target.
+    pub(super) has_reports: bool,
+    pub(super) holds: Coverage,
+    pub(super) attestations: Vec<Attested>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Attested {
+    pub(super) region: RegionId,
+    pub(super) jws: String,
+    pub(super) purged_ms: u64,
+}
+
+impl Record {
+    pub(super) fn is_attested_by(&self, region: RegionId) -> bool {
+        self.attestations.iter().any(|it| it.region == region)
+    }
+
+    pub(super) fn attest(&mut self, attested: &Attested, zone: &[RegionId]) {
+        if self.hidden_ms.is_none() || self.purged_ms.is_some() {
+            return;
+        }
+        if !self.is_attested_by(attested.region) {
+            self.attestations.push(attested.clone());
+            self.attestations.sort_by_key(|it| it.region);
+        }
+        if zone.iter().all(|region| self.is_attested_by(*region)) {
+            self.purged_ms = self.attestations.iter().map(|it| it.purged_ms).max();
+        }
+    }
+}
+
+/// An entry of the journal.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Listed {
+    pub(super) id: ErasureId,
+    pub(super) requested_ms: u64,
+}
+
+pub(super) struct Records<'a> {
+    context: &'a ServiceContext,
+    tenant: &'a TenantId,
+}
+
+impl<'a> Records<'a> {
+    pub(super) fn new(shared: &'a Shared, tenant: &'a TenantId) -> Self {
+        Self { context: &shared.context, tenant }
+    }
+
+    pub(super) async fn get(&self, id: &ErasureId) -> Result<Option<Record>, Refusal> {
+        self.table(id).get(&id.to_string()).await
+    }
+
+    /// Returns the record of an erasure, and creates it if there is none.
+    pub(super) async fn open(&self, id: &ErasureId, requested_ms: u64) -> Result<Record, Refusal> {
+        let create =
+            |old: Option<Record>| Ok(old.or(Some(Record { requested_ms, ..Record::default() })));
+        Box::pin(self.table(id).update(&id.to_string(), create)).await?.ok_or_else(not_found)
+    }
+
+    pub(super) async fn update(
+        &self,
+        id: &ErasureId,
+        change: impl Fn(&mut Record),
+    ) -> Result<Record, Refusal> {
+        let change = |mut record: Option<Record>| {
+            record.iter_mut().for_each(&change);
+            Ok(record)
+        };
+        Box::pin(self.table(id).update(&id.to_string(), change)).await?.ok_or_else(not_found)
+    }
+
+    /// Adds an erasure to the journal and changes the [version](Self::version).
+    pub(super) async fn list(&self, id: &ErasureId, requested_ms: u64) -> Result<(), Refusal> {
+        let listed = Listed { id: id.clone(), requested_ms };
+        let journal = Journal::new(self.context, self.tenant, INDEX);
+        journal.append(requested_ms, &id.to_string(), &listed).await?;
+        self.context.table(self.tenant, INDEX).put(VERSION_KEY, &rand::random::<u64>()).await
+    }
+
+    /// Returns a value that changes after every addition to the journal, or 0 before the first.
+    pub(super) async fn version(&self) -> Result<u64, Refusal> {
+        Ok(self.context.table(self.tenant, INDEX).get(VERSION_KEY).await?.unwrap_or(0))
+    }
+
+    /// Returns one page of the journal, newest first.
+    pub(super) async fn page(
+        &self,
+        after: Option<&EntryId>,
+        limit: u16,
+    ) -> Result<Vec<(EntryId, Listed)>, Refusal> {
+        Journal::new(self.context, self.tenant, INDEX).page(after, limit).await
+    }
+
+    /// Returns the set of erasures that await attestations.
+    pub(super) fn unpurged(&self) -> Buckets<()> {
+        Buckets::new(self.context.table(self.tenant, "erasure-unpurged"))
+    }
+
+    /// Audits a purged erasure and removes it from [`Self::unpurged`].
+    pub(super) async fn retire(&self, id: &ErasureId, purged_ms: u64) -> Result<(), Refusal> {
+        self.audit(id, "erasure.purged", purged_ms, None).await?;
+        self.unpurged().update(id, |_| None).await.map(drop)
+    }
+
+    pub(super) async fn audit(
+        &self,
+        id: &ErasureId,
+        action: &str,
+        ts_ms: u64,
+        by: Option<UserId>,
+    ) -> Result<(), Refusal> {
+        let detail = match id {
+            ErasureId::User(subject) => json!({"erasure_id": id, "subject": subject}),
+            ErasureId::Conversation(it) => json!({"erasure_id": id, "conversation_id": it}),
+        };
+        let entry = audit::Entry { ts_ms, by, action: action.into(), detail };
+        audit::append(self.context, self.tenant, &entry).await
+    }
+
+    fn table(&self, id: &ErasureId) -> Table {
+        self.context.table(self.tenant, &table_name(id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_erasure_is_purged_once_every_region_has_attested_after_it_was_hidden() {
+        let zone = [RegionId(1), RegionId(2)];
+        let by = |region, purged_ms| Attested { region, jws: String::new(), purged_ms };
+        let mut record = Record::default();
+        record.attest(&by(zone[0], 1), &zone);
+        assert!(record.attestations.is_empty(), "a pending erasure cannot be attested");
+
+        record.hidden_ms = Some(2);
+        record.attest(&by(zone[1], 7), &zone);
+        record.attest(&by(zone[1], 9), &zone);
+        assert_eq!((record.attestations.len(), record.purged_ms), (1, None));
+        record.attest(&by(zone[0], 5), &zone);
+        assert_eq!((record.attestations.len(), record.purged_ms), (2, Some(7)));
+    }
+}

@@ -1,0 +1,170 @@
+//! Repeats the erasures that the ledger lists but the store has lost, because it was restored from
+//! a backup or because a failover discarded them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tasks::Backoff;
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+use wire::service::LateJoin;
+use wire::{ConversationId, Durability, TenantId};
+
+use super::gate::StoreState;
+use super::ledger::{self, Milestone};
+use super::records::{Record, Records};
+use super::{no_tenant, zone_of};
+use crate::Shared;
+use crate::barrier::Blocked;
+use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const CONCURRENT_LISTINGS_MAX: usize = 32;
+
+type Listing = BTreeMap<ErasureId, Milestone>;
+
+/// Compares this region's ledger with the store. Edges withhold a tenant's data until its lost
+/// erasures are hidden again. Must be called before the node accepts calls.
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let context = &shared.context;
+    let mut tenants: Vec<_> = context.world.current_tenants().into_iter().map(|it| it.id).collect();
+    tenants.retain(|tenant| {
+        zone_of(shared, tenant).is_ok_and(|zone| zone.regions.contains(&context.node.region))
+    });
+    tenants.iter().for_each(|tenant| shared.erasures.gate.set_state(tenant, StoreState::Unchecked));
+    context.is_restoring.store(true, Ordering::Relaxed);
+    let shared = shared.clone();
+    context.tasks.spawn_until_stop("erasure ledger", async move {
+        let listings = Semaphore::new(CONCURRENT_LISTINGS_MAX);
+        join_all(tenants.into_iter().map(|tenant| check(&shared, tenant, &listings))).await;
+        shared.context.is_restoring.store(false, Ordering::Relaxed);
+    });
+}
+
+async fn check(shared: &Shared, tenant: TenantId, listings: &Semaphore) {
+    let listing = load_ledger(shared, &tenant, listings).await;
+    shared.erasures.gate.add(&tenant, listing.keys().filter_map(ErasureId::subject));
+    let mut backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(5));
+    while zone_of(shared, &tenant).is_ok()
+        && let Err(Blocked { refusal, .. }) = Box::pin(repeat(shared, &tenant, &listing)).await
+    {
+        tracing::info!(%tenant, %refusal, "cannot compare the erasure ledger with the store yet");
+        backoff.pause().await;
+    }
+}
+
+/// Lists the ledger, retrying until it is readable. A restore cannot be ruled out before that.
+async fn load_ledger(shared: &Shared, tenant: &TenantId, listings: &Semaphore) -> Listing {
+    let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
+    while zone_of(shared, tenant).is_ok() {
+        let permit = listings.acquire().await;
+        match ledger::list(shared, tenant).await {
+            Ok(listing) => return listing,
+            Err(error) => tracing::error!(%tenant, %error, "failed to read the erasure ledger"),
+        }
+        drop(permit);
+        backoff.pause().await;
+    }
+    Listing::new()
+}
+
+async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result<(), Blocked> {
+    let (gate, records) = (&shared.erasures.gate, Records::new(shared, tenant));
+    let unfinished = unfinished_locally(shared, tenant, listing).await?;
+    // The jobs that a failed attempt has queued may have recreated their records.
+    let is_confirmed = gate.state(tenant) == StoreState::Restored;
+    let mut restored = Vec::new();
+    for (id, local) in &unfinished {
+        // The local replica may merely lag, and a fork loses records without any restore.
+        if is_confirmed
+            || (is_behind(local.as_ref(), listing[id])
+                && !has_fork(shared, tenant, &table_name(id)).await?
+                && is_behind(records.get(id).await?.as_ref(), listing[id]))
+        {
+            restored.push(id);
+        }
+    }
+    if restored.is_empty() {
+        gate.set_state(tenant, StoreState::Current);
+    } else {
+        gate.set_state(tenant, StoreState::Restored);
+        let erasures = restored.len();
+        tracing::warn!(%tenant, erasures, "the store is older than the erasure ledger, erasing again");
+    }
+    for (id, _) in &unfinished {
+        requeue(shared, tenant, id, listing[id]).await?;
+    }
+    for id in restored {
+        while !matches!(records.get(id).await, Ok(Some(Record { hidden_ms: Some(_), .. }))) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    gate.set_state(tenant, StoreState::Current);
+    Ok(())
+}
+
+/// Returns whether a record is older than the ledger, which is always written after it.
+fn is_behind(record: Option<&Record>, milestone: Milestone) -> bool {
+    record.is_none_or(|record| record.hidden_ms.is_none() && milestone == Milestone::Hidden)
+}
+
+/// Returns the listed erasures that are not hidden in this region's replica. It needs no shard
+/// owner, so an ordinary restart does not depend on other regions.
+async fn unfinished_locally(
+    shared: &Shared,
+    tenant: &TenantId,
+    listing: &Listing,
+) -> Result<Vec<(ErasureId, Option<Record>)>, Blocked> {
+    let mut tables = BTreeMap::<ConversationId, Vec<&ErasureId>>::new();
+    for id in listing.keys() {
+        let table = shared.context.world.table_id(tenant, &table_name(id));
+        tables.entry(table.ok_or_else(no_tenant)?).or_default().push(id);
+    }
+    let mut unfinished = Vec::new();
+    for (table, ids) in tables {
+        let rows = shared.context.store.local().conversation(table).await?.unwrap_or_default();
+        let entries = rows.entries.into_iter().map(|row| (row.stored.key, row.stored.value));
+        let mut entries: BTreeMap<_, _> = entries.collect();
+        for id in ids {
+            let value = entries.remove(id.to_string().as_str()).flatten();
+            let record = value.and_then(|value| serde_json::from_slice::<Record>(&value).ok());
+            if is_behind(record.as_ref(), Milestone::Hidden) {
+                unfinished.push((id.clone(), record));
+            }
+        }
+    }
+    Ok(unfinished)
+}
+
+/// Queues the unfinished erasures again if a failover may have discarded their jobs.
+pub(super) async fn after_failover(shared: &Shared, tenant: &TenantId) -> Result<(), Blocked> {
+    fail::fail_point!("erasure-ledger-ignored", |_| Ok(()));
+    if has_fork(shared, tenant, LateJoin::TABLE).await? {
+        for (id, milestone) in ledger::list(shared, tenant).await? {
+            if milestone == Milestone::Requested {
+                requeue(shared, tenant, &id, milestone).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn has_fork(shared: &Shared, tenant: &TenantId, table: &str) -> Result<bool, Blocked> {
+    let shard = shared.context.world.table_id(tenant, table).ok_or_else(no_tenant)?.shard;
+    Ok(shard.durability == Durability::Region
+        && !shared.context.store.lease(shard).await?.forks.is_empty())
+}
+
+async fn requeue(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: &ErasureId,
+    milestone: Milestone,
+) -> Result<(), Blocked> {
+    let request = ledger::read(shared, tenant, id, milestone).await?;
+    Queue::new(shared, tenant).add(Job::new(request)).await?;
+    Ok(())
+}

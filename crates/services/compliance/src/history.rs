@@ -1,0 +1,144 @@
+//! Reads conversations and files for legal holds and takeouts. Reads go through the owner, so they
+//! return nothing that is deleted, edited away or expired.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use service::{Body, ServiceContext};
+use wire::change::{Change, Event};
+use wire::command::{Actor, Answer, Query, Refusal};
+use wire::limits::HISTORY_PAGE_MAX;
+use wire::service::{CallHead, Caller};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+
+use crate::archive::found;
+use crate::barrier::Blocked;
+use crate::{Shared, erasure_queue};
+
+/// The consumer that records memberships in the user streams.
+pub(crate) const INBOX_CONSUMER: &str = "notes";
+
+/// The users and conversations whose erasure is in progress. Their rows can still be read.
+pub(crate) struct Erasing {
+    tenant: TenantId,
+    users: BTreeSet<Subject>,
+    conversations: BTreeSet<ConversationId>,
+}
+
+impl Erasing {
+    /// Returns the unfinished erasures that were requested before `before_ms`.
+    pub(crate) async fn before(
+        shared: &Shared,
+        tenant: &TenantId,
+        before_ms: u64,
+    ) -> Result<Self, Refusal> {
+        let mut pending = Box::pin(erasure_queue::pending(shared, tenant)).await?;
+        pending.retain(|(_, requested_ms)| *requested_ms < before_ms);
+        Ok(Self {
+            tenant: tenant.clone(),
+            users: pending.iter().filter_map(|(id, _)| id.subject()).collect(),
+            conversations: pending.iter().filter_map(|(id, _)| id.conversation()).collect(),
+        })
+    }
+
+    fn hides(&self, change: &Change) -> bool {
+        let is_erased = |user| self.users.contains(&Subject::of(&self.tenant, user));
+        self.conversations.contains(&change.conversation)
+            || (!self.users.is_empty() && author(&change.event).is_some_and(is_erased))
+    }
+}
+
+/// Pages through the changes of a conversation, up to its head at the time of the first read.
+pub(crate) struct History {
+    id: ConversationId,
+    after_ver: u64,
+    end_ver: u64,
+    erasing: Arc<Erasing>,
+}
+
+impl History {
+    pub(crate) fn new(id: ConversationId, after_ver: u64, erasing: Arc<Erasing>) -> Self {
+        Self { id, after_ver, end_ver: u64::MAX, erasing }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.after_ver >= self.end_ver
+    }
+
+    /// Returns the next page, which is never empty.
+    pub(crate) async fn next_page(
+        &mut self,
+        context: &ServiceContext,
+    ) -> Result<Option<Vec<Change>>, Refusal> {
+        if self.is_at_end() {
+            return Ok(None);
+        }
+        let query = Query::Changes { after_ver: self.after_ver, limit: HISTORY_PAGE_MAX };
+        let Some(answer) = found(context.query(self.id, None, query).await)? else {
+            return Ok(None);
+        };
+        let incomplete = || Refusal::new(ErrorCode::HomeUnavailable, "the history is incomplete");
+        let Answer::Changes { changes, head_ver } = answer else { return Err(incomplete()) };
+        self.end_ver = self.end_ver.min(head_ver);
+        if self.is_at_end() {
+            return Ok(None);
+        }
+        self.after_ver = changes.last().ok_or_else(incomplete)?.change.ver;
+        let mut page: Vec<Change> = changes.into_iter().map(|it| it.change.into_change()).collect();
+        for change in page.iter_mut().filter(|change| self.erasing.hides(change)) {
+            change.event = Event::hidden();
+        }
+        Ok(Some(page))
+    }
+}
+
+/// Waits until a consumer has processed everything that the tenant's zone has acknowledged.
+pub(crate) async fn wait_for_consumer(
+    shared: &Shared,
+    tenant: &TenantId,
+    name: &'static str,
+) -> Result<(), Refusal> {
+    let Some(zone) = shared.context.world.zone_of(tenant) else { return Ok(()) };
+    Box::pin(shared.context.wait_for_consumers(zone.id, &[name])).await
+}
+
+/// Returns the conversations that the user of a stream is or was in.
+pub(crate) async fn conversations_of(
+    shared: &Shared,
+    stream: ConversationId,
+) -> Result<Vec<ConversationId>, Refusal> {
+    let (context, store) = (&shared.context, &shared.context.store);
+    // The owner answers a read only after it has projected all earlier changes in its region.
+    context.query(stream, None, Query::Changes { after_ver: 0, limit: 1 }).await?;
+    let lease = store.lease(stream.shard).await.map_err(Blocked::from)?;
+    let region = lease.acting.map_or(stream.shard.home, |acting| acting.region);
+    let rows = store.at(region).inbox(stream).await.map_err(Blocked::from)?;
+    Ok(rows.into_iter().map(|row| row.conversation).collect())
+}
+
+/// Returns the user whose message or reaction an event contains.
+pub(crate) fn author(event: &Event) -> Option<&UserId> {
+    if let Event::Revised(revised) = event {
+        return Some(&revised.message.sender);
+    }
+    if let Event::Reacted(reacted) = event {
+        return reacted.reactor();
+    }
+    event.message().map(|message| &message.sender)
+}
+
+/// Streams a file from the media service. Returns `None` if it does not exist, or if `reader` is
+/// given and may not read it.
+pub(crate) async fn read_file(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    media_id: &str,
+    reader: Option<Actor>,
+) -> Result<Option<Body>, Refusal> {
+    let head = CallHead {
+        caller: reader.map(|actor| Caller { actor, roles: Vec::new() }),
+        path: vec![media_id.to_owned()],
+        ..CallHead::new("media", "read", tenant.clone())
+    };
+    Ok(found(context.call(head, service::body("")).await)?.map(|reply| reply.body))
+}

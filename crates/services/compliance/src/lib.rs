@@ -1,0 +1,135 @@
+//! The compliance service: erasure, retention, legal holds, takeouts, purges and the evidence for
+//! them. It is never on the delivery path of a message, and it changes conversations only through
+//! their owners. All its state is stored in the tenant's zone.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod api;
+mod archive;
+mod audit;
+mod barrier;
+mod erasure;
+mod erasure_queue;
+mod history;
+mod holds;
+mod jobs;
+mod purge;
+pub mod residency;
+mod retention;
+mod scrubber;
+mod signing;
+mod steps;
+mod takeout;
+mod verify;
+mod zone_scan;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use service::{Service, ServiceContext, StartError};
+
+use crate::jobs::{Job, Scheduler};
+pub use crate::verify::{VerifyError, verify};
+
+config::section! {
+    /// Erasure, retention, legal holds, takeouts and the audit log. Enable it in every region.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Protects legal holds and the audit log in the buckets with S3 Object Lock, which must be
+        /// enabled on each of them. Without this setting, the buckets must not be versioned.
+        object_lock: bool = default("false"),
+        /// Days for which Object Lock protects an audit object. Nobody can shorten this afterwards.
+        audit_lock_days: u16 = default("365"),
+        /// Space that legal holds and takeouts leave free on the disk of the local directory, but at
+        /// most 20 % of that disk.
+        reserve_bytes: u64 = default("1073741824"),
+        /// Limits the load of one node's erasures. Each erased message is rewritten twice.
+        erasure_rewrites_per_second: u32 = default("1500") in 1..=u32::MAX,
+        buckets as "bucket": Vec<objects::BucketConfig> = nested(),
+    }
+    internal {
+        /// The directory that contains `ledger` if there is no bucket. Defaults to the services'.
+        ledger_parent: Option<PathBuf> = None,
+    }
+}
+
+/// The state that the parts of the service share on one node.
+pub(crate) struct Shared {
+    context: ServiceContext,
+    config: Config,
+    archives: archive::Archives,
+    erasures: erasure::Erasures,
+    holds: holds::State,
+    takeouts: takeout::Limits,
+    purges: purge::Purges,
+    signer: signing::Signer,
+}
+
+impl Shared {
+    fn new(
+        context: ServiceContext,
+        config: Config,
+        archives: archive::Archives,
+        ledgers: archive::Archives,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            erasures: erasure::Erasures::new(ledgers),
+            archives,
+            context,
+            config,
+            holds: holds::State::default(),
+            takeouts: takeout::Limits::default(),
+            purges: purge::Purges::default(),
+            signer: signing::Signer::default(),
+        })
+    }
+}
+
+const JOBS: &[Job] =
+    &[audit::JOB, erasure::JOB, retention::JOB, holds::JOB, takeout::JOB, takeout::RELEASE_JOB];
+
+/// Adds the JSON Schemas of the API types to the generators.
+#[cfg(feature = "schema")]
+pub fn add_schemas(
+    requests: &mut schemars::SchemaGenerator,
+    responses: &mut schemars::SchemaGenerator,
+) {
+    retention::add_schemas(requests, responses);
+    requests.subschema_for::<erasure::CreateErasure>();
+    responses.subschema_for::<erasure::ErasurePage>();
+    requests.subschema_for::<holds::api::PlaceLegalHold>();
+    responses.subschema_for::<holds::api::LegalHolds>();
+    requests.subschema_for::<takeout::api::CreateTakeout>();
+    responses.subschema_for::<takeout::api::TakeoutPayload>();
+    responses.subschema_for::<audit::AuditLog>();
+    responses.subschema_for::<signing::AttestationKeys>();
+}
+
+/// Starts the service.
+///
+/// # Errors
+/// Fails if the configuration is invalid.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    let archives = archive::Archives::new(&context, &config)?;
+    let mut ledger_context = context.clone();
+    ledger_context.dir = config.ledger_parent.clone().unwrap_or_else(|| context.dir.clone());
+    let ledgers = archive::Archives::new(&ledger_context, &config)?;
+    let shared = Shared::new(context, config, archives, ledgers);
+    erasure::start(&shared);
+    purge::start(&shared);
+    let service = Service::new().handler(api::Api(shared.clone()));
+    let copying = shared.clone();
+    let service = service.consumer(move || holds::consumer::Copier::new(copying.clone()));
+    Ok(service.consumer(move || Scheduler::new(shared.clone(), JOBS)))
+}
+
+/// Starts the service with erasure as its only job, and with all objects in `storage`. The simulator
+/// uses this, because its other invariants assume that history is never rewritten.
+#[must_use]
+pub fn start_erasure_only(context: ServiceContext, storage: &Arc<objects::Storage>) -> Service {
+    let [archives, ledgers] = [(); 2].map(|()| archive::Archives::with_storage(&context, storage));
+    let shared = Shared::new(context, Config::default(), archives, ledgers);
+    erasure::start(&shared);
+    let service = Service::new().handler(api::Api(shared.clone()));
+    service.consumer(move || Scheduler::new(shared.clone(), &[erasure::JOB]))
+}

@@ -1,0 +1,115 @@
+//! Purges a zone: removes hidden data from every file, and has each region attest to that.
+//!
+//! [`schedule`] and `hearth admin purge` start a [`run`], which one node coordinates. A run keeps
+//! no durable progress. Every step is idempotent, so the next run makes up for an interrupted one.
+
+mod attestation;
+mod logs;
+mod run;
+mod schedule;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt as _;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::Value;
+use service::{Call, Reply};
+use tokio::sync::watch;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+
+use self::run::{Report, Run};
+pub(crate) use self::schedule::start;
+use crate::Shared;
+
+/// Time after which the operator's call reports that the purge is still running.
+const REPLY_WAIT: Duration = Duration::from_secs(20);
+/// Number of operator requests whose results are kept. If the oldest is still running, further
+/// requests are rejected.
+const REQUESTS_MAX: usize = 16;
+
+type PendingReport = watch::Receiver<Option<Report>>;
+
+/// The purges that this node coordinates.
+#[derive(Default)]
+pub(crate) struct Purges {
+    running: tokio::sync::Mutex<()>,
+    requests: Mutex<VecDeque<((ZoneId, String), PendingReport)>>,
+}
+
+#[derive(Deserialize)]
+struct AdminRequest {
+    /// Chosen by the caller, who repeats the call until the reply is not `null`.
+    id: String,
+    #[serde(default)]
+    compacted: bool,
+}
+
+pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+    let (context, tenant) = (&shared.context, call.head.tenant.clone());
+    let zone = context.world.zone_of(&tenant).ok_or_else(|| call.unsupported())?;
+    match call.operation() {
+        "purge.admin" => {
+            let mut report = start_or_find(shared, zone.id, call.parameters()?)?;
+            let ended = async { report.wait_for(Option::is_some).await.is_err() };
+            if tokio::time::timeout(REPLY_WAIT, ended).await == Ok(true) {
+                return Err(Refusal::new(ErrorCode::Internal, "the purge was interrupted"));
+            }
+            return Ok(Reply::json(200, &*report.borrow()));
+        }
+        "purge.status" => return Ok(Reply::json(200, &schedule::status(shared, zone).await)),
+        "purge.services" => context.purge_services(zone.id).await?,
+        "purge.indexes" => context.purge_indexes(zone.id).await?,
+        "purge.attest" => attestation::sign(shared, zone, &tenant, call.json().await?).await?,
+        _ => return Err(call.unsupported()),
+    }
+    Ok(Reply::empty())
+}
+
+fn start_or_find(
+    shared: &Arc<Shared>,
+    zone: ZoneId,
+    AdminRequest { id, compacted }: AdminRequest,
+) -> Result<PendingReport, Refusal> {
+    let (mut requests, key) = (shared.purges.requests.lock(), (zone, id));
+    if let Some((_, report)) = requests.iter().find(|(known, _)| *known == key) {
+        return Ok(report.clone());
+    }
+    if requests.len() == REQUESTS_MAX {
+        if requests.front().is_some_and(|(_, report)| report.has_changed().is_ok()) {
+            return Err(Refusal::new(ErrorCode::Overloaded, "too many purges are queued"));
+        }
+        requests.pop_front();
+    }
+    let (done, report) = watch::channel(None);
+    requests.push_back((key, report.clone()));
+    let owned = shared.clone();
+    shared.context.tasks.spawn_until_stop("purge", async move {
+        let _running = owned.purges.running.lock().await;
+        let Some(zone) = owned.context.world.zone(zone) else { return };
+        done.send_replace(Some(Box::pin(Run::new(&owned, zone).on_demand(compacted)).await));
+    });
+    Ok(report)
+}
+
+fn tenants(shared: &Shared, zone: ZoneId) -> Vec<TenantId> {
+    let all = shared.context.world.current_tenants().into_iter();
+    all.filter(|tenant| tenant.zone == zone).map(|tenant| tenant.id).collect()
+}
+
+/// Calls an operation of this module in a region, and returns the body of the reply.
+async fn call_in(
+    shared: &Shared,
+    (tenant, region): (&TenantId, RegionId),
+    operation: &str,
+    body: &Value,
+) -> Result<Vec<u8>, Refusal> {
+    let head = CallHead::new("compliance", operation, tenant.clone());
+    let head = CallHead { region: Some(region), ..head };
+    let reply = shared.context.call_long(head, service::body(body.to_string())).await?;
+    Ok(reply.body.try_collect::<Vec<_>>().await?.concat())
+}

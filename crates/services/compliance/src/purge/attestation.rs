@@ -1,0 +1,100 @@
+//! Selects the erasures that a purge covers, and signs a region's attestations for them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tasks::clock::unix_ms;
+use topology::world::Zone;
+use wire::TenantId;
+use wire::command::Refusal;
+
+use crate::{Shared, erasure, signing};
+
+/// The tenant's table of batches that wait for the operator to compact the database.
+const UNCOMPACTED: &str = "uncompacted";
+/// Small enough for a region to attest within one call.
+const BATCH_MAX: usize = 32;
+
+/// Erasures of one tenant that were hidden before a purge began.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Batch {
+    pub(super) ids: Vec<String>,
+}
+
+pub(super) type Batches = Vec<(TenantId, Batch)>;
+
+/// Lists the erasures that are hidden but not purged. Each tenant has at least one batch.
+pub(super) async fn hidden(shared: &Shared, tenants: &[TenantId]) -> Result<Batches, Refusal> {
+    let mut batches = Vec::new();
+    for tenant in tenants {
+        let hidden = erasure::hidden(shared, tenant).await?;
+        if hidden.is_empty() {
+            batches.push((tenant.clone(), Batch::default()));
+        }
+        for chunk in hidden.chunks(BATCH_MAX) {
+            let ids = chunk.iter().map(|erasure| erasure.id.to_string()).collect();
+            batches.push((tenant.clone(), Batch { ids }));
+        }
+    }
+    Ok(batches)
+}
+
+pub(super) async fn save_uncompacted(shared: &Shared, batches: &Batches) -> Result<(), Refusal> {
+    for (n, (tenant, batch)) in batches.iter().enumerate() {
+        shared.context.table(tenant, UNCOMPACTED).put(&n.to_string(), batch).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn uncompacted(shared: &Shared, tenants: &[TenantId]) -> Result<Batches, Refusal> {
+    let mut batches = Vec::new();
+    for tenant in tenants {
+        let saved = shared.context.table(tenant, UNCOMPACTED).list("").await?;
+        batches.extend(saved.into_iter().map(|(_, batch)| (tenant.clone(), batch)));
+    }
+    Ok(batches)
+}
+
+pub(super) async fn clear_uncompacted(
+    shared: &Shared,
+    tenants: &[TenantId],
+) -> Result<(), Refusal> {
+    for tenant in tenants {
+        let table = shared.context.table(tenant, UNCOMPACTED);
+        for (key, _) in table.list::<Batch>("").await? {
+            table.delete(&key).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Signs and stores this region's attestations for those erasures of a batch that lack one.
+pub(super) async fn sign(
+    shared: &Shared,
+    zone: &Zone,
+    tenant: &TenantId,
+    batch: Batch,
+) -> Result<(), Refusal> {
+    let (world, region) = (&shared.context.world, shared.context.node.region);
+    let key = signing::key(shared, tenant).await?;
+    let regions: Vec<_> = zone.regions.iter().map(|&id| world.region_name(id)).collect();
+    for hidden in erasure::hidden(shared, tenant).await? {
+        if hidden.attested.contains(&region) || !batch.ids.contains(&hidden.id.to_string()) {
+            continue;
+        }
+        let purged_ms = unix_ms().max(hidden.hidden_ms);
+        let mut claims = json!({
+            "tenant": tenant,
+            "erasure_id": hidden.id,
+            "region": world.region_name(region),
+            "regions": regions,
+            "purged_ms": purged_ms,
+            "backups_until_ms": purged_ms + zone.backups_kept.as_millis() as u64,
+        });
+        match hidden.id.subject() {
+            Some(subject) => claims["subject"] = json!(subject),
+            None => claims["conversation_id"] = json!(hidden.id.conversation()),
+        }
+        erasure::attest(shared, tenant, &hidden.id, region, key.sign(&claims), purged_ms).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,284 @@
+//! The steps of one purge. Each may produce data that the next one removes:
+//!
+//! 1. List the erasures that are hidden. Only these are attested.
+//! 2. Wait for the consumers, then let the services delete their files and table entries.
+//! 3. Scrub all superseded values.
+//! 4. Wait for the readers again, and trim the logs.
+//! 5. Purge the store.
+//! 6. Purge the search indexes, which can no longer be rebuilt from an old frame.
+//! 7. Have each region sign its attestations.
+//!
+//! After a failure the remaining steps still remove what they can, but a region is attested only if
+//! every step that concerns it has succeeded.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
+use serde::Serialize;
+use serde_json::{Value, json};
+use store::{Purge, SettledLog};
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use tokio::time::{Instant, timeout};
+use topology::world::Zone;
+use wire::command::Refusal;
+use wire::{ErrorCode, RegionId, TenantId};
+
+use super::attestation::{self, Batches};
+use super::logs::{Keep, Logs};
+use super::{call_in, tenants};
+use crate::{Shared, scrubber};
+
+/// Time after which a step is no longer retried.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of a step after a failure, when it may depend on a region that is down.
+const DEGRADED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of the first call to a region, which may have just restarted.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(8);
+const CONCURRENT_SHARDS_MAX: usize = 64;
+const PROBLEMS_MAX: usize = 16;
+
+/// The result of a run. A region is in neither list if it can only finish together with a region
+/// that is being waited for.
+#[derive(Serialize)]
+pub(super) struct Report {
+    zone: String,
+    purged: Vec<String>,
+    pub(super) waiting_for: Vec<String>,
+    pub(super) commands: Vec<String>,
+    pub(super) problems: Vec<String>,
+}
+
+pub(super) struct Run<'a> {
+    shared: &'a Arc<Shared>,
+    zone: &'a Zone,
+    tenants: Vec<TenantId>,
+    /// The regions for which every step so far has succeeded.
+    clean: BTreeSet<RegionId>,
+    /// The regions that have caused a failure.
+    waiting_for: BTreeSet<RegionId>,
+    commands: Vec<String>,
+    problems: Vec<String>,
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn new(shared: &'a Arc<Shared>, zone: &'a Zone) -> Self {
+        Self {
+            shared,
+            zone,
+            tenants: tenants(shared, zone.id),
+            clean: zone.regions.iter().copied().collect(),
+            waiting_for: BTreeSet::new(),
+            commands: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    /// Purges everything that is hidden. With `is_compacted`, completes an earlier run that
+    /// returned commands instead, if there is one.
+    pub(super) async fn on_demand(mut self, is_compacted: bool) -> Report {
+        let (shared, tenants) = (self.shared, &self.tenants.clone());
+        self.contact_regions().await;
+        if is_compacted {
+            let saved = self.step("attesting", || attestation::uncompacted(shared, tenants)).await;
+            if !saved.is_empty() {
+                self.attest(&saved).await;
+                if self.problems.is_empty() {
+                    self.step("attesting", || attestation::clear_uncompacted(shared, tenants))
+                        .await;
+                }
+                return self.report();
+            }
+        }
+        let hidden = Box::pin(self.purge(Keep::Nothing)).await;
+        if !self.commands.is_empty() && self.problems.is_empty() {
+            self.step("saving the purge", || attestation::save_uncompacted(shared, &hidden)).await;
+        }
+        self.report()
+    }
+
+    /// Purges everything that can be purged without the operator.
+    pub(super) async fn scheduled(mut self) -> Report {
+        self.contact_regions().await;
+        Box::pin(self.purge(Keep::Expiring)).await;
+        self.report()
+    }
+
+    async fn purge(&mut self, keep: Keep) -> Batches {
+        let (shared, zone, tenants) = (self.shared, self.zone.id, &self.tenants.clone());
+        let hidden = self.step("listing erasures", || attestation::hidden(shared, tenants)).await;
+        self.settle_logs(Keep::All).await;
+        if !self.in_all_regions("purge.services", self.retries()).await {
+            // The table entries that were not deleted are stored in every region.
+            self.clean.clear();
+        }
+        self.step("scrubbing", || scrubber::flush(shared, zone)).await;
+        let (logs, has_all_logs) = self.settle_logs(keep).await;
+        match shared.context.store.purge(&Purge::new(zone, logs, has_all_logs, unix_ms())).await {
+            Ok(outcome) => {
+                self.clean.retain(|region| outcome.purged.contains(region));
+                self.commands = outcome.commands;
+                outcome.failed.iter().for_each(|(&region, reason)| self.fail_in(region, reason));
+            }
+            Err(error) => self.fail("purging the store", error),
+        }
+        self.in_all_regions("purge.indexes", self.retries()).await;
+        self.attest(&hidden).await;
+        hidden
+    }
+
+    async fn contact_regions(&mut self) {
+        let retries = Retries { within: CONTACT_TIMEOUT, cancels: true };
+        self.in_all_regions("purge.status", retries).await;
+        let world = &self.shared.context.world;
+        let names = self.waiting_for.iter().map(|&region| world.region_name(region));
+        self.problems =
+            names.map(|name| format!("{name} is down or runs no compliance service")).collect();
+    }
+
+    /// Returns the logs that are settled and trimmed, and whether these are all of them.
+    async fn settle_logs(&mut self, keep: Keep) -> (Vec<SettledLog>, bool) {
+        let (context, zone) = (&self.shared.context, self.zone);
+        let mut stopped = wire::service::NAMES.to_vec();
+        stopped.retain(|service| !context.is_offered(service));
+        let logs = Logs { store: context.store.clone(), regions: zone.regions.clone(), stopped };
+        let deadline = Instant::now() + self.retries().within;
+        let mut shards = context.world.all_shards();
+        shards.retain(|shard| shard.zone == zone.id);
+        let trims: Vec<_> = shards.iter().map(|&shard| logs.trim(shard, keep, deadline)).collect();
+        let results: Vec<_> = stream::iter(trims).buffered(CONCURRENT_SHARDS_MAX).collect().await;
+        // A region that is down also blocks the consumers of the other regions.
+        let is_explained = !self.waiting_for.is_empty();
+        let mut settled = Vec::new();
+        for (shard, result) in shards.iter().zip(results) {
+            match result {
+                Ok(log) => settled.push(log),
+                Err(blocked) => {
+                    self.waiting_for.extend((!is_explained).then_some(blocked.region));
+                    self.fail(shard, blocked.reason);
+                }
+            }
+        }
+        let has_all = settled.len() == shards.len();
+        (settled, has_all)
+    }
+
+    async fn attest(&mut self, batches: &Batches) {
+        for (tenant, batch) in batches {
+            if !batch.ids.is_empty() {
+                let (regions, retries) = (self.clean.iter().copied().collect(), self.retries());
+                self.call(tenant, regions, ("purge.attest", &json!(batch)), retries).await;
+            }
+        }
+    }
+
+    /// Calls the regions that have not failed yet, and returns whether all calls succeeded.
+    async fn in_all_regions(&mut self, operation: &str, retries: Retries) -> bool {
+        let Some(tenant) = self.tenants.first().cloned() else { return true };
+        let mut regions = self.zone.regions.clone();
+        regions.retain(|region| !self.waiting_for.contains(region));
+        let known = self.waiting_for.clone();
+        self.call(&tenant, regions, (operation, &Value::Null), retries).await;
+        let has_succeeded = self.waiting_for == known;
+        if !known.is_empty() {
+            // Later failures are usually a consequence of the first.
+            self.waiting_for = known;
+        }
+        has_succeeded
+    }
+
+    async fn call(
+        &mut self,
+        tenant: &TenantId,
+        regions: Vec<RegionId>,
+        (operation, body): (&str, &Value),
+        retries: Retries,
+    ) {
+        let shared = self.shared;
+        let call = |region| retries.run(move || call_in(shared, (tenant, region), operation, body));
+        let results = join_all(regions.iter().copied().map(call)).await;
+        for (region, result) in regions.into_iter().zip(results) {
+            if let Err(refusal) = result {
+                self.fail_in(region, format!("{operation}: {}", refusal.message));
+            }
+        }
+    }
+
+    /// Runs a step that concerns all regions. Returns the default value if it fails.
+    async fn step<T: Default, F>(&mut self, name: &str, attempt: impl Fn() -> F) -> T
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let result = self.retries().run(attempt).await;
+        result.inspect_err(|refusal| self.fail(name, &refusal.message)).unwrap_or_default()
+    }
+
+    fn retries(&self) -> Retries {
+        let cancels = !self.problems.is_empty();
+        Retries { within: if cancels { DEGRADED_TIMEOUT } else { STEP_TIMEOUT }, cancels }
+    }
+
+    fn fail(&mut self, step: impl Display, reason: impl Display) {
+        self.clean.clear();
+        self.problems.push(format!("{step}: {reason}"));
+    }
+
+    fn fail_in(&mut self, region: RegionId, reason: impl Display) {
+        self.clean.remove(&region);
+        self.waiting_for.insert(region);
+        self.problems.push(format!("{}: {reason}", self.shared.context.world.region_name(region)));
+    }
+
+    fn report(self) -> Report {
+        let Self { shared, zone, clean, mut waiting_for, mut commands, mut problems, .. } = self;
+        if waiting_for.is_empty() {
+            waiting_for.extend(zone.regions.iter().filter(|region| !clean.contains(region)));
+        }
+        if !problems.is_empty() {
+            // Compacting would not complete this purge.
+            commands.clear();
+        }
+        problems.truncate(PROBLEMS_MAX);
+        let names = |regions: BTreeSet<RegionId>| -> Vec<String> {
+            regions.into_iter().map(|id| shared.context.world.region_name(id)).collect()
+        };
+        let (zone, purged, waiting_for) = (zone.name.clone(), names(clean), names(waiting_for));
+        let outcome = if waiting_for.is_empty() { "purged" } else { "waiting" };
+        metrics::counter!("hearth_purges_total", "zone" => zone.clone(), "outcome" => outcome)
+            .increment(1);
+        tracing::info!(zone, ?purged, ?waiting_for, ?problems, "purge finished");
+        Report { zone, purged, waiting_for, commands, problems }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Retries {
+    within: Duration,
+    /// Whether an attempt in progress is cancelled at the deadline.
+    cancels: bool,
+}
+
+impl Retries {
+    async fn run<T, F>(self, attempt: impl Fn() -> F) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let deadline = Instant::now() + self.within;
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+        let mut failure = Refusal::new(ErrorCode::HomeUnavailable, "timed out");
+        while Instant::now() < deadline {
+            let limit = if self.cancels { deadline - Instant::now() } else { Duration::MAX };
+            match timeout(limit, Box::pin(attempt())).await {
+                Ok(Ok(value)) => return Ok(value),
+                Ok(Err(refusal)) => failure = refusal,
+                Err(_) => break,
+            }
+            backoff.pause().await;
+        }
+        Err(failure)
+    }
+}

@@ -1,0 +1,126 @@
+//! Starts purges often enough for `purge_days` to hold.
+//!
+//! Purging twice within that period leaves time to retry. The time of the last purge is a file in
+//! the service folder, so an idle mesh writes nothing to the store. It is compared with the wall
+//! clock, which counts downtime too.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use topology::world::Zone;
+
+use super::run::Run;
+use super::{call_in, tenants};
+use crate::Shared;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Even an incomplete purge rewrites the store, so retries become rare.
+const RETRY_MAX: Duration = Duration::from_secs(3600);
+
+/// The reply to `purge.status`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Status {
+    node: String,
+    last_ms: Option<u64>,
+}
+
+/// Starts the schedules of this node's zones.
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let context = &shared.context;
+    for zone in context.world.zones_of(context.node.region) {
+        context.tasks.spawn_until_stop("purge schedule", repeat(shared.clone(), zone.clone()));
+    }
+}
+
+pub(super) async fn status(shared: &Shared, zone: &Zone) -> Status {
+    let text = tokio::fs::read_to_string(file(shared, zone)).await.unwrap_or_default();
+    Status { node: shared.context.node.to_string(), last_ms: text.trim().parse().ok() }
+}
+
+async fn repeat(shared: Arc<Shared>, zone: Zone) {
+    let interval_ms = zone.purge_within.as_millis() as u64 / 2;
+    let mut last_ms = match status(&shared, &zone).await.last_ms {
+        Some(last_ms) => last_ms,
+        None => save(&shared, &zone, unix_ms()).await,
+    };
+    let mut backoff = Backoff::new(CHECK_INTERVAL, RETRY_MAX);
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !is_due(last_ms, unix_ms(), interval_ms) {
+            continue;
+        }
+        match Box::pin(purge(&shared, &zone, interval_ms)).await {
+            Some(purged_ms) => {
+                last_ms = save(&shared, &zone, purged_ms).await;
+                backoff.reset();
+            }
+            None => backoff.pause().await,
+        }
+    }
+}
+
+/// A time far in the future means that the clock was set back, and must not postpone the purge.
+fn is_due(last_ms: u64, now_ms: u64, interval_ms: u64) -> bool {
+    now_ms.saturating_sub(last_ms) >= interval_ms || last_ms > now_ms + interval_ms / 4
+}
+
+/// Runs the purge if this node is the first of the zone that responds. Returns the start of the
+/// latest purge, or `None` if one is still due.
+async fn purge(shared: &Arc<Shared>, zone: &Zone, interval_ms: u64) -> Option<u64> {
+    if let Some(first) = first_responder(shared, zone).await
+        && first.node != shared.context.node.to_string()
+    {
+        return first.last_ms.filter(|&last_ms| !is_due(last_ms, unix_ms(), interval_ms));
+    }
+    let _running = shared.purges.running.lock().await;
+    let started_ms = unix_ms();
+    let report = Run::new(shared, zone).scheduled().await;
+    if !report.waiting_for.is_empty() && report.commands.is_empty() {
+        tracing::warn!(zone = zone.name, problems = ?report.problems, "purge is incomplete, retrying");
+        return None;
+    }
+    if !report.commands.is_empty() {
+        tracing::warn!(zone = zone.name, "the database needs compaction, run `hearth admin purge`");
+    }
+    Some(started_ms)
+}
+
+async fn first_responder(shared: &Shared, zone: &Zone) -> Option<Status> {
+    let tenant = tenants(shared, zone.id).pop()?;
+    for &region in &zone.regions {
+        if let Ok(reply) = call_in(shared, (&tenant, region), "purge.status", &Value::Null).await {
+            return serde_json::from_slice(&reply).ok();
+        }
+    }
+    None
+}
+
+async fn save(shared: &Shared, zone: &Zone, last_ms: u64) -> u64 {
+    let created = tokio::fs::create_dir_all(&shared.context.dir).await;
+    let written = tokio::fs::write(file(shared, zone), format!("{last_ms}\n")).await;
+    if let Err(error) = created.and(written) {
+        tracing::warn!(%error, zone = zone.name, "failed to record the time of the last purge");
+    }
+    last_ms
+}
+
+fn file(shared: &Shared, zone: &Zone) -> PathBuf {
+    shared.context.dir.join(format!("last-purge-{}", zone.id.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_purge_is_due_after_the_interval_and_after_the_clock_was_set_back() {
+        for (now_ms, expected) in [(1099, false), (1100, true), (990, false), (900, true)] {
+            assert_eq!(is_due(1000, now_ms, 100), expected, "{now_ms}");
+        }
+    }
+}

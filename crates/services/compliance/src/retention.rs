@@ -1,0 +1,113 @@
+//! A tenant's retention policy: its API, its grace period, and the [sweep] that enforces it.
+
+mod policy;
+mod sweep;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use service::{Call, Reply, audit};
+use tasks::clock::unix_ms;
+use wire::TenantId;
+use wire::command::Refusal;
+
+use self::policy::Policy;
+use crate::Shared;
+use crate::jobs::Job;
+
+const TABLE: &str = "retention";
+const KEY: &str = "policy";
+
+pub(crate) const JOB: Job =
+    Job { table: TABLE, run: |shared, tenant| Box::pin(sweep::run(shared, tenant)) };
+
+/// The retention policy that was set last.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct Retention {
+    #[serde(flatten)]
+    policy: Policy,
+    /// When the whole policy applies, in Unix milliseconds, or 0 if none was ever set. The parts
+    /// that keep messages longer than before apply at once.
+    effective_ms: u64,
+}
+
+/// The stored policy and its grace period.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Schedule {
+    policy: Policy,
+    /// The periods in force when `policy` was set. They protect messages until `effective_ms`.
+    previous: Option<Policy>,
+    effective_ms: u64,
+}
+
+impl Schedule {
+    async fn load(shared: &Shared, tenant: &TenantId) -> Result<Self, Refusal> {
+        Ok(shared.context.table(tenant, TABLE).get(KEY).await?.unwrap_or_default())
+    }
+
+    fn in_force(&self, now_ms: u64) -> Policy {
+        match self.previous.as_ref().filter(|_| now_ms < self.effective_ms) {
+            Some(previous) => self.policy.longest(previous),
+            None => self.policy.clone(),
+        }
+    }
+
+    /// Replaces the policy. Repeating a request does not restart the grace period.
+    fn replace(self, policy: Policy, now_ms: u64, grace_ms: u64) -> Self {
+        if policy == self.policy && self.effective_ms > 0 {
+            return self;
+        }
+        let in_force = self.in_force(now_ms);
+        if policy.shortens(&in_force) {
+            Self { policy, previous: Some(in_force.bounded()), effective_ms: now_ms + grace_ms }
+        } else {
+            Self { policy, previous: None, effective_ms: now_ms }
+        }
+    }
+}
+
+pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let tenant = call.actor()?.tenant;
+    call.require(&["tenant_admin"])?;
+    let Schedule { policy, effective_ms, .. } = match call.operation() {
+        "retention.show" => Schedule::load(shared, &tenant).await?,
+        "retention.set" => Box::pin(set(shared, call)).await?,
+        _ => return Err(call.unsupported()),
+    };
+    Ok(Reply::json(200, &Retention { policy, effective_ms }))
+}
+
+async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
+    let (context, actor) = (&shared.context, call.actor()?);
+    let body = call.json().await?;
+    let policy = Policy::parse(&body, |id| context.conversation(&actor.tenant, id).ok())?;
+    let tenancy = context.world.tenancy(&actor.tenant).ok_or_else(|| call.unsupported())?;
+    let grace_ms = u64::from(tenancy.retention_grace_s) * 1_000;
+    let replace = |old: Option<Schedule>| {
+        Ok(Some(old.unwrap_or_default().replace(policy.clone(), unix_ms(), grace_ms)))
+    };
+    let table = context.table(&actor.tenant, TABLE);
+    let schedule = table.update(KEY, replace).await?.unwrap_or_default();
+    let detail = json!({
+        "keep_s": policy.keep_s,
+        "kinds": policy.kinds,
+        "conversation_count": policy.conversations.len(),
+        "effective_ms": schedule.effective_ms,
+    });
+    audit::record(context, &actor, "retention.set", detail).await?;
+    Ok(schedule)
+}
+
+#[cfg(feature = "schema")]
+pub(crate) fn add_schemas(
+    requests: &mut schemars::SchemaGenerator,
+    responses: &mut schemars::SchemaGenerator,
+) {
+    requests.subschema_for::<Policy>();
+    responses.subschema_for::<Retention>();
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,208 @@
+//! Raises the retention floors of a tenant's conversations. The floor is the only cursor, so a
+//! sweep can be interrupted and repeated at any point.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conversation::moving::stamp;
+use futures_util::future::try_join3;
+use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::change::Recorded;
+use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
+use wire::{ConversationId, Durability, ErrorCode, ShardId, TenantId, UserId};
+
+use super::{Policy, Schedule};
+use crate::jobs::Outcome;
+use crate::zone_scan::{self, unreadable};
+use crate::{Shared, holds};
+
+/// Maximum number of conversations that are swept concurrently.
+const CONCURRENCY: usize = 32;
+/// Bounds on the number of messages per read. The first is small, because it often finds nothing.
+const PAGE_MIN: u64 = 16;
+const PAGE_MAX: u64 = 256;
+/// A batch ends once it has this many messages or files.
+const BATCH_MESSAGES: u64 = 16_384;
+const BATCH_FILES: usize = 256;
+/// Time after which an owner counts as unavailable for the rest of a sweep.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum delay before a sweep that skipped conversations is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
+    let Some(tenancy) = shared.context.world.tenancy(&tenant) else { return Ok(None) };
+    let started = Instant::now();
+    let schedule = Schedule::load(&shared, &tenant).await?;
+    let Policy { conversations, .. } = &schedule.policy;
+    if schedule.policy.keeps_unlisted() && conversations.values().all(Option::is_none) {
+        return Ok(None);
+    }
+    let now_ms = unix_ms();
+    let policy = schedule.in_force(now_ms);
+    let ids = if policy.keeps_unlisted() {
+        let listed: Vec<_> = policy.conversations.keys().copied().map(Ok).collect();
+        stream::iter(listed).boxed()
+    } else {
+        zone_scan::conversations(&shared.context, tenancy.zone)
+    };
+    let sweep = Sweep { shared, tenant, policy, unavailable: Mutex::default() };
+    let mut results = ids.map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
+    let mut failure = None;
+    while let Some(result) = results.next().await {
+        // The conversation may have been erased.
+        failure = failure.or(result.err().filter(|error| error.code != ErrorCode::NotFound));
+    }
+    // The other half of `sweep_s` is the time that a sweep may take.
+    let interval = Duration::from_secs(tenancy.sweep_s.into()) / 2;
+    let mut delay = interval.saturating_sub(started.elapsed()).max(interval / 4);
+    if now_ms < schedule.effective_ms {
+        delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
+    }
+    if let Some(error) = failure {
+        metrics::counter!("hearth_compliance_job_failures_total", "job" => super::TABLE)
+            .increment(1);
+        tracing::info!(tenant = %sweep.tenant, %error, "retention sweep is incomplete, retrying");
+        delay = delay.min(RETRY_DELAY);
+    }
+    Ok(Some(delay))
+}
+
+struct Sweep {
+    shared: Arc<Shared>,
+    tenant: TenantId,
+    /// The policy that was in force at the start.
+    policy: Policy,
+    /// The shards that have timed out. They are skipped, so that they cannot delay the others.
+    unavailable: Mutex<HashSet<ShardId>>,
+}
+
+/// Consecutive messages that expire in one change.
+#[derive(Default)]
+struct Batch {
+    first_ver: Option<u64>,
+    /// The seq after the last message.
+    end_seq: u64,
+    last: Option<Recorded>,
+    files: BTreeSet<String>,
+    is_full: bool,
+}
+
+impl Sweep {
+    async fn visit(&self, id: Result<ConversationId, Refusal>) -> Result<(), Refusal> {
+        let (id, store) = (id?, &self.shared.context.store);
+        if !id.kind.is_chat() || self.unavailable.lock().contains(&id.shard) {
+            return Ok(());
+        }
+        // The tenant never changes, so the rows of this region are good enough.
+        let mut outline = store.local().outline(id).await.map_err(unreadable)?;
+        if outline.facts.is_none() {
+            outline = store.outline(id).await.map_err(unreadable)?;
+        }
+        if outline.facts.as_ref().is_none_or(|facts| facts.tenant != self.tenant) {
+            return Ok(());
+        }
+        let floor = store.first_seq(id).await.map_err(unreadable)?;
+        let mut from = self.committed_floor(id, floor).await?;
+        loop {
+            let batch = self.collect(id, from, floor).await?;
+            self.expire(id, &batch, floor).await?;
+            if !batch.is_full {
+                return Ok(());
+            }
+            from = batch.end_seq;
+        }
+    }
+
+    /// Returns the owner's floor. It is below the stored one if an expiry was lost with a region
+    /// after its row had been replicated. That expiry is then repeated, to release its files.
+    async fn committed_floor(&self, id: ConversationId, stored: u64) -> Result<u64, Refusal> {
+        if stored == 1 || id.shard.durability == Durability::MultiRegion {
+            return Ok(stored);
+        }
+        let query = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+        let answer = self.ask_owner(id, self.shared.context.query(id, None, query)).await?;
+        let Answer::History { first_seq, .. } = answer else { return Ok(stored) };
+        Ok(first_seq.max(1))
+    }
+
+    /// Reads the expiring messages that start at `from`. Timestamps never decrease, so they end at
+    /// the first message that is kept.
+    async fn collect(&self, id: ConversationId, from: u64, floor: u64) -> Result<Batch, Refusal> {
+        let mut batch = Batch { end_seq: from, ..Batch::default() };
+        let mut count = PAGE_MIN;
+        loop {
+            let to = batch.end_seq + count - 1;
+            let page = self.shared.context.store.messages(id, batch.end_seq, to).await;
+            for change in page.map_err(unreadable)? {
+                // A row that has not arrived yet ends the batch too, because it may have files.
+                let message = change.event.message().filter(|it| it.seq == batch.end_seq);
+                let message = message.filter(|it| it.seq < floor || is_due(&self.policy, &change));
+                let Some(message) = message else { return Ok(batch) };
+                let attachments = message.draft.attachments.iter();
+                batch.files.extend(attachments.map(|it| it.media_id.to_string()));
+                batch.first_ver.get_or_insert(change.ver);
+                (batch.end_seq, batch.last) = (batch.end_seq + 1, Some(change));
+                if batch.files.len() >= BATCH_FILES || batch.end_seq - from >= BATCH_MESSAGES {
+                    return Ok(Batch { is_full: true, ..batch });
+                }
+            }
+            if batch.end_seq <= to {
+                return Ok(batch);
+            }
+            count = PAGE_MAX;
+        }
+    }
+
+    async fn expire(&self, id: ConversationId, batch: &Batch, floor: u64) -> Result<(), Refusal> {
+        let Some(last) = &batch.last else { return Ok(()) };
+        let Self { shared, tenant, .. } = self;
+        let entries = shared.context.store.change_entries(id, last.ver - 1, 1);
+        // A sweep can take long, and both a longer policy and a legal hold apply at once.
+        let (entries, schedule, is_placing) = Box::pin(try_join3(
+            async { entries.await.map_err(unreadable) },
+            Schedule::load(shared, tenant),
+            holds::is_placing(shared, tenant),
+        ))
+        .await?;
+        if is_placing {
+            return Err(postponed("a legal hold is being placed"));
+        }
+        if batch.end_seq > floor && !is_due(&schedule.in_force(unix_ms()), last) {
+            return Err(postponed("the policy has changed"));
+        }
+        let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
+        let entry = entry.ok_or_else(|| postponed("a change has not been replicated yet"))?;
+        let command = MeshCommand::Expire {
+            first_seq: batch.end_seq,
+            detached: batch.files.iter().map(Into::into).collect(),
+            after_ver: batch.first_ver.map_or(0, |ver| ver - 1),
+            last_stamp: stamp(last, entry.at),
+        };
+        let actor = Actor { tenant: tenant.clone(), user: UserId::erased(), device: None };
+        self.ask_owner(id, shared.context.command(id, actor, command)).await.map(drop)
+    }
+
+    async fn ask_owner(
+        &self,
+        id: ConversationId,
+        request: impl Future<Output = Result<Answer, Refusal>>,
+    ) -> Result<Answer, Refusal> {
+        tokio::time::timeout(OWNER_TIMEOUT, request).await.unwrap_or_else(|_| {
+            self.unavailable.lock().insert(id.shard);
+            Err(postponed("a shard's owner or one of its replicas is not responding"))
+        })
+    }
+}
+
+fn is_due(policy: &Policy, sent: &Recorded) -> bool {
+    let age_ms = unix_ms().saturating_sub(sent.ts_ms);
+    policy.period_of(sent.conversation).is_some_and(|keep_s| age_ms > keep_s * 1_000)
+}
+
+fn postponed(reason: &str) -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, reason)
+}

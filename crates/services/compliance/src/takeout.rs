@@ -1,0 +1,235 @@
+//! Takeouts: ZIP archives of a user's data or of a legal hold's copy. An archive is stored in the
+//! region that built it.
+//!
+//! | key under `takeouts/TENANT/ID` | content |
+//! |---|---|
+//! | `work/records/CONVERSATION` | the gathered records, which a resumed job does not read again |
+//! | `zip/ATTEMPT` | the archive |
+
+pub(crate) mod api;
+mod build;
+mod hold;
+mod html;
+mod job;
+mod user;
+mod zip;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use service::Table;
+use service::pools::{FairSemaphore, Pacer};
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::{ConversationId, RegionId, Subject, TenantId, UserId};
+
+use crate::archive::{self, found};
+use crate::jobs::{Job, Outcome};
+use crate::{Shared, erasure_queue, history, holds};
+pub(crate) use api::call;
+
+pub(crate) const JOB: Job =
+    Job { table: TABLE, run: |shared, tenant| Box::pin(job::run(shared, tenant)) };
+
+/// Removes the takeouts of released holds.
+pub(crate) const RELEASE_JOB: Job = Job {
+    table: service::legal_holds::TABLE,
+    run: |shared, tenant| Box::pin(forget_released(shared, tenant)),
+};
+
+const TABLE: &str = "takeouts";
+const ID_PREFIX: &str = "tko_";
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+const KEEP_MS: u64 = 7 * DAY_MS;
+const CONCURRENT_BUILDS_MAX: usize = 4;
+
+/// The limits of a node.
+pub(crate) struct Limits {
+    builds: FairSemaphore<TenantId, ()>,
+    /// The download bandwidth of each takeout. Downloads share their links with messages.
+    bandwidth: Pacer<String>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        let builds = FairSemaphore::new(CONCURRENT_BUILDS_MAX);
+        Self { builds, bandwidth: Pacer::new(Duration::ZERO) }
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Takeout {
+    of: Origin,
+    requester: Subject,
+    requested_ms: u64,
+    /// The requester, until the job has written the request to the audit log.
+    unaudited: Option<UserId>,
+    phase: Phase,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Origin {
+    User { subject: Subject, stream: ConversationId },
+    Hold(String),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Phase {
+    Running(Input),
+    Ready(Output),
+    /// The job deletes the objects in every region, and then the entry.
+    Removed,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Input {
+    /// Only edges know a user's devices, so the request brings them.
+    User {
+        user: UserId,
+        devices: Value,
+    },
+    Hold(String),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Output {
+    region: RegionId,
+    /// The object's key.
+    key: String,
+    bytes: u64,
+    kept_until_ms: u64,
+    /// Signs the download URLs.
+    secret: String,
+}
+
+impl Takeout {
+    fn has_ended(&self, now_ms: u64) -> bool {
+        match &self.phase {
+            Phase::Running(_) => false,
+            Phase::Ready(output) => output.kept_until_ms <= now_ms,
+            Phase::Removed => true,
+        }
+    }
+
+    /// Returns whether the takeout may exist. An erasure or a release ends it at once, even if the
+    /// job of that erasure or release has missed it or has not reached it yet.
+    async fn is_valid(&self, shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
+        if self.has_ended(unix_ms()) {
+            return Ok(false);
+        }
+        Ok(match &self.of {
+            Origin::User { subject, .. } => {
+                !erasure_queue::is_erased(shared, tenant, subject).await?
+            }
+            Origin::Hold(id) => found(holds::is_active(shared, tenant, id).await)?.is_some(),
+        })
+    }
+
+    fn audit_detail(&self, id: &str) -> Value {
+        match &self.of {
+            Origin::User { subject, .. } => json!({"takeout_id": id, "subject": subject}),
+            Origin::Hold(hold) => json!({"takeout_id": id, "legal_hold_id": hold}),
+        }
+    }
+}
+
+/// Removes the takeouts of an erased user.
+pub(crate) async fn forget(
+    shared: &Shared,
+    tenant: &TenantId,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let erased = Subject::of(tenant, user);
+    for (id, takeout) in all(shared, tenant).await? {
+        if matches!(&takeout.of, Origin::User { subject, .. } if *subject == erased) {
+            remove(shared, tenant, &id).await?;
+        }
+        if takeout.requester == erased {
+            Box::pin(job::write_audit(shared, tenant, &id, &takeout)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the takeouts of the present and former members of an erased conversation, unless they
+/// were requested after the erasure and therefore omit it.
+pub(crate) async fn forget_conversation(
+    shared: &Shared,
+    tenant: &TenantId,
+    conversation: ConversationId,
+) -> Result<(), Refusal> {
+    let pending = erasure_queue::pending(shared, tenant).await?;
+    let erasure = pending.iter().find(|(id, _)| id.conversation() == Some(conversation));
+    // Allow for the time that the erasure took to be committed.
+    let until_ms = erasure.map_or(u64::MAX, |(_, requested_ms)| requested_ms + 10_000);
+    for (id, takeout) in all(shared, tenant).await? {
+        if let Origin::User { stream, .. } = takeout.of
+            && takeout.requested_ms <= until_ms
+            && history::conversations_of(shared, stream).await?.contains(&conversation)
+        {
+            remove(shared, tenant, &id).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn forget_released(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
+    for (id, takeout) in all(&shared, &tenant).await? {
+        if matches!(takeout.of, Origin::Hold(_)) && !takeout.is_valid(&shared, &tenant).await? {
+            remove(&shared, &tenant, &id).await?;
+        }
+    }
+    Ok(None)
+}
+
+/// Deletes this region's objects of the takeouts that have ended.
+pub(crate) async fn sweep(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let archive = shared.archives.of(tenant).await?;
+    for id in archive.children(&archive::prefix(archive::TAKEOUTS, tenant)).await? {
+        if find(shared, tenant, &id).await?.is_none() {
+            archive.delete_under(&prefix(tenant, &id)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn remove(shared: &Shared, tenant: &TenantId, id: &str) -> Result<(), Refusal> {
+    let remove = |old: Option<Takeout>| Ok(old.map(|old| Takeout { phase: Phase::Removed, ..old }));
+    Box::pin(table(shared, tenant).update(id, remove)).await.map(drop)
+}
+
+/// Returns a takeout if it [is valid](Takeout::is_valid).
+async fn find(shared: &Shared, tenant: &TenantId, id: &str) -> Result<Option<Takeout>, Refusal> {
+    if !id.starts_with(ID_PREFIX) {
+        return Ok(None);
+    }
+    let Some(takeout) = table(shared, tenant).get::<Takeout>(id).await? else { return Ok(None) };
+    let is_valid = Box::pin(takeout.is_valid(shared, tenant)).await?;
+    Ok(is_valid.then_some(takeout))
+}
+
+async fn all(shared: &Shared, tenant: &TenantId) -> Result<Vec<(String, Takeout)>, Refusal> {
+    table(shared, tenant).list(ID_PREFIX).await
+}
+
+fn table(shared: &Shared, tenant: &TenantId) -> Table {
+    shared.context.table(tenant, TABLE)
+}
+
+fn prefix(tenant: &TenantId, id: &str) -> String {
+    format!("{}/{id}", archive::prefix(archive::TAKEOUTS, tenant))
+}
+
+/// The key of the id and time of a user's latest takeout of their own.
+fn latest_key(user: &Subject) -> String {
+    format!("latest/{user}")
+}
+
+fn random_hex() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}

@@ -1,0 +1,241 @@
+//! `/v1/takeouts`, and the signed URLs that download them.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use data_encoding::BASE64URL_NOPAD;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use service::{Call, Reply, audit, bad_request};
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::service::{DEVICES_HEADER, locator, parse_locator};
+use wire::{ErrorCode, Subject, TenantId, UserId};
+
+use super::{
+    DAY_MS, ID_PREFIX, Input, Origin, Phase, Takeout, find, latest_key, prefix, random_hex, table,
+};
+use crate::Shared;
+
+const URL_TTL_MS: u64 = 5 * 60 * 1000;
+const DOWNLOAD_BYTES_PER_SECOND: u64 = 16 << 20;
+/// A request that has not stored its takeout after this time has failed.
+const REQUEST_TIMEOUT_MS: u64 = 30_000;
+
+/// Body of `POST /v1/takeouts`. Without a field, it requests the caller's own data.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct CreateTakeout {
+    /// Requests this user's data. Requires the role `tenant_admin`.
+    user_id: Option<String>,
+    /// Requests the copy that this legal hold keeps. Requires the role `compliance`.
+    legal_hold_id: Option<String>,
+}
+
+/// A takeout.
+#[derive(Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Takeout"))]
+pub(crate) struct TakeoutPayload {
+    takeout_id: String,
+    state: TakeoutState,
+    /// Downloads the ZIP archive without a token. Present once the takeout is ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    url: Option<String>,
+    /// When the URL expires, in Unix milliseconds. Each request returns a new one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<u64>,
+    /// When the archive is deleted, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_until_ms: Option<u64>,
+}
+
+/// A takeout is `running` until its archive can be downloaded.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+enum TakeoutState {
+    #[default]
+    Running,
+    Ready,
+}
+
+pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    match call.operation() {
+        "takeout.create" => Box::pin(create(shared, call)).await,
+        "takeout.show" => Box::pin(show(shared, call)).await,
+        "takeout.download" => Box::pin(download(shared.clone(), call)).await,
+        "takeout.destroy" => {
+            let archive = shared.archives.of(&call.head.tenant).await?;
+            for id in &call.head.path {
+                archive.delete_under(&prefix(&call.head.tenant, id)).await?;
+            }
+            Ok(Reply::empty())
+        }
+        _ => Err(call.unsupported()),
+    }
+}
+
+async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
+    let (actor, request) = (call.actor()?, call.json::<CreateTakeout>().await?);
+    let (tenant, id) = (&actor.tenant, format!("{ID_PREFIX}{}", random_hex()));
+    let requester = Subject::of(tenant, &actor.user);
+    let devices = call.header(DEVICES_HEADER).and_then(|json| serde_json::from_str(json).ok());
+    let devices: Value = devices.unwrap_or_else(|| json!([]));
+    let input = match (request.user_id, request.legal_hold_id) {
+        (None, None) => {
+            claim_day(shared, tenant, &requester, &id).await?;
+            Input::User { user: actor.user.clone(), devices }
+        }
+        (Some(user), None) => {
+            call.require(&["tenant_admin"])?;
+            let user = UserId::new(user).ok().filter(|user| !user.is_erased());
+            Input::User { user: user.ok_or_else(|| bad_request("user_id: invalid id"))?, devices }
+        }
+        (None, Some(hold)) => call.require(&["compliance"]).map(|()| Input::Hold(hold))?,
+        (Some(_), Some(_)) => return Err(bad_request("user_id and legal_hold_id are exclusive")),
+    };
+    let of = match &input {
+        Input::User { user, .. } => Origin::User {
+            subject: Subject::of(tenant, user),
+            stream: shared.context.world.user_stream_id(tenant, user).ok_or_else(not_found)?,
+        },
+        Input::Hold(hold) => Origin::Hold(hold.clone()),
+    };
+    let (unaudited, phase) = (Some(actor.user), Phase::Running(input));
+    let takeout = Takeout { of, requester, requested_ms: unix_ms(), unaudited, phase };
+    if !takeout.is_valid(shared, tenant).await? {
+        return Err(Refusal::new(ErrorCode::NotFound, "no such user or legal hold"));
+    }
+    table(shared, tenant).put(&id, &takeout).await?;
+    Ok(Reply::json(202, &TakeoutPayload { takeout_id: id, ..TakeoutPayload::default() }))
+}
+
+/// Uses the user's one takeout of the day. A request that failed afterwards does not count.
+async fn claim_day(
+    shared: &Shared,
+    tenant: &TenantId,
+    user: &Subject,
+    id: &str,
+) -> Result<(), Refusal> {
+    let (table, key, now_ms) = (table(shared, tenant), latest_key(user), unix_ms());
+    let mut failed = None;
+    if let Some((latest, at_ms)) = table.get::<(String, u64)>(&key).await?
+        && at_ms + REQUEST_TIMEOUT_MS < now_ms
+        && table.get::<Takeout>(&latest).await?.is_none()
+    {
+        failed = Some(latest);
+    }
+    let claim = |latest: Option<(String, u64)>| {
+        let other = latest.filter(|(latest, _)| latest != id && Some(latest) != failed.as_ref());
+        match other.and_then(|(_, at_ms)| (at_ms + DAY_MS).checked_sub(now_ms)) {
+            None => Ok(Some((id.to_owned(), now_ms))),
+            retry_after_ms => Err(Refusal {
+                retry_after_ms,
+                ..Refusal::new(ErrorCode::RateLimited, "you can request one takeout per day")
+            }),
+        }
+    };
+    table.update(&key, claim).await.map(drop)
+}
+
+async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
+    let (actor, id) = (call.actor()?, call.path(0)?);
+    let caller = Subject::of(&actor.tenant, &actor.user);
+    let takeout = find(shared, &actor.tenant, id).await?;
+    let takeout = takeout.filter(|it| it.requester == caller).ok_or_else(not_found)?;
+    match &takeout.of {
+        Origin::User { subject, .. } if *subject == caller => {}
+        Origin::User { .. } => call.require(&["tenant_admin"])?,
+        Origin::Hold(_) => call.require(&["compliance"])?,
+    }
+    let running = TakeoutPayload { takeout_id: id.to_owned(), ..TakeoutPayload::default() };
+    let Phase::Ready(output) = takeout.phase else { return Ok(Reply::json(200, &running)) };
+    let expires_at_ms = output.kept_until_ms.min(unix_ms() + URL_TTL_MS);
+    let ticket = sign(id, expires_at_ms, &output.secret);
+    let ticket = locator(&actor.tenant, Some(output.region), &ticket);
+    shared.context.known_urls.insert(&ticket);
+    let edge = call.head.public_url.trim_end_matches('/');
+    let ready = TakeoutPayload {
+        state: TakeoutState::Ready,
+        url: Some(format!("{edge}/v1/takeout-files/{ticket}")),
+        expires_at_ms: Some(expires_at_ms),
+        kept_until_ms: Some(output.kept_until_ms),
+        ..running
+    };
+    Ok(Reply::json(200, &ready))
+}
+
+async fn download(shared: Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let invalid = || Refusal::new(ErrorCode::Forbidden, "the URL is invalid or has expired");
+    let (tenant, (.., ticket)) =
+        (&call.head.tenant, parse_locator(call.path(0)?).ok_or_else(invalid)?);
+    let (id, range) = (ticket.split_once('.').ok_or_else(invalid)?.0, call.header("range"));
+    let takeout = find(&shared, tenant, id).await?.ok_or_else(not_found)?;
+    let Phase::Ready(output) = &takeout.phase else { return Err(invalid()) };
+    verify(ticket, &output.secret, unix_ms()).ok_or_else(invalid)?;
+    let storage = shared.archives.of(tenant).await?.storage;
+    let mut reply = storage.download(&output.key.as_str().into(), output.bytes, range).await?;
+    // The URL identifies only the user to whom it was issued.
+    let mut detail = takeout.audit_detail(id);
+    detail["requested_by"] = json!(takeout.requester);
+    let action = "takeout.download".to_owned();
+    let entry = audit::Entry { ts_ms: unix_ms(), by: None, action, detail };
+    audit::append(&shared.context, tenant, &entry).await?;
+    shared.takeouts.bandwidth.evict_expired(Instant::now());
+    let key = id.to_owned();
+    let paced = reply.body.and_then(move |chunk| {
+        let (pacer, rate) = (&shared.takeouts.bandwidth, DOWNLOAD_BYTES_PER_SECOND);
+        let delay = pacer.reserve(key.clone(), chunk.len(), rate, Instant::now());
+        async move {
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
+            Ok(chunk)
+        }
+    });
+    reply.body = paced.boxed();
+    Ok(reply
+        .header("content-type", "application/zip")
+        .header("content-disposition", format!("attachment; filename=\"{id}.zip\""))
+        .header("cache-control", "no-store"))
+}
+
+/// Returns a ticket of the form `ID.EXPIRY.SIGNATURE`.
+fn sign(id: &str, expires_at_ms: u64, secret: &str) -> String {
+    let claims = format!("{id}.{expires_at_ms}");
+    let signature = hmac::sign(&hmac_key(secret), claims.as_bytes());
+    format!("{claims}.{}", BASE64URL_NOPAD.encode(signature.as_ref()))
+}
+
+fn verify(ticket: &str, secret: &str, now_ms: u64) -> Option<()> {
+    let (claims, signature) = ticket.rsplit_once('.')?;
+    let signature = BASE64URL_NOPAD.decode(signature.as_bytes()).ok()?;
+    hmac::verify(&hmac_key(secret), claims.as_bytes(), &signature).ok()?;
+    (now_ms < claims.rsplit_once('.')?.1.parse().ok()?).then_some(())
+}
+
+fn hmac_key(secret: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes())
+}
+
+fn not_found() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such takeout")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_binds_takeout_time_and_secret() {
+        let ticket = sign("tko_1", 500, "secret");
+        assert!(verify(&ticket, "secret", 499).is_some());
+        assert!(verify(&ticket, "secret", 500).is_none() && verify(&ticket, "other", 0).is_none());
+        for (from, to) in [("tko_1", "tko_2"), (".500.", ".900.")] {
+            assert!(verify(&ticket.replace(from, to), "secret", 0).is_none());
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The content of a user's takeout. It never includes another user's message.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+use service::{Body, ServiceContext};
+use wire::client::person::{ConversationSettingsPayload, MePayload, UserPayload};
+use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
+use wire::limits::INBOX_PAGE_MAX;
+use wire::{ConversationId, UserId};
+
+use super::build::Build;
+use super::html::{Page, USER_INTRO};
+use super::zip::{Zip, failed};
+use crate::history::{self, Erasing, History};
+
+const CONCURRENCY: usize = 4;
+
+pub(super) async fn write(
+    build: &Build<'_>,
+    zip: &Zip,
+    manifest: &mut Value,
+    user: &UserId,
+    devices: &Value,
+) -> Result<(), Refusal> {
+    let (context, tenant) = (&build.shared.context, build.tenant);
+    let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
+    let stream = context.world.user_stream_id(tenant, user).ok_or_else(|| failed("no tenant"))?;
+    manifest["up_to_date"] = build.catch_up(history::INBOX_CONSUMER).await?.into();
+    let ids = history::conversations_of(build.shared, stream).await?;
+    let keys = gather(build, &actor, &ids).await?;
+
+    let inbox = inbox(context, &actor, stream).await?;
+    let mut about = person(context, &actor, stream).await?;
+    about["devices"] = devices.clone();
+    about["conversations"] = ids.iter().map(|id| membership(*id, inbox.get(id))).collect();
+    zip.add("user.json", service::body(format!("{about:#}\n"))).await?;
+
+    let name = |(id, item): (ConversationId, InboxItem)| Some((id.to_string(), item.name?.into()));
+    let page = Page::new(inbox.into_iter().filter_map(name).collect());
+    let attachments = build.add_records(zip, keys, USER_INTRO, page).await?;
+    // A profile can name any media id, so the avatar is read with the user's own permissions.
+    let avatar = about["profile"]["avatar_media_id"].as_str();
+    let mut files = BTreeMap::from_iter(avatar.map(|id| (id.to_owned(), Some(actor))));
+    files.extend(attachments.into_iter().map(|id| (id, None)));
+    let mut missing = Vec::new();
+    for (id, reader) in files {
+        match history::read_file(context, tenant, &id, reader).await? {
+            Some(body) => zip.add(&format!("files/{id}"), body).await?,
+            None => missing.push(id),
+        }
+    }
+    manifest["missing_files"] = missing.into();
+    Ok(())
+}
+
+/// Stores the user's records of each conversation, and returns their keys.
+async fn gather(
+    build: &Build<'_>,
+    actor: &Actor,
+    ids: &[ConversationId],
+) -> Result<Vec<String>, Refusal> {
+    let erasing = &Arc::new(Erasing::before(build.shared, build.tenant, u64::MAX).await?);
+    let gathered = &build.gathered().await?;
+    let store = |id: ConversationId| async move {
+        let key = build.records_key(&id.to_string());
+        if !gathered.contains(&key) {
+            let history = History::new(id, 0, erasing.clone());
+            let records = own_records(build.shared.context.clone(), actor.clone(), history);
+            build.archive.put_stream(&key, records).await?;
+        }
+        Ok(key)
+    };
+    stream::iter(ids.to_vec()).map(store).buffered(CONCURRENCY).try_collect().await
+}
+
+/// There is no index by sender, so this reads the whole conversation.
+fn own_records(context: ServiceContext, actor: Actor, history: History) -> Body {
+    let pages =
+        stream::try_unfold((context, actor, history), |(context, actor, mut history)| async {
+            let Some(page) = history.next_page(&context).await? else { return Ok(None) };
+            let mut lines = String::new();
+            for change in page.iter().filter(|it| history::author(&it.event) == Some(&actor.user)) {
+                let record = export::Record::new(&context.world, actor.tenant.clone(), change);
+                lines.extend([record.json(), "\n"]);
+            }
+            Ok(Some((lines.into(), (context, actor, history))))
+        });
+    pages.boxed()
+}
+
+async fn person(
+    context: &ServiceContext,
+    actor: &Actor,
+    stream: ConversationId,
+) -> Result<Value, Refusal> {
+    let query = Query::Person { user: actor.user.clone() };
+    let Answer::Person(person) = context.query(stream, Some(actor.clone()), query).await? else {
+        return Err(failed("unexpected response"));
+    };
+    Ok(json!({
+        "profile": UserPayload::new(&actor.user, &person.profile),
+        "settings": MePayload::from_view(&actor.user, &person).map(|me| me.settings),
+        "blocks": person.private.map(|private| private.blocked).unwrap_or_default(),
+    }))
+}
+
+async fn inbox(
+    context: &ServiceContext,
+    actor: &Actor,
+    stream: ConversationId,
+) -> Result<BTreeMap<ConversationId, InboxItem>, Refusal> {
+    let (mut items, mut after) = (BTreeMap::new(), None);
+    loop {
+        let query = Query::Inbox { after, limit: INBOX_PAGE_MAX };
+        let answer = context.query(stream, Some(actor.clone()), query).await?;
+        let Answer::Inbox { lines, next, .. } = answer else {
+            return Err(failed("unexpected response"));
+        };
+        items.extend(lines.into_iter().map(|item| (item.conversation, item)));
+        after = next;
+        if after.is_none() {
+            return Ok(items);
+        }
+    }
+}
+
+/// A former member must not learn a conversation's present name.
+fn membership(id: ConversationId, item: Option<&InboxItem>) -> Value {
+    json!({
+        "conversation_id": id,
+        "kind": id.kind,
+        "left": item.is_none(),
+        "name": item.and_then(|item| item.name.as_deref()),
+        "read_seq": item.map(|item| item.read_seq),
+        "settings": item.map(|item| ConversationSettingsPayload::from(item.settings)),
+    })
+}

@@ -1,0 +1,38 @@
+//! Lists the conversations of a zone, including idle ones that no owner has in memory.
+
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use service::ServiceContext;
+use store::StoreError;
+use wire::command::Refusal;
+use wire::{ConversationId, Durability, ErrorCode, ShardId, ZoneId};
+
+/// Streams the ids of all chats, user streams, directories and tables of a zone.
+pub(crate) fn conversations(
+    context: &ServiceContext,
+    zone: ZoneId,
+) -> BoxStream<'static, Result<ConversationId, Refusal>> {
+    let shards = context.world.all_shards();
+    let mut scans = Vec::new();
+    for durability in [Durability::MultiRegion, Durability::Region] {
+        let like = shards.iter().find(|it| it.zone == zone && it.durability == durability);
+        scans.extend(like.map(|like| scan(context, *like)));
+    }
+    stream::select_all(scans).boxed()
+}
+
+fn scan(
+    context: &ServiceContext,
+    like: ShardId,
+) -> BoxStream<'static, Result<ConversationId, Refusal>> {
+    let pages = stream::try_unfold(Some((context.store.clone(), None)), move |state| async move {
+        let Some((store, after)) = state else { return Ok::<_, Refusal>(None) };
+        let (ids, next) = store.zone_conversations(like, after).await.map_err(unreadable)?;
+        Ok(Some((stream::iter(ids).map(Ok::<_, Refusal>), next.map(|next| (store, Some(next))))))
+    });
+    pages.try_flatten().boxed()
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+pub(crate) fn unreadable(error: StoreError) -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, format!("failed to access the store: {error}"))
+}

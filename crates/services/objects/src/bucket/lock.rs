@@ -1,0 +1,135 @@
+//! [S3 Object Lock]. `object_store` has no API for locks or versions, so this module uses it only
+//! to sign the requests.
+//!
+//! [S3 Object Lock]: https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock.html
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use data_encoding::BASE64;
+use http::{HeaderName, Method};
+use object_store::aws::AmazonS3;
+use object_store::client::HttpClient;
+use object_store::signer::{SignedUrlOptions, Signer as _};
+use ring::digest;
+use serde::Deserialize;
+use wire::command::Refusal;
+
+use super::REQUEST_TIMEOUT;
+use crate::{ObjectLock, Path, failed, unavailable};
+
+const NAMESPACE: &str = r#"xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
+/// A request that changes a lock must have a checksum.
+const CHECKSUM: HeaderName = HeaderName::from_static("x-amz-checksum-sha256");
+
+pub(super) struct S3Lock {
+    pub(super) store: Arc<AmazonS3>,
+    pub(super) client: HttpClient,
+}
+
+/// One page of a `ListObjectVersions` response.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Versions {
+    #[serde(default)]
+    version: Vec<Version>,
+    #[serde(default)]
+    delete_marker: Vec<Version>,
+    is_truncated: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Version {
+    key: String,
+    version_id: String,
+}
+
+#[async_trait]
+impl ObjectLock for S3Lock {
+    async fn hold(&self, key: &Path) -> Result<(), Refusal> {
+        self.send(Method::PUT, key, &[("legal-hold", "")], legal_hold("ON")).await.map(drop)
+    }
+
+    async fn retain(&self, key: &Path, period: Duration) -> Result<(), Refusal> {
+        let until = Duration::from_millis(tasks::clock::unix_ms()) + period;
+        let until = jiff::Timestamp::from_second(until.as_secs().cast_signed());
+        let until = until.map_err(|error| unavailable(&error))?;
+        let body = format!(
+            "<Retention {NAMESPACE}><Mode>COMPLIANCE</Mode>\
+             <RetainUntilDate>{until}</RetainUntilDate></Retention>"
+        );
+        self.send(Method::PUT, key, &[("retention", "")], body).await.map(drop)
+    }
+
+    async fn destroy(&self, prefix: &Path) -> Result<(), Refusal> {
+        let (root, prefix) = (Path::default(), format!("{prefix}/"));
+        let query = [("versions", ""), ("prefix", prefix.as_str())];
+        loop {
+            let page = self.send(Method::GET, &root, &query, String::new()).await?;
+            let page: Versions =
+                quick_xml::de::from_reader(page.as_ref()).map_err(|error| unavailable(&error))?;
+            // Servers backed by a file system also list directories.
+            for version in page.version.iter().filter(|it| !it.key.ends_with('/')) {
+                let query = [("legal-hold", ""), ("versionId", version.version_id.as_str())];
+                self.send(Method::PUT, &version.path()?, &query, legal_hold("OFF")).await?;
+                self.delete(version).await?;
+            }
+            for marker in &page.delete_marker {
+                self.delete(marker).await?;
+            }
+            if !page.is_truncated {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl S3Lock {
+    async fn delete(&self, version: &Version) -> Result<(), Refusal> {
+        let query = [("versionId", version.version_id.as_str())];
+        self.send(Method::DELETE, &version.path()?, &query, String::new()).await.map(drop)
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        key: &Path,
+        query: &[(&str, &str)],
+        body: String,
+    ) -> Result<Bytes, Refusal> {
+        let mut options = SignedUrlOptions::new().with_query(query.iter().copied());
+        if !body.is_empty() {
+            let hash = BASE64.encode(digest::digest(&digest::SHA256, body.as_bytes()).as_ref());
+            options = options.with_signed_header(CHECKSUM, hash.parse().expect("Base64 is ASCII"));
+        }
+        let url = self.store.signed_url_opts(method.clone(), key, REQUEST_TIMEOUT, &options);
+        let url = url.await.map_err(failed)?;
+        let request = http::Request::builder().method(method).uri(url.as_str()).body(body.into());
+        let mut request = request.map_err(|error| unavailable(&error))?;
+        *request.headers_mut() = options.signed_headers;
+        let response = self.client.execute(request).await.map_err(|error| unavailable(&error))?;
+        let status = response.status();
+        if !status.is_success() {
+            let message = format!(
+                "an Object Lock request returned {status}; check the permissions, and that the \
+                 bucket has Object Lock enabled"
+            );
+            return Err(unavailable(&io::Error::other(message)));
+        }
+        response.into_body().bytes().await.map_err(|error| unavailable(&error))
+    }
+}
+
+impl Version {
+    fn path(&self) -> Result<Path, Refusal> {
+        Path::parse(&self.key).map_err(|error| unavailable(&error))
+    }
+}
+
+fn legal_hold(status: &str) -> String {
+    format!("<LegalHold {NAMESPACE}><Status>{status}</Status></LegalHold>")
+}

@@ -1,0 +1,74 @@
+//! Keeps free space on the disk of a local folder, which the message store may share.
+//!
+//! Every write claims its bytes first, so that concurrent uploads cannot jointly pass the reserve.
+//! A claim covers one buffered slice, never a whole upload, so a slow client holds none.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use wire::ErrorCode;
+use wire::command::Refusal;
+
+use super::unavailable;
+
+/// The reserve is at most this percentage of the disk. The store's is at most 5.
+const RESERVE_PERCENT_MAX: u64 = 20;
+
+/// The bytes that are being written. It is global because the nodes of `hearth up` share a disk.
+static CLAIMED: AtomicU64 = AtomicU64::new(0);
+
+/// The disk of a folder. Its methods block.
+#[derive(Clone)]
+pub struct Disk {
+    pub(crate) root: PathBuf,
+    pub(crate) reserve_bytes: u64,
+}
+
+/// Space for a write in progress, released on drop.
+pub(crate) struct Claim(u64);
+
+impl Disk {
+    /// Claims space for a write. Returns `quota_exceeded` if it would use the reserve.
+    pub(crate) fn claim(&self, bytes: u64) -> Result<Claim, Refusal> {
+        // Count the claims before measuring. A write that ends in between is then counted twice
+        // instead of being missed.
+        let claimed = CLAIMED.fetch_add(bytes, Ordering::SeqCst) + bytes;
+        let claim = Claim(bytes);
+        self.check(claimed).map(|()| claim)
+    }
+
+    /// Returns `quota_exceeded` if `bytes` more would use the reserve.
+    pub(crate) fn check(&self, bytes: u64) -> Result<(), Refusal> {
+        let disk = nix::sys::statvfs::statvfs(&self.root).map_err(|error| unavailable(&error))?;
+        let [free, size] = [disk.blocks_available(), disk.blocks()]
+            .map(|blocks| blocks.saturating_mul(disk.fragment_size()));
+        let reserve = self.reserve_bytes.min(size / 100 * RESERVE_PERCENT_MAX);
+        if bytes <= free.saturating_sub(reserve) {
+            return Ok(());
+        }
+        metrics::counter!("hearth_media_disk_full_total").increment(1);
+        Err(Refusal::new(ErrorCode::QuotaExceeded, "the server has no space for this file"))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        CLAIMED.fetch_sub(self.0, Ordering::SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_in_progress_count_against_the_free_space() {
+        let disk = Disk { root: std::env::temp_dir(), reserve_bytes: 0 };
+        let measured = nix::sys::statvfs::statvfs(&disk.root).unwrap();
+        let most = measured.blocks_available() * measured.fragment_size() / 3 * 2;
+        let first = disk.claim(most).unwrap();
+        assert!(disk.claim(most).is_err());
+        drop(first);
+        assert!(disk.claim(most).is_ok());
+    }
+}

@@ -1,0 +1,36 @@
+//! Golden encodings and compatibility of scrubs and closures.
+
+use super::golden::check;
+use super::growth::assert_numbered_compat;
+use super::samples;
+use crate::change::{Closed, Event, RowPartition, RowWrite, Scrubbed};
+use crate::codec::to_frame;
+use crate::command::{Answer, Command, MeshCommand, ScrubTarget};
+
+#[test]
+fn scrub_encoding_is_stable_and_extensible() {
+    let (tenant, user) = (samples::actor().tenant, samples::actor().user);
+    let partition = RowPartition::Sender(user.clone());
+    let scrubbed = Event::Scrubbed(Scrubbed {
+        user: Some(user.clone()),
+        messages: Vec::new(),
+        rows: vec![RowWrite { partition, kind: 6, key: "m".into(), value: None, up_to_seq: None }],
+        anonymized: vec![(3, 1)],
+        letters: vec!['a'],
+        superseded_after: Some(2),
+    });
+    let closed = Event::Closed(Closed { tenant });
+    let scrub = MeshCommand::Scrub { target: ScrubTarget::User(user), cursor: "c".into() };
+    let [scrub, close] = [scrub, MeshCommand::Close].map(Command::Mesh);
+    let answer = Answer::Scrubbed { next: Some("c".into()), deleted: 2, is_waiting: true };
+    let cases = [
+        ("scrubbed", to_frame(&scrubbed)),
+        ("closed", to_frame(&closed)),
+        ("scrub", to_frame(&scrub)),
+        ("close", to_frame(&close)),
+        ("answer", to_frame(&answer)),
+    ];
+    check("deletion", cases.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
+    assert_numbered_compat([scrubbed, closed]);
+    assert_numbered_compat([scrub, close]);
+}

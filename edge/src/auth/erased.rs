@@ -1,0 +1,87 @@
+//! The erased users of each tenant. They are known only by [`Subject`], and the sets never shrink.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
+use wire::{Subject, TenantId, UserId};
+
+#[derive(Default)]
+pub(crate) struct ErasedUsers {
+    /// Only tenants of the world file get an entry.
+    tenants: RwLock<HashMap<TenantId, Arc<TenantErasures>>>,
+    /// Notified when a user has been added. It has one listener.
+    pub(crate) added: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct TenantErasures {
+    /// Subjects are stored as numbers, which take a quarter of the memory of their text.
+    subjects: RwLock<HashSet<u128>>,
+    /// The position of the next poll.
+    pub(super) cursor: Mutex<Option<String>>,
+    pub(super) status: watch::Sender<Status>,
+    is_used: AtomicBool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Status {
+    /// No task polls the list.
+    #[default]
+    Idle,
+    /// The first poll has not succeeded yet.
+    Loading,
+    /// The store was restored from a backup, and erasures are being applied to it again.
+    Restoring,
+    Current,
+}
+
+fn number(subject: &Subject) -> u128 {
+    u128::from_str_radix(subject.as_str(), 16).expect("a subject is 32 hex digits")
+}
+
+impl ErasedUsers {
+    pub(crate) fn contains(&self, tenant: &TenantId, user: &UserId) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|erasures| {
+            let subjects = erasures.subjects.read();
+            !subjects.is_empty() && subjects.contains(&number(&Subject::of(tenant, user)))
+        })
+    }
+
+    /// Adds a user ahead of the next poll.
+    pub(crate) fn insert(&self, tenant: &TenantId, user: &UserId) {
+        self.extend(tenant, &[Subject::of(tenant, user)]);
+    }
+
+    pub(super) fn extend(&self, tenant: &TenantId, new: &[Subject]) {
+        let erasures = self.of(tenant);
+        let mut subjects = erasures.subjects.write();
+        let before = subjects.len();
+        subjects.extend(new.iter().map(number));
+        if subjects.len() > before {
+            self.added.notify_one();
+        }
+    }
+
+    pub(super) fn of(&self, tenant: &TenantId) -> Arc<TenantErasures> {
+        let known = self.tenants.read().get(tenant).cloned();
+        known.unwrap_or_else(|| self.tenants.write().entry(tenant.clone()).or_default().clone())
+    }
+}
+
+impl TenantErasures {
+    pub(super) fn status(&self) -> Status {
+        *self.status.borrow()
+    }
+
+    pub(super) fn mark_used(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a request has used the list since the previous call.
+    pub(super) fn take_used(&self) -> bool {
+        self.is_used.swap(false, Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,184 @@
+//! Rejects erased users. The edge polls the compliance service for additions to the list of each
+//! active tenant, so only a tenant's first requests wait for the service.
+//!
+//! Unlike the suspension check, those first requests fail closed. Any one region of the zone can
+//! respond from its ledger, so the loss of another region locks nobody out. Once the list is
+//! loaded, it stays in effect while the service is unavailable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::StatusCode;
+use serde::Deserialize;
+use shard_client::calls;
+use tokio::time::{Instant, sleep, timeout};
+use wire::client::close;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{ErrorCode, NodeRole, Subject, TenantId, UserId};
+
+use super::Auth;
+use super::erased::{Status, TenantErasures};
+use crate::env::Env;
+use crate::outbox::Close;
+use crate::problem::{erased, internal};
+
+const SERVICE: &str = "compliance";
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while requests are waiting for the list.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Short enough for a waiting request to outlast a call to a node that has just failed.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+const REQUEST_WAIT: Duration = Duration::from_secs(10);
+/// Maximum time that a starting edge waits for the links that reveal which services run.
+const LINK_WAIT: Duration = Duration::from_secs(3);
+const LINK_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Polling stops for a tenant without requests or sessions during this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const RESTORING: Close =
+    Close { code: close::GOING_AWAY, reason: "the tenant's data is being restored" };
+
+#[derive(Deserialize)]
+struct Page {
+    cursor: String,
+    subjects: Vec<Subject>,
+    #[serde(default)]
+    more: bool,
+    #[serde(default)]
+    restoring: bool,
+}
+
+impl Auth {
+    /// Checks a request whose zone has been verified. `user` is `None` if it has no token.
+    ///
+    /// # Errors
+    /// `erased`, or `home_unavailable` while the tenant's erasures are unknown or not yet applied
+    /// to restored data.
+    pub(crate) async fn check_erasure(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+    ) -> Result<(), Refusal> {
+        let is_erased = || user.is_some_and(|user| self.erased.contains(tenant, user));
+        let list = self.erased.of(tenant);
+        list.mark_used();
+        if list.status() != Status::Current {
+            let loaded = async {
+                self.start_polling_erasures(tenant, &list).await;
+                let is_decided = |status: &Status| {
+                    matches!(status, Status::Idle | Status::Current) || is_erased()
+                };
+                _ = list.status.subscribe().wait_for(is_decided).await;
+            };
+            Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| unavailable())?;
+        }
+        if is_erased() { Err(erased()) } else { Ok(()) }
+    }
+
+    /// Reads the additions to a tenant's list. Returns whether its data is being restored.
+    pub(crate) async fn refresh_erasures(&self, tenant: &TenantId) -> Result<bool, Refusal> {
+        let list = self.erased.of(tenant);
+        loop {
+            let query = list.cursor.lock().as_ref().map(|cursor| format!("cursor={cursor}"));
+            let head = CallHead::new(SERVICE, "erasure.poll", tenant.clone());
+            let head = CallHead { query: query.unwrap_or_default(), ..head };
+            let call =
+                calls::call(&self.env.world, &self.env.mesh, head, calls::body(Bytes::new()));
+            let mut response =
+                timeout(CALL_TIMEOUT, Box::pin(call)).await.map_err(|_| unavailable())??;
+            if response.status == StatusCode::NO_CONTENT {
+                return Ok(false);
+            }
+            let page = calls::read(&mut response.body, PAGE_BYTES_MAX).await?;
+            let page: Page = serde_json::from_slice(&page).map_err(|_| internal())?;
+            self.erased.extend(tenant, &page.subjects);
+            *list.cursor.lock() = Some(page.cursor);
+            if !page.more {
+                return Ok(page.restoring);
+            }
+        }
+    }
+
+    async fn start_polling_erasures(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        list: &Arc<TenantErasures>,
+    ) {
+        while !is_offered(&self.env, tenant) {
+            if !is_connecting(&self.env) {
+                return;
+            }
+            sleep(LINK_POLL_INTERVAL).await;
+        }
+        let is_first = list.status.send_if_modified(|status| {
+            let is_idle = *status == Status::Idle;
+            if is_idle {
+                *status = Status::Loading;
+            }
+            is_idle
+        });
+        if is_first {
+            let polling = run(self.clone(), tenant.clone(), list.clone());
+            self.env.tasks.spawn_until_stop("erasures", polling);
+        }
+    }
+}
+
+async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
+    let sessions = || auth.sessions.all().into_iter().filter(|it| it.actor.tenant == tenant);
+    let mut round = Instant::now();
+    loop {
+        match auth.refresh_erasures(&tenant).await {
+            Ok(false) => _ = list.status.send_replace(Status::Current),
+            Ok(true) => {
+                if list.status.send_replace(Status::Restoring) != Status::Restoring {
+                    sessions().for_each(|session| session.outbox.close(RESTORING));
+                }
+            }
+            Err(_) if list.status() == Status::Loading && !is_offered(&auth.env, &tenant) => break,
+            Err(refusal) => {
+                metrics::counter!("hearth_edge_erasure_poll_failures_total").increment(1);
+                tracing::debug!(%tenant, code = %refusal.code, "failed to poll erasures");
+            }
+        }
+        sleep(if list.status() == Status::Current { POLL_INTERVAL } else { RETRY_INTERVAL }).await;
+        if round.elapsed() >= IDLE_TIMEOUT {
+            if sessions().next().is_none() && !list.take_used() {
+                break;
+            }
+            round = Instant::now();
+        }
+    }
+    list.status.send_replace(Status::Idle);
+}
+
+/// Returns whether a live node of the tenant's zone runs the service.
+fn is_offered(env: &Env, tenant: &TenantId) -> bool {
+    let Some(zone) = env.world.zone_of(tenant) else { return false };
+    let members = env.mesh.membership().borrow().clone();
+    let mut nodes = members.nodes.keys().filter(|node| node.role != NodeRole::Edge);
+    // A node behind a relay does not announce its services. Assume that it is like the others.
+    calls::is_offered(&env.mesh, SERVICE)
+        && nodes.any(|node| {
+            zone.regions.contains(&node.region) && env.mesh.offers(node, SERVICE) != Some(false)
+        })
+}
+
+/// Returns whether the edge has just started and has not heard from all cores and workers yet.
+fn is_connecting(env: &Env) -> bool {
+    if env.started.elapsed() >= LINK_WAIT {
+        return false;
+    }
+    let members = env.mesh.membership().borrow().clone();
+    let peers = env.mesh.links().into_iter().map(|link| link.peer);
+    peers.filter(|peer| peer.role != NodeRole::Edge).any(|peer| {
+        env.mesh.offers(&peer, SERVICE).is_none_or(|offers| offers && !members.is_alive(&peer))
+    })
+}
+
+fn unavailable() -> Refusal {
+    let message = "the tenant's erasures are being loaded or applied; retry later";
+    Refusal::new(ErrorCode::HomeUnavailable, message)
+}

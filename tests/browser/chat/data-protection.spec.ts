@@ -1,0 +1,64 @@
+import { readFile } from "node:fs/promises";
+import { expect } from "@playwright/test";
+import { test } from "./support/stage.ts";
+
+test("a user downloads their data and deletes their account, which also clears other caches", async ({
+  chat,
+}) => {
+  const [user, other] = [chat.user("leaver"), chat.user("stayer")];
+  const id = await other.createGroup("Farewell", [user]);
+  await user.post(id, "Forget this line");
+  await other.post(id, "Keep this line");
+  const [leaver, stayer] = [await chat.signIn(user, id), await chat.signIn(other, id)];
+  await stayer.waitUntilCached("Forget this line");
+
+  await leaver.press("Settings", "Download my data", "Create archive");
+  const download = leaver.page.waitForEvent("download");
+  await leaver.dialog.getByRole("link", { name: "Download ZIP" }).click();
+  expect(await readFile(await (await download).path(), "latin1")).toContain("records.jsonl");
+  await leaver.press("Create archive");
+  await expect(leaver.dialog).toContainText("one archive a day");
+  await leaver.checkView("download-data");
+
+  await leaver.press("Close", "Settings", "Delete my account");
+  await leaver.dialog.getByLabel("to confirm").fill("delete");
+  await leaver.press("Delete my account");
+  await expect(leaver.page.getByText("This account has been deleted")).toBeVisible();
+  await expect(stayer.bodies).toHaveText(["Message deleted", "Keep this line"]);
+  await expect(stayer.feed).toContainText("Deleted user");
+  await expect.poll(() => stayer.cached()).toContain("erased:");
+  await expect.poll(() => stayer.cached()).not.toMatch(/Forget this|leaver/);
+});
+
+test("an administrator places a hold, erases a user, sets retention and reads the audit log", async ({
+  chat,
+}) => {
+  const user = chat.user("subject");
+  await user.post(await user.createGroup("Notes", []), "Evidence");
+  const officer = await chat.signIn(chat.user("officer"), undefined, { admin: true });
+  const fill = (label: string, text: string) => officer.dialog.getByLabel(label).fill(text);
+  await officer.press("Settings", "Data protection", "Legal holds");
+  await fill("Case name", "Case 7");
+  await fill("User IDs", "subject");
+  await officer.press("Place legal hold");
+  await expect(officer.dialog).toContainText(/Case 7.*Active/);
+  await officer.checkWideAndNarrow("legal-holds");
+
+  await officer.press("Erasures");
+  await fill("ID", "subject");
+  await fill("to confirm", "delete");
+  await officer.press("Erase permanently");
+  await expect(() =>
+    expect(user.http.get("/v1/inbox")).rejects.toMatchObject({ code: "erased" }),
+  ).toPass();
+  await expect(officer.dialog).toContainText("Hidden");
+  await officer.checkWideAndNarrow("erasures");
+
+  await officer.press("Retention");
+  await fill("Channels", "90");
+  await officer.press("Save policy");
+  await expect(officer.dialog).toContainText("Effective from");
+  await officer.press("Audit log");
+  await expect(officer.dialog).toContainText(/legal_hold.place.*erasure.request.*retention.set/);
+  await officer.checkWideAndNarrow("audit-log");
+});

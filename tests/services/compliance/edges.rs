@@ -1,0 +1,174 @@
+//! Tests erasure at the edges: sessions, requests, presence, events and Redis.
+
+use hearth_stories::events::Events;
+use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+const ERASED: &str = "mallory-7c3f";
+
+struct Scene {
+    edge: String,
+    admin: String,
+    erased: String,
+    group: String,
+}
+
+impl Scene {
+    async fn new(mesh: &Mesh) -> Self {
+        let [admin, erased] =
+            ["ann", ERASED].map(|user| mesh.token_with_roles("demo", user, &["tenant_admin"]));
+        let edge = mesh.edge("eu-west");
+        let group = json!({"name": "g", "members": [ERASED]});
+        let group = http::post(&edge, "/v1/groups", &admin, group).await.body;
+        let group =
+            group["conversation_id"].as_str().unwrap_or_else(|| panic!("{group}")).to_owned();
+        let message = json!({"conversation_id": group, "client_msg_id": "1", "body": "secret"});
+        assert_eq!(http::post(&edge, "/v1/messages", &erased, message).await.body["seq"], 1);
+        Self { edge, admin, erased, group }
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        http::get(&self.edge, path, &self.admin).await.body
+    }
+
+    /// Returns the path of the erasure once it is hidden.
+    async fn erase(&self, target: Value) -> String {
+        let erasure = http::post(&self.edge, "/v1/erasures", &self.admin, target).await.body;
+        let path = format!("/v1/erasures/{}", erasure["erasure_id"].as_str().unwrap());
+        let is_hidden = || async { (self.get(&path).await["state"] == "hidden").then_some(()) };
+        eventually("the erasure to be hidden", is_hidden).await;
+        path
+    }
+
+    async fn until_presence(&self, matches: impl Fn(&Value) -> bool) {
+        eventually("the user's presence", || async {
+            matches(&self.get(&format!("/v1/presence?ids={ERASED}")).await["presence"][0])
+                .then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the group's changes after its creation, as a new session receives them.
+    async fn sync(&self) -> Vec<Value> {
+        let mut socket = Socket::session(&self.edge, &self.admin).await;
+        let payload = json!({"after_ver": {&self.group: 1}});
+        socket.send(json!({"type": "sync", "payload": payload})).await.unwrap();
+        let mut frames = Vec::new();
+        loop {
+            let frame = socket.next_where("a frame", |_| true).await;
+            if frame["type"] == "sync.done" {
+                return frames;
+            }
+            frames.extend(frame["payload"]["ver"].is_u64().then_some(frame));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_edge_and_transport_rejects_an_erased_user() {
+    let mut mesh = Mesh::in_world(&small_world());
+    let scene = Scene::new(&mesh).await;
+    let mut socket = Socket::session(&mesh.edge("us-east"), &scene.erased).await;
+    let mut events = Events::open(&mesh.edge("ap-south"), &scene.erased, None).await;
+    scene.until_presence(|it| it["state"] == "online").await;
+    let mut member = Socket::session(&scene.edge, &scene.admin).await;
+    // This also puts the page into the region cache.
+    assert_eq!(scene.sync().await[0]["payload"]["sender"], ERASED);
+
+    let poll = http::get(&scene.edge, "/v1/poll", &scene.erased);
+    let (polled, own) = tokio::join!(poll, scene.erase(json!({"user_id": ERASED})));
+    assert!(polled.body.to_string().contains(r#""code":"erased""#), "{}", polled.body);
+    assert_eq!(socket.next_of("error").await["payload"]["code"], "erased");
+    assert_eq!(socket.until_closed().await, Some(4003));
+    let mut codes = Vec::new();
+    while let Some(event) = events.next().await {
+        codes.extend(event["payload"].get("code").cloned());
+    }
+    assert_eq!(codes, ["erased"]);
+    scene.until_presence(|it| *it == json!({"user_id": ERASED, "state": "offline"})).await;
+    members_see_dense_versions_without_the_user(&scene, &mut member).await;
+    let other = members_leave_an_erased_group(&scene, &mut member).await;
+    only_the_own_erasure_opens(&scene.edge, &scene.erased, &own, &other).await;
+
+    // The very first request at a new edge is rejected, although another region is down.
+    mesh.kill_9();
+    mesh.start();
+    let namesake = mesh.tenant_token("demo-eu", ERASED);
+    assert_eq!(http::get(&mesh.edge("eu-west"), "/v1/limits", &namesake).await.status, 200);
+    mesh.run_ok(&["region", "kill", "eu-west"]);
+    for edge in ["us-east", "ap-south"].map(|region| mesh.edge(region)) {
+        assert_eq!(http::get(&edge, "/v1/limits", &scene.erased).await.code(), "erased");
+        assert_eq!(http::get(&edge, "/v1/limits", &scene.admin).await.status, 200);
+    }
+}
+
+async fn members_see_dense_versions_without_the_user(scene: &Scene, member: &mut Socket) {
+    let mut last_ver = 2;
+    loop {
+        let payload = member.next_where("a frame", |_| true).await["payload"].take();
+        let Some(ver) = payload["ver"].as_u64() else { continue };
+        last_ver += 1;
+        assert_eq!(ver, last_ver);
+        if payload["rewritten"] == true {
+            assert_eq!(payload, json!({"ver": ver, "epoch": payload["epoch"], "rewritten": true}));
+            break;
+        }
+    }
+    let page = scene.get(&format!("/v1/conversations/{}/changes?after_ver=1", scene.group)).await;
+    for frames in [page["changes"].as_array().unwrap(), &scene.sync().await] {
+        let text = json!(frames).to_string();
+        assert!(
+            frames.iter().zip(2..).all(|(frame, ver)| frame["payload"]["ver"] == ver),
+            "{text}"
+        );
+        assert!(text.contains("rewritten") && !text.contains(ERASED), "{text}");
+        assert!(!text.contains("secret"), "{text}");
+    }
+}
+
+async fn members_leave_an_erased_group(scene: &Scene, member: &mut Socket) -> String {
+    let cursor = scene.get("/v1/poll?wait_ms=0").await["cursor"].take();
+    let erasure = scene.erase(json!({"conversation_id": scene.group})).await;
+    assert_eq!(member.next_of("conversation.left").await["payload"]["by"], "erased:");
+    let path = format!("/v1/poll?wait_ms=0&cursor={}", cursor.as_str().unwrap());
+    eventually("the event for a client between two polls", || async {
+        (scene.get(&path).await["events"][0]["type"] == "conversation.left").then_some(())
+    })
+    .await;
+    erasure
+}
+
+async fn only_the_own_erasure_opens(edge: &str, token: &str, own: &str, other: &str) {
+    for path in [other, "/v1/erasures", "/v1/users/me", "/v1/devices", "/v1/poll", "/v1/events"] {
+        let response = http::get(edge, path, token).await;
+        assert_eq!((response.status, response.code()), (403, "erased"), "{path}");
+    }
+    assert_eq!(http::post(edge, "/v1/ws/token", token, json!({})).await.code(), "erased");
+    assert_eq!(Socket::open(edge, token).await.err().unwrap().body["code"], "erased");
+    let shown = http::get(edge, own, token).await;
+    let repeated = http::call("DELETE", edge, "/v1/users/me", token, Value::Null).await;
+    assert_eq!((shown.status, repeated.status), (200, 202));
+    assert_eq!(shown.body["erasure_id"], repeated.body["erasure_id"]);
+    let features = http::get(edge, "/v1/config", token).await.body["features"].take();
+    assert!(features.as_array().unwrap().contains(&json!("compliance")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: redis"]
+async fn a_purge_removes_an_erased_user_from_redis() {
+    let Some(redis) = test_cluster::Redis::start() else { return };
+    let mesh = Mesh::up_with(&["--redis", &format!("global={}", redis.address())]);
+    let scene = Scene::new(&mesh).await;
+    for region in mesh.regions() {
+        for token in [&scene.admin, &scene.erased] {
+            Socket::session(&mesh.edge(&region), token).await;
+        }
+    }
+    let keys = |pattern: &str| redis.cli(&["keys", pattern]).split_whitespace().count();
+    eventually("both users in all regions", || async { (keys("*:seen") == 6).then_some(()) }).await;
+    scene.erase(json!({"user_id": ERASED})).await;
+    mesh.purge("global");
+    assert_eq!([keys(&format!("*{ERASED}*")), keys("*:seen")], [0, 3]);
+}

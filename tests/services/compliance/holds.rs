@@ -1,0 +1,298 @@
+//! Legal holds and takeouts.
+
+#[path = "holds/object_lock.rs"]
+mod object_lock;
+#[path = "holds/outages.rs"]
+mod outages;
+#[path = "holds/takeouts.rs"]
+mod takeouts;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use hearth_stories::media::{User, fetch};
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within, markers};
+use ring::digest;
+use serde_json::{Value, json};
+
+const EU: &str = "eu-west";
+
+/// A user of the tenant `demo`.
+struct Person(User);
+
+/// Returns two members, an administrator and a compliance officer.
+fn people(mesh: &Mesh) -> [Person; 4] {
+    [("ann", None), ("bob", None), ("ada", Some("tenant_admin")), ("olga", Some("compliance"))]
+        .map(|(name, role)| Person(User::with_roles(mesh, "demo", name, role.as_slice())))
+}
+
+impl Person {
+    async fn get(&self, path: &str) -> Value {
+        self.0.request_ok("GET", path, Value::Null).await
+    }
+
+    async fn status(&self, method: &str, path: &str, body: Value) -> u16 {
+        self.0.request(method, path, body).await.status
+    }
+
+    async fn delete(&self, path: &str) {
+        self.0.request_ok("DELETE", path, Value::Null).await;
+    }
+
+    /// Starts a job of the given kind, such as `legal_hold`, and returns its path.
+    async fn start(&self, kind: &str, body: Value) -> String {
+        let path = format!("/v1/{}s", kind.replace('_', "-"));
+        let response = self.0.request("POST", &path, body).await;
+        assert_eq!(response.status, 202, "{response:?}");
+        format!("{path}/{}", response.body[format!("{kind}_id")].as_str().unwrap())
+    }
+
+    async fn until(&self, path: &str, state: &str) -> Value {
+        eventually_within(3 * HANG_TIMEOUT, &format!("{path} to be {state}"), || async {
+            Some(self.get(path).await).filter(|job| job["state"] == state)
+        })
+        .await
+    }
+
+    async fn group(&self, members: &[&str]) -> String {
+        let group = json!({"name": "<team>", "members": members});
+        let group = self.0.request_ok("POST", "/v1/groups", group).await;
+        group["conversation_id"].as_str().unwrap().to_owned()
+    }
+
+    async fn change_members(&self, group: &str, change: Value) {
+        self.0.request_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
+    }
+
+    /// Sends a message and returns its path.
+    async fn send(&self, group: &str, body: &str, files: &[&str]) -> String {
+        let files: Vec<_> = files.iter().map(|id| json!({"media_id": id})).collect();
+        let message = json!({
+            "conversation_id": group, "client_msg_id": unique(), "body": body, "attachments": files,
+        });
+        let ack = self.0.request_ok("POST", "/v1/messages", message).await;
+        format!("/v1/conversations/{group}/messages/{}", ack["seq"])
+    }
+
+    async fn edit(&self, message: &str, body: &str) {
+        self.0.request_ok("PATCH", message, json!({"client_msg_id": unique(), "body": body})).await;
+    }
+
+    async fn unsend(&self, message: &str) {
+        self.delete(&format!("{message}?client_msg_id={}", unique())).await;
+    }
+
+    async fn download(&self, takeout: &str) -> Takeout {
+        let url = self.until(takeout, "ready").await["url"].take();
+        let response = fetch("GET", &url, &[], b"").await;
+        assert_eq!(response.status(), 200, "{response:?}");
+        Takeout::open(url, response.body())
+    }
+
+    async fn copy_of(&self, hold: &str) -> Takeout {
+        self.download(&self.start("takeout", json!({"legal_hold_id": id_of(hold)})).await).await
+    }
+
+    async fn until_audited(&self, action: &str, count: usize) {
+        eventually(&format!("{count} audit entries of {action}"), || async {
+            (self.get("/v1/audit").await.to_string().matches(action).count() == count).then_some(())
+        })
+        .await;
+    }
+}
+
+fn unique() -> String {
+    rand::random::<u64>().to_string()
+}
+
+fn id_of(path: &str) -> &str {
+    path.rsplit('/').next().unwrap()
+}
+
+/// Returns a region's folder for the hold or takeout with this API path.
+fn folder(mesh: &Mesh, region: &str, path: &str) -> PathBuf {
+    let area = path.split('/').nth(2).unwrap();
+    mesh.dir().join(region).join("services").join(area).join("demo").join(id_of(path))
+}
+
+async fn until_gone(path: &Path) {
+    eventually(&format!("{path:?} to be deleted"), || async { (!path.exists()).then_some(()) })
+        .await;
+}
+
+/// Makes every access to a directory fail until the returned function is called.
+fn obstruct(directory: &Path) -> impl FnOnce() + use<> {
+    let (directory, aside) = (directory.to_owned(), directory.with_extension("aside"));
+    fs::create_dir_all(&directory).unwrap();
+    fs::rename(&directory, &aside).unwrap();
+    std::os::unix::fs::symlink(&directory, &directory).unwrap();
+    move || {
+        use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+        renameat2(AT_FDCWD, &aside, AT_FDCWD, &directory, RenameFlags::RENAME_EXCHANGE).unwrap();
+        fs::remove_file(aside).unwrap();
+    }
+}
+
+async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
+    let read = || async { hearth_stories::http::counter(&mesh.admin(EU), series).await };
+    let before = read().await;
+    eventually(series, || async { (read().await >= before + by).then_some(()) }).await;
+}
+
+/// A downloaded archive whose manifest has been verified.
+struct Takeout {
+    url: Value,
+    manifest: Value,
+    entries: BTreeMap<String, String>,
+}
+
+impl Takeout {
+    fn open(url: Value, bytes: &[u8]) -> Self {
+        let (zip, mut entries) = (rawzip::ZipArchive::from_slice(bytes).unwrap(), BTreeMap::new());
+        let (mut headers, mut described) = (zip.entries(), Vec::new());
+        while let Some(header) = headers.next_entry().unwrap() {
+            let path = String::from_utf8(header.file_path().as_bytes().to_vec()).unwrap();
+            let (entry, mut text) = (zip.get_entry(header.wayfinder()).unwrap(), String::new());
+            let inflated = flate2::bufread::DeflateDecoder::new(entry.data());
+            entry.verifying_reader(inflated).read_to_string(&mut text).unwrap();
+            let hash = digest::digest(&digest::SHA256, text.as_bytes());
+            let hash = data_encoding::HEXLOWER.encode(hash.as_ref());
+            described.push(json!({"path": path, "bytes": text.len(), "sha256": hash}));
+            assert!(entries.insert(path, text).is_none());
+        }
+        described.retain(|file| file["path"] != "manifest.json");
+        let manifest: Value = serde_json::from_str(&entries["manifest.json"]).unwrap();
+        assert_eq!(manifest["files"], json!(described));
+        Self { url, manifest, entries }
+    }
+
+    /// Returns the non-empty texts of a conversation's messages, edits and reactions, in order.
+    fn texts(&self, conversation: &str) -> Vec<String> {
+        let text = |line| {
+            let record: Value = serde_json::from_str(line).unwrap();
+            let text = record["payload"]["body"].as_str().or(record["payload"]["emoji"].as_str())?;
+            (record["conversation_id"] == conversation && !text.is_empty()).then(|| text.to_owned())
+        };
+        self.entries["records.jsonl"].lines().filter_map(text).collect()
+    }
+
+    fn files(&self) -> Vec<&str> {
+        let files = self.entries.iter().filter(|(path, _)| path.starts_with("files/"));
+        let mut contents: Vec<&str> = files.map(|(_, content)| content.as_str()).collect();
+        contents.sort_unstable();
+        contents
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its_copy() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, officer] = people(&mesh);
+    let (present, former) = (bob.group(&["ann"]).await, bob.group(&["ann"]).await);
+    let (future, named, other) = (bob.group(&[]).await, bob.group(&[]).await, bob.group(&[]).await);
+    bob.change_members(&former, json!({"remove": ["ann"]})).await;
+    bob.unsend(&bob.send(&present, "deleted earlier", &[]).await).await;
+    let first = ann.send(&present, "version-1", &[&ann.0.upload(b"old-file").await]).await;
+    for group in [&former, &future, &named, &other] {
+        bob.send(group, "earlier", &[]).await;
+    }
+    let request = json!({"name": "matter-7", "user_ids": ["ann"], "conversation_ids": [named]});
+    let hold = officer.start("legal_hold", request).await;
+    assert_rejections(&admin, &officer, &hold).await;
+    let active = officer.until(&hold, "active").await;
+    assert_eq!(officer.get("/v1/legal-holds").await["legal_holds"], json!([active]));
+
+    // The copy stalls while a file is posted and deleted.
+    let repair = obstruct(&folder(&mesh, EU, &hold));
+    ann.edit(&first, "version-2").await;
+    ann.edit(&first, "version-3").await;
+    ann.unsend(&first).await;
+    let file = ann.0.upload(b"brief-file").await;
+    ann.unsend(&ann.send(&present, "brief", &[&file]).await).await;
+    let failures = r#"hearth_consumer_failures_total{consumer="compliance-holds"}"#;
+    until_increased(&mesh, failures, 2).await;
+    assert_eq!(bob.0.metadata(&file).await.status, 404);
+    repair();
+    bob.change_members(&future, json!({"add": ["ann"]})).await;
+    let created = ann.group(&["bob"]).await;
+    for group in [&former, &future, &named, &created, &other] {
+        bob.unsend(&bob.send(group, "later", &[]).await).await;
+    }
+
+    let copy = officer.copy_of(&hold).await;
+    assert_eq!(copy.texts(&present), ["version-1", "version-2", "version-3", "brief"]);
+    for group in [&former, &future, &named] {
+        assert_eq!(copy.texts(group), ["earlier", "later"]);
+    }
+    assert_eq!((copy.texts(&created), copy.texts(&other)), (vec!["later".into()], vec![]));
+    assert_eq!(copy.files(), ["brief-file", "old-file"]);
+    assert_eq!((&copy.manifest["gaps"], &copy.manifest["up_to_date"]), (&json!([]), &json!(true)));
+
+    let held = ["version-2", "brief-file", "matter-7"];
+    markers::assert_present(mesh.dir(), &held);
+    officer.delete(&hold).await;
+    assert_eq!(officer.status("DELETE", &hold, Value::Null).await, 404);
+    assert_eq!(officer.status("GET", &hold, Value::Null).await, 404);
+    assert_eq!(fetch("GET", &copy.url, &[], b"").await.status(), 404);
+    mesh.purge("eu");
+    markers::assert_absent(mesh.dir(), &held, "earlier");
+    officer.until_audited("legal_hold.place", 1).await;
+    officer.until_audited("legal_hold.release", 1).await;
+}
+
+async fn assert_rejections(admin: &Person, officer: &Person, hold: &str) {
+    let all = "/v1/legal-holds";
+    for (method, path) in [("POST", all), ("GET", all), ("GET", hold), ("DELETE", hold)] {
+        assert_eq!(admin.status(method, path, Value::Null).await, 403);
+    }
+    for (field, body) in [
+        ("name", json!({"name": "", "user_ids": ["ann"]})),
+        ("user_ids", json!({"name": "x"})),
+        ("user_ids", json!({"name": "x", "user_ids": [""]})),
+        ("conversation_ids", json!({"name": "x", "conversation_ids": ["x"]})),
+    ] {
+        let response = officer.0.request("POST", all, body).await;
+        assert!(
+            response.status == 400 && response.body.to_string().contains(field),
+            "{response:?}"
+        );
+    }
+    let takeout = |id| json!({"legal_hold_id": id});
+    assert_eq!(admin.status("POST", "/v1/takeouts", takeout(id_of(hold))).await, 403);
+    assert_eq!(officer.status("POST", "/v1/takeouts", takeout("lgh_0")).await, 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing_back() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, officer] = people(&mesh);
+    let group = bob.group(&["ann"]).await;
+    ann.send(&group, "by ann", &[&ann.0.upload(b"file of ann").await]).await;
+    bob.send(&group, "by bob", &[]).await;
+
+    // Neither hold can finish, so the later one reads rows that the erasure has not removed yet.
+    let repair = obstruct(&mesh.dir().join(EU).join("services/legal-holds"));
+    let earlier = json!({"name": "earlier", "user_ids": ["ann"], "confidential": true});
+    let earlier = officer.start("legal_hold", earlier).await;
+    let erasure = admin.start("erasure", json!({"user_id": "ann"})).await;
+    let later = json!({"name": "later", "conversation_ids": [group]});
+    let later = officer.start("legal_hold", later).await;
+    until_increased(&mesh, r#"hearth_compliance_job_failures_total{job="legal-holds"}"#, 2).await;
+    assert_eq!(officer.get(&earlier).await["state"], "placing");
+    assert_eq!(admin.get(&erasure).await["state"], "pending");
+    repair();
+
+    let is_kept = |erasure: Value| erasure["kept"].to_string().contains("legal_hold");
+    assert!(is_kept(admin.until(&erasure, "hidden").await));
+    let (before, after) = tokio::join!(officer.copy_of(&earlier), officer.copy_of(&later));
+    assert_eq!(before.texts(&group), ["by ann", "by bob"]);
+    assert_eq!(after.texts(&group), ["by bob"]);
+    assert_eq!((before.files(), after.files()), (vec!["file of ann"], vec![]));
+    officer.delete(&later).await;
+    assert!(!is_kept(admin.get(&erasure).await) && is_kept(officer.get(&erasure).await));
+    officer.delete(&earlier).await;
+    assert!(!is_kept(officer.get(&erasure).await));
+}

@@ -1,0 +1,73 @@
+//! Legal holds and the audit log in a bucket with Object Lock, checked with curl as the S3 client.
+
+use std::process::Command;
+
+use hearth_stories::media::servers::Server;
+
+use super::*;
+
+struct Bucket(Server);
+
+impl Bucket {
+    /// Sends a request with the administrator's key, and returns the status and the body.
+    fn request(&self, method: &str, path: &str, headers: &[&str]) -> (u16, String) {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--noproxy", "*", "-w", "\n%{http_code}", "-X", method]);
+        curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "story:story-secret"]);
+        curl.args(headers.iter().flat_map(|header| ["-H", header]));
+        let output = curl.arg(format!("http://127.0.0.1:{}/worm{path}", self.0.port)).output();
+        let output = String::from_utf8(output.unwrap().stdout).unwrap();
+        let (body, status) = output.rsplit_once('\n').unwrap();
+        (status.parse().unwrap(), body.to_owned())
+    }
+
+    /// Returns the request path of every version and delete marker under a top-level directory.
+    fn versions(&self, area: &str) -> Vec<String> {
+        let (status, xml) = self.request("GET", &format!("?prefix={area}%2F&versions="), &[]);
+        assert_eq!(status, 200, "{xml}");
+        let values = |tag| xml.split(tag).skip(1).map(|rest| rest.split('<').next().unwrap());
+        let versions = values("<Key>").zip(values("<VersionId>"));
+        let objects = versions.filter(|(key, _)| !key.ends_with('/'));
+        objects.map(|(key, version)| format!("/{key}?versionId={version}")).collect()
+    }
+
+    fn destroy(&self, version: &str) -> u16 {
+        self.request("DELETE", version, &["x-amz-bypass-governance-retention: true"]).0
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: object-lock"]
+async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond() {
+    let Some(bucket) = Server::seaweedfs().await.map(Bucket) else { return };
+    assert_eq!(bucket.request("PUT", "", &["x-amz-bucket-object-lock-enabled: true"]).0, 200);
+    assert_eq!(bucket.request("PUT", "/control/unlocked", &[]).0, 200);
+    assert_eq!(bucket.destroy(&bucket.versions("control")[0]), 204);
+    let services = tempfile::NamedTempFile::new().unwrap();
+    let buckets = bucket.0.bucket_config("eu", EU, "worm").replace("media.", "compliance.");
+    fs::write(&services, format!("[compliance]\nobject_lock = true\n{buckets}")).unwrap();
+    let mesh =
+        Mesh::for_load_with("one-region", &["--services", services.path().to_str().unwrap()]);
+    let [ann, _, _, officer] = people(&mesh);
+    // This size needs a multipart upload.
+    let (group, large) = (ann.group(&[]).await, "x".repeat(6 << 20));
+    let message = ann.send(&group, "first", &[&ann.0.upload(large.as_bytes()).await]).await;
+    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    officer.until(&hold, "active").await;
+    ann.edit(&message, "second").await;
+    let copy = officer.copy_of(&hold).await;
+    assert_eq!(copy.texts(&group), ["first", "second"]);
+    assert!(copy.files() == [large.as_str()] && !folder(&mesh, EU, &hold).exists());
+
+    let held = bucket.versions("legal-holds");
+    assert_eq!(held.iter().map(|version| bucket.destroy(version)).collect::<Vec<_>>(), [403; 3]);
+    assert_eq!(bucket.versions("takeouts").len(), 1);
+    officer.delete(&hold).await;
+    for area in ["legal-holds", "takeouts"] {
+        eventually(area, || async { bucket.versions(area).is_empty().then_some(()) }).await;
+    }
+    officer.until_audited("legal_hold.release", 1).await;
+    let audit = bucket.versions("audit");
+    assert!(bucket.request("GET", &audit[0], &[]).1.contains("legal_hold.place"));
+    assert_eq!(bucket.destroy(&audit[0]), 403);
+}

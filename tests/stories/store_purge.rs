@@ -1,0 +1,145 @@
+//! Tests of what a purge of the embedded store leaves in its files.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use conversation::dedupe::DedupeEntry;
+use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
+use hearth_stories::markers;
+use store::embedded::{Embedded, EmbeddedOptions};
+use store::{Purge, PurgeOutcome, SettledLog, Store};
+use wire::limits::DEDUPE_MS;
+use wire::{
+    ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId,
+    Slot, UserId, ZoneId,
+};
+
+const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
+const SHARD: ShardId =
+    ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 0 };
+const GROUP: ConversationId =
+    ConversationId { kind: ConversationKind::Group, shard: SHARD, unique: [1; 16] };
+const NOW_MS: u64 = 2 * DEDUPE_MS;
+
+fn open(dir: &Path) -> (Arc<Embedded>, Arc<dyn Store>) {
+    let regions = REGIONS.map(|id| (id, format!("r{}", id.0))).into();
+    let options = EmbeddedOptions::new(dir, regions, vec![(SHARD.zone, REGIONS.into())]);
+    // Small memtables put the rows into tables as well as journals.
+    let options = EmbeddedOptions { memtable_bytes: 256 * 1024, ..options };
+    let (embedded, _) = Embedded::open(options).unwrap();
+    let store = embedded.store(SHARD.home);
+    (embedded, store)
+}
+
+fn at(slot: u64) -> Position {
+    Position { epoch: Epoch(1), slot: Slot(slot) }
+}
+
+fn message(seq: u64, slot: u64, value: impl Into<Bytes>) -> StampedRow {
+    let (partition, key) = (Partition::bucket(GROUP, seq), ClusteringKey::Number(seq));
+    let id = RowId { partition, kind: Kind::Message, key };
+    StampedRow { id, stamp: at(slot), value: value.into() }
+}
+
+/// Returns a dedupe row, whose key contains the sender.
+fn sent(sender: &str, slot: u64, ts_ms: u64) -> StampedRow {
+    let entry =
+        DedupeEntry { seq: 1, epoch: Epoch(1), ts_ms, fingerprint: 0, at: at(slot), ver: 1 };
+    let (sender, client_msg_id) = (UserId::new(sender).unwrap(), ClientMsgId::new("m").unwrap());
+    StampedRow::new(&DedupeRow { conversation: GROUP, sender, client_msg_id, entry }, at(slot))
+}
+
+fn removal(sender: &str, slot: u64) -> StampedRow {
+    StampedRow::removal(sent(sender, 0, 0).id, at(slot))
+}
+
+async fn has_sent(store: &dyn Store, sender: &str) -> bool {
+    let (sender, id) = (UserId::new(sender).unwrap(), ClientMsgId::new("m").unwrap());
+    store.dedupe(GROUP, &sender, &id).await.unwrap().is_some()
+}
+
+async fn purge(store: &dyn Store, end: u64) -> PurgeOutcome {
+    store.trim_log(SHARD, Slot(end)).await.unwrap();
+    let starts = [(Epoch(1), Slot(0))].into_iter().collect();
+    let log = SettledLog { shard: SHARD, starts, end: at(end) };
+    store.purge(&Purge::new(SHARD.zone, vec![log], true, NOW_MS)).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_leaves_no_dead_data_and_loses_no_concurrent_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, store) = open(dir.path());
+    store.append(SHARD, at(0), "trimmed-frame".into()).await.unwrap();
+    for rows in [
+        vec![message(1, 0, "old-version"), sent("removed-key", 0, NOW_MS), sent("expired", 0, 0)],
+        (2..40).map(|seq| message(seq, 0, vec![7; 64 * 1024])).collect(),
+        vec![message(1, 1, "new-version"), removal("removed-key", 1), sent("live", 1, NOW_MS)],
+    ] {
+        store.project(SHARD, rows).await.unwrap();
+    }
+    std::fs::create_dir(dir.path().join("r2/damaged")).unwrap();
+    std::fs::write(dir.path().join("r2/damaged/0-0.jnl"), "set-aside").unwrap();
+    let dead = ["trimmed-frame", "old-version", "removed-key", "expired", "set-aside"];
+    markers::assert_present(dir.path(), &dead);
+
+    // Only one replica confirms these writes, so no other can make up for a lost one.
+    let local = ShardId { durability: Durability::Region, ..SHARD };
+    let (is_purged, mut written) = (AtomicBool::new(false), 0);
+    let write = async {
+        while !is_purged.load(Ordering::Relaxed) {
+            store.append(local, at(written), "frame".into()).await.unwrap();
+            assert_eq!(store.read_log(local, Slot(written), 1).await.unwrap().len(), 1);
+            written += 1;
+        }
+    };
+    tokio::join!(write, async {
+        assert_eq!(purge(&*store, 2).await.purged, REGIONS);
+        is_purged.store(true, Ordering::Relaxed);
+    });
+    embedded.close();
+    for region in ["r1", "r2", "r3"] {
+        markers::assert_absent(&dir.path().join(region), &dead, "new-version");
+    }
+    let (_embedded, store) = open(dir.path());
+    assert!(written > 1 && has_sent(&*store, "live").await);
+    assert_eq!(store.read_log(local, Slot(0), usize::MAX).await.unwrap().len() as u64, written);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repair_does_not_resurrect_a_row_that_was_removed_while_a_replica_was_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, store) = open(dir.path());
+    let rows = vec![sent("removed-key", 0, NOW_MS), sent("control", 0, NOW_MS)];
+    store.project(SHARD, rows).await.unwrap();
+    embedded.restore(REGIONS[2]).await.unwrap();
+    embedded.kill(REGIONS[2]);
+    store.project(SHARD, vec![removal("removed-key", 1)]).await.unwrap();
+    let PurgeOutcome { purged, failed, .. } = purge(&*store, 2).await;
+    assert_eq!((purged, failed.into_keys().collect()), (vec![], vec![REGIONS[2]]));
+    markers::assert_present(&dir.path().join("r3"), &["removed-key"]);
+    for region in REGIONS.into_iter().rev() {
+        embedded.restore(region).await.unwrap();
+        assert!(!has_sent(&*embedded.store(region).local(), "removed-key").await);
+    }
+    assert_eq!(purge(&*store, 2).await.purged, REGIONS);
+    embedded.kill(REGIONS[1]);
+    for region in REGIONS {
+        assert_eq!(embedded.restore(region).await.unwrap(), 0);
+    }
+    markers::assert_absent(dir.path(), &["removed-key"], "control");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_stays_while_an_earlier_frame_can_still_be_projected() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_embedded, store) = open(dir.path());
+    let rows = vec![sent("control", 0, NOW_MS), removal("removed-key", 6)];
+    store.project(SHARD, rows).await.unwrap();
+    purge(&*store, 5).await;
+    store.project(SHARD, vec![sent("removed-key", 5, NOW_MS)]).await.unwrap();
+    assert!(!has_sent(&*store, "removed-key").await);
+    purge(&*store, 7).await;
+    markers::assert_absent(dir.path(), &["removed-key"], "control");
+}
