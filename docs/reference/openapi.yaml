@@ -2732,7 +2732,7 @@ components:
         counts: {"$ref": "#/components/schemas/ErasureCounts"}
         erasure_id: {"type": "string"}
         hidden_ms: {"type": "integer", "description": "When it became `hidden`, in Unix milliseconds.", "minimum": 0}
-        kept: {"type": "array", "description": "What is kept on purpose: `audit`, `reports` or `legal_hold`.", "items": {"type": "string"}}
+        kept: {"type": "array", "description": "Data retained by design: `audit`, `reports` or `legal_hold`.", "items": {"type": "string"}}
         purged_ms: {"type": "integer", "description": "When the last region purged it, in Unix milliseconds.", "minimum": 0}
         requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/ErasureState"}

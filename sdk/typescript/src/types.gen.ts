@@ -2449,7 +2449,7 @@ export interface components {
             erasure_id: string;
             /** @description When it became `hidden`, in Unix milliseconds. */
             hidden_ms?: number;
-            /** @description What is kept on purpose: `audit`, `reports` or `legal_hold`. */
+            /** @description Data retained by design: `audit`, `reports` or `legal_hold`. */
             kept: string[];
             /** @description When the last region purged it, in Unix milliseconds. */
             purged_ms?: number;

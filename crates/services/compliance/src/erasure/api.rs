@@ -74,7 +74,7 @@ struct Erasure {
     /// The regions that delay the next state.
     waiting_for: Vec<String>,
     counts: Counts,
-    /// What is kept on purpose: `audit`, `reports` or `legal_hold`.
+    /// Data retained by design: `audit`, `reports` or `legal_hold`.
     kept: Vec<&'static str>,
     attestations: Vec<Attestation>,
 }
