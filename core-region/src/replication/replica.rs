@@ -11,6 +11,7 @@
 
 mod latest;
 mod streams;
+mod withdrawals;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -317,6 +318,9 @@ impl Replica {
             if !scrub.is_applied_to(&store.changes(conversation, after_ver, count).await?) {
                 return Ok(false);
             }
+        }
+        if starts.is_none() && !Box::pin(withdrawals::are_counted(&**store, &entries)).await? {
+            return Ok(false);
         }
         let seqs = revisions.seqs();
         if seqs.len() > REVISED_MAX {

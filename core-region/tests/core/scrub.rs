@@ -188,6 +188,24 @@ async fn a_replica_that_lacks_a_rewritten_message_does_not_serve_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_that_missed_a_withdrawal_does_not_serve_the_old_count() {
+    let (mut harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
+    let mut job = Job::new(&mut harness, "demo", id);
+    edge.request(&actor("demo", "bob"), id, react("r", 1)).await.unwrap();
+    settle().await;
+    harness.simulated().cut(HOME, AWAY);
+    assert!(job.run(100).await);
+    let as_of = head(&edge, &ann, id).await;
+    let rows = written(&harness, HOME, id).await.into_iter();
+    let (counts, others) = rows.partition(|row| row.id.kind == Kind::Reaction);
+    harness.store(AWAY).project(id.shard, others).await.unwrap();
+    let read = read_replica(&edge, &node("r2/core/1"), &ann, id, (newest(9), as_of)).await;
+    assert_eq!(read.unwrap_err().code, ErrorCode::HomeUnavailable);
+    harness.store(AWAY).project(id.shard, counts).await.unwrap();
+    assert_eq!(replica_history(&edge, &ann, id, as_of).await.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scrub_waits_for_the_watermark_and_for_salvage_without_blocking_sends() {
     let (mut harness, edge, ann, id) = setup_group("local", Durability::Region).await;
     let mut job = Job::new(&mut harness, "local", id);

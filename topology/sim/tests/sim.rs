@@ -283,13 +283,22 @@ fn erasures_are_reproducible_and_survive_random_faults() {
     let first = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap());
     let scenario = erasure_scenario();
     assert_eq!(run_seed(&scenario, first).hash, run_seed(&scenario, first).hash);
+    let mut failures = Vec::new();
     for seed in first..first + 10 {
-        println!("HEARTH_SEED={seed}");
-        assert_passed(&run_seed(&scenario, seed));
         let mut random = draw::draw(&draw::small_world(), seed);
-        (random.load.erasures, random.load.erase_at_s) = (3, 2.0);
-        assert_passed(&run_seed(&random, seed));
+        // An undisturbed erasure takes only seconds, so start just before the first fault.
+        let start_ms = random.faults.first().map_or(0, |first| first.at_ms.saturating_sub(1_000));
+        (random.load.erasures, random.load.erase_at_s) = (3, start_ms as f64 / 1_000.0);
+        for Outcome { scenario, broken, .. } in [&scenario, &random].map(|it| run_seed(it, seed)) {
+            failures.extend(broken.first().map(|it| {
+                format!(
+                    "HEARTH_SEED={seed} ({scenario}): {} at {} ms: {}",
+                    it.invariant, it.at_ms, it.what
+                )
+            }));
+        }
     }
+    assert!(failures.is_empty(), "to replay, run this test with\n{}", failures.join("\n"));
 }
 
 #[test]

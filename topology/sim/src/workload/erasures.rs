@@ -68,7 +68,15 @@ impl Erasure {
                 requests.push(self.create("/v1/groups", group));
             }
         }
-        try_join_all(requests).await
+        let chats = try_join_all(requests).await?;
+        // During the load, a fault could delay a mention until after the erasure.
+        let mention = |id: ConversationId| {
+            let mut message = message(id, &self.admin, 0);
+            message["mentions"] = json!([self.user]);
+            self.expect(&self.admin, "POST", "/v1/messages", message)
+        };
+        try_join_all(chats.clone().into_iter().map(mention)).await?;
+        Ok(chats)
     }
 
     /// Writes until `delay` after the start of the load, erases the user and checks the result.
@@ -102,9 +110,7 @@ impl Erasure {
     async fn write(&self, id: ConversationId, until: Instant) -> Written {
         let mut written = Written::default();
         for n in (1..).take_while(|_| Instant::now() < until) {
-            let (mut kept, erased) = (message(id, &self.admin, n), message(id, &self.user, n));
-            // A send that is retried for longer could name the user after the erasure.
-            kept["mentions"] = if n == 1 { json!([self.user]) } else { json!([]) };
+            let (kept, erased) = (message(id, &self.admin, n), message(id, &self.user, n));
             let body = kept["body"].to_string();
             let (status, ack) = self.request(&self.admin, "POST", "/v1/messages", kept).await;
             written.by_admin.extend((status < 300).then_some(body));
