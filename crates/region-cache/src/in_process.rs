@@ -40,8 +40,7 @@ struct State {
     sessions: BTreeMap<UserKey, BTreeMap<SessionEntry, Duration>>,
     seen: LruCache<UserKey, BTreeMap<Option<DeviceId>, Duration>>,
     seen_ttl: Duration,
-    /// For each bucket, the time at which it is full again.
-    buckets: LruCache<BucketKey, Duration>,
+    buckets: LruCache<BucketKey, Bucket>,
     runs: BTreeMap<EdgeRun, Duration>,
     /// Numbers of the sessions that each run should end.
     end_requests: BTreeMap<EdgeRun, Vec<u64>>,
@@ -50,6 +49,13 @@ struct State {
 }
 
 type BucketKey = (TenantId, Option<UserId>, &'static str);
+
+#[derive(Default)]
+struct Bucket {
+    full_at: Duration,
+    /// The key names a user, so a bucket is dropped after `seen_ttl` even if it has not refilled.
+    charged_at: Duration,
+}
 
 /// The cached pages of one conversation.
 struct Pages {
@@ -145,7 +151,8 @@ impl State {
         let Charge { tenant, user, kind, cost, burst } = charge;
         let now = self.now;
         let key = (tenant.clone(), user.clone(), *kind);
-        let full_at = self.buckets.get_or_insert_mut(key, || now);
+        let Bucket { full_at, charged_at } = self.buckets.get_or_insert_mut(key, Bucket::default);
+        *charged_at = now;
         let burst_end = now + *burst;
         *full_at = ((*full_at).max(now) + *cost).min(burst_end + LONGEST_WAIT);
         full_at.saturating_sub(burst_end)
@@ -165,7 +172,9 @@ impl State {
         {
             self.seen.pop_lru();
         }
-        while self.buckets.peek_lru().is_some_and(|(_, full_at)| *full_at <= now) {
+        while let Some((_, bucket)) = self.buckets.peek_lru()
+            && bucket.full_at.min(bucket.charged_at + self.seen_ttl) <= now
+        {
             self.buckets.pop_lru();
         }
         while self.pages.peek_lru().is_some_and(|(_, pages)| pages.until <= now) {
@@ -333,10 +342,19 @@ mod tests {
             let cache = InProcess::new(ttl);
             let mut state = cache.state();
             state.register(&session("demo"));
-            for expected in [(1, 1), (0, remembered)] {
+            let (UserKey { tenant, user }, hour) =
+                (session("demo").user, Duration::from_secs(3_600));
+            state.charge(&Charge {
+                tenant,
+                user: Some(user),
+                kind: "members",
+                cost: hour,
+                burst: hour,
+            });
+            for expected in [(1, 1, 1), (0, remembered, remembered)] {
                 state.now += Duration::from_secs(59);
                 state.evict_expired();
-                assert_eq!((state.sessions.len(), state.seen.len()), expected);
+                assert_eq!((state.sessions.len(), state.seen.len(), state.buckets.len()), expected);
             }
         }
     }

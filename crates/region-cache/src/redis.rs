@@ -40,6 +40,8 @@ const CONCURRENT_CALLS_MAX: usize = 256;
 pub struct Redis {
     connector: Connector,
     keys: Keys,
+    /// A purge connects to replicas with the same credentials.
+    options: RedisOptions,
 }
 
 fn unavailable(error: &RedisError) -> Unavailable {
@@ -64,7 +66,8 @@ impl Redis {
         zone: ZoneId,
         options: RedisOptions,
     ) -> Result<Self, OptionsError> {
-        Ok(Self { connector: Connector::new(options)?, keys: Keys::new(region, zone) })
+        let connector = Connector::new(options.clone())?;
+        Ok(Self { connector, keys: Keys::new(region, zone), options })
     }
 
     async fn invoke<T: FromRedisValue>(

@@ -21,6 +21,12 @@ fn options_for(server: &Server) -> RedisOptions {
     RedisOptions { servers: vec![server.address()], ..RedisOptions::default() }
 }
 
+fn files_containing(server: &Server, text: &str) -> usize {
+    let dir = server.cli(&["config", "get", "dir"]).lines().nth(1).unwrap().to_owned();
+    let found = std::process::Command::new("grep").args(["-rl", text, &dir]).output();
+    String::from_utf8(found.unwrap().stdout).unwrap().lines().count()
+}
+
 fn run() -> EdgeRun {
     EdgeRun { edge: "r1/edge/1".parse().unwrap(), number: 1 }
 }
@@ -143,11 +149,7 @@ async fn the_circuit_opens_when_redis_is_killed_and_closes_after_a_restart() {
 #[ignore = "ci: redis"]
 async fn a_purge_rewrites_the_append_only_file_and_the_snapshot() {
     let Some(server) = Server::start() else { return };
-    let dir = server.cli(&["config", "get", "dir"]).lines().nth(1).unwrap().to_owned();
-    let files_with = |text: &str| {
-        let found = std::process::Command::new("grep").args(["-rl", text, &dir]).output();
-        String::from_utf8(found.unwrap().stdout).unwrap().lines().count()
-    };
+    let files_with = |text: &str| files_containing(&server, text);
     let state = Redis::new(REGION, ZONE, options_for(&server)).unwrap();
     state.register(&[session("berlin"), session("boston")]).await.unwrap();
     state.purge(&|_| false).await.unwrap();
@@ -160,6 +162,29 @@ async fn a_purge_rewrites_the_append_only_file_and_the_snapshot() {
     assert_eq!([files_with("berlin"), files_with("boston")], [2, 2]);
     state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
     assert_eq!([files_with("berlin"), files_with("boston")], [0, 2]);
+}
+
+#[tokio::test]
+#[ignore = "ci: redis"]
+async fn a_purge_rewrites_the_snapshot_that_a_replica_received() {
+    let Some((primary, replica)) = Server::start().zip(Server::start()) else { return };
+    for server in [&primary, &replica] {
+        for (key, value) in [("rdbcompression", "no"), ("repl-diskless-sync-delay", "0")] {
+            assert_eq!(server.cli(&["config", "set", key, value]).trim(), "OK");
+        }
+    }
+    let state = Redis::new(REGION, ZONE, options_for(&primary)).unwrap();
+    state.register(&[session("berlin"), session("boston")]).await.unwrap();
+    let address = primary.address();
+    let (host, port) = address.split_once(':').unwrap();
+    assert_eq!(replica.cli(&["replicaof", host, port]).trim(), "OK");
+    replica.wait_until("it is synchronized", |replica| {
+        replica.cli(&["info", "replication"]).contains("master_link_status:up")
+    });
+    let files = || ["berlin", "boston"].map(|text| files_containing(&replica, text));
+    assert_eq!(files(), [1, 1]);
+    state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
+    assert_eq!(files(), [0, 1]);
 }
 
 #[test]

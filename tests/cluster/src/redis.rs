@@ -158,7 +158,8 @@ impl Redis {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
+    /// Blocks until the condition holds, and panics after a timeout.
+    pub fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let started = Instant::now();
         while !condition(self) {
             assert!(

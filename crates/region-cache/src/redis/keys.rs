@@ -13,6 +13,7 @@ use crate::contract::{Charge, EdgeRun, PageKey, SessionEntry, UserKey};
 pub(super) const NO_DEVICE: &str = "";
 
 /// Builds the keys of one zone in one region.
+#[derive(Clone)]
 pub(super) struct Keys {
     /// The region and zone part of every key.
     scope: String,

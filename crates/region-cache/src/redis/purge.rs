@@ -1,7 +1,8 @@
 //! Removes erased users and cached pages from Redis.
 //!
 //! An erased user is known only by a hash of their id, so the keys must be scanned. A deleted key
-//! stays in the append-only file and the snapshot until the server rewrites them.
+//! stays in the append-only file and the snapshot until the server rewrites them. Deletions are
+//! replicated but rewrites are not, so each replica is contacted directly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use std::time::Duration;
 use ::redis::cluster_routing::{Route, RoutingInfo, SingleNodeRoutingInfo, SlotAddr};
 use ::redis::{Cmd, FromRedisValue, InfoDict, Value, cmd};
 
-use super::connect::Connection;
+use super::connect::{Connection, Connector, RedisOptions};
 use super::{Redis, keys, run_all, unavailable};
 use crate::contract::{Unavailable, UserFilter};
 
 const SCAN_KEYS: usize = 1_000;
-const REWRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A single server, or the primary that serves `slot` in a cluster.
 struct Server<'a> {
@@ -26,9 +27,56 @@ pub(super) async fn run(redis: &Redis, users: UserFilter<'_>) -> Result<(), Unav
     for slot in slot_per_primary(redis).await? {
         let server = Server { redis, slot };
         server.delete_keys(users).await?;
-        server.rewrite_files().await?;
+        server.rewrite_files(false).await?;
+        let info = server.replication().await?;
+        let mut pending = replicas(&info)?;
+        while let Some(address) = pending.pop() {
+            let failed = |Unavailable(error): Unavailable| {
+                Unavailable(format!("replica {address}: {error}"))
+            };
+            let purged = Box::pin(purge_replica(redis, &address, offset(&info))).await;
+            pending.extend(purged.map_err(failed)?);
+        }
     }
     Ok(())
+}
+
+/// Rewrites a replica's files once it has reached the primary's offset. Returns its own replicas.
+async fn purge_replica(
+    primary: &Redis,
+    address: &str,
+    primary_offset: Option<u64>,
+) -> Result<Vec<String>, Unavailable> {
+    let servers = vec![address.to_owned()];
+    let options = RedisOptions { servers, is_cluster: false, ..primary.options.clone() };
+    let connector = Connector::new(options.clone()).map_err(|it| Unavailable(it.to_string()))?;
+    let redis = Redis { connector, keys: primary.keys.clone(), options };
+    let server = Server { redis: &redis, slot: 0 };
+    loop {
+        let info = server.replication().await?;
+        let is_linked = info.get::<String>("master_link_status").as_deref() == Some("up");
+        if is_linked && offset(&info) >= primary_offset {
+            server.rewrite_files(true).await?;
+            return replicas(&info);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn offset(info: &InfoDict) -> Option<u64> {
+    info.get("master_repl_offset")
+}
+
+/// Returns the addresses in lines such as `slave0:ip=10.0.0.2,port=6379,state=online`.
+fn replicas(info: &InfoDict) -> Result<Vec<String>, Unavailable> {
+    let address = |index: u64| {
+        let line: String = info.get(&format!("slave{index}"))?;
+        let field = |name: &str| line.split(',').find_map(|it| it.strip_prefix(name));
+        Some(format!("{}:{}", field("ip=")?, field("port=")?))
+    };
+    let count: u64 = info.get("connected_slaves").unwrap_or(0);
+    let addresses: Option<Vec<String>> = (0..count).map(address).collect();
+    addresses.ok_or_else(|| Unavailable("a replica has not announced its address".to_owned()))
 }
 
 async fn slot_per_primary(redis: &Redis) -> Result<Vec<u16>, Unavailable> {
@@ -90,14 +138,19 @@ impl Server<'_> {
         self.redis.query(cmd("DEL").arg(key)).await
     }
 
+    async fn replication(&self) -> Result<InfoDict, Unavailable> {
+        self.query(cmd("INFO").arg("replication")).await
+    }
+
     /// Rewrites the files that exist. A server without persistence writes nothing.
-    async fn rewrite_files(&self) -> Result<(), Unavailable> {
+    async fn rewrite_files(&self, is_replica: bool) -> Result<(), Unavailable> {
         // A rewrite that is already running may have started before the keys were deleted.
         let info = self.wait_until_idle().await?;
         let has_log = is_positive(&info, "aof_enabled");
-        // With an append-only file, the loaded keys came from that file and not from a snapshot.
+        // A primary loads its append-only file if it has one. A replica stores and loads the
+        // snapshot of a full synchronization, even without persistence.
         let has_snapshot = is_positive(&info, "rdb_saves")
-            || (!has_log && is_positive(&info, "rdb_last_load_keys_loaded"));
+            || ((is_replica || !has_log) && is_positive(&info, "rdb_last_load_keys_loaded"));
         for (exists, command, status) in [
             (has_log, "BGREWRITEAOF", "aof_last_bgrewrite_status"),
             (has_snapshot, "BGSAVE", "rdb_last_bgsave_status"),
@@ -120,7 +173,7 @@ impl Server<'_> {
             if !busy.iter().any(|field| is_positive(&info, field)) {
                 return Ok(info);
             }
-            tokio::time::sleep(REWRITE_POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
