@@ -2,7 +2,7 @@
 // also shows push notifications. It never handles /v1 requests, because messages are cached in
 // IndexedDB.
 
-const FILES = ["./assets/ar.js","./assets/data-protection.js","./assets/de.js","./assets/dialog.js","./assets/hooks.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/moderation.js","./assets/oidc.js","./assets/own-data.js","./assets/plural.js","./assets/route.js","./assets/search.js"];
+const FILES = ["./assets/ar.js","./assets/data-protection.js","./assets/de.js","./assets/dialog.js","./assets/hooks.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/moderation.js","./assets/more.js","./assets/oidc.js","./assets/own-data.js","./assets/plural.js","./assets/route.js","./assets/search.js"];
 // The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;

@@ -46,7 +46,6 @@ function dropWindow(id: string): void {
 /** Drops the windows of conversations that changed while the page was offline or closed. */
 async function dropStaleWindows(): Promise<void> {
   if (Date.now() - (readStored<number>(scoped("checked")) ?? 0) < CHECK_INTERVAL_MS) return;
-  writeStored(scoped("checked"), Date.now());
   for (const { conversation_id: id } of inbox.sorted.value) {
     const cursor = (await cache.read<Cached>(id))?.cursor;
     if (!cursor || opened.has(id)) continue;
@@ -57,4 +56,6 @@ async function dropStaleWindows(): Promise<void> {
     dropWindow(id);
     clearProfilesSoon();
   }
+  // An interrupted check is repeated after the next connect.
+  writeStored(scoped("checked"), Date.now());
 }

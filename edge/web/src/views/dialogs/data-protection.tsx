@@ -10,6 +10,7 @@ import { formatDate } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { confirm, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
+import { More } from "../controls/more.tsx";
 import { Confirmation, Takeout } from "./own-data.tsx";
 
 const DAY_S = 86_400;
@@ -228,16 +229,5 @@ function Row(props: { title?: string | null; facts: unknown[]; children?: Compon
       <p class="hint">{props.facts.filter(Boolean).join(" · ")}</p>
       {props.children && <div class="chips">{props.children}</div>}
     </section>
-  );
-}
-
-/** A button that is replaced by the next page. */
-function More({ children }: { children: ComponentChildren }) {
-  const [isShown, setShown] = useState(false);
-  if (isShown) return children;
-  return (
-    <button type="button" class="button" onClick={() => setShown(true)}>
-      {t.showMore}
-    </button>
   );
 }

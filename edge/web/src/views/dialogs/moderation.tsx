@@ -10,6 +10,7 @@ import { formatShort } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select } from "../controls/form.tsx";
+import { More } from "../controls/more.tsx";
 
 const LISTS = ["open", "resolved", "suspended"] as const;
 
@@ -37,7 +38,6 @@ export function Moderation() {
 /** One page of reports, with a button that loads the next. */
 function Page(query: { state: ReportView["state"]; cursor?: string }) {
   const { data, status } = useFetch(() => http.get("/v1/moderation/reports", { query }));
-  const [more, setMore] = useState(false);
   if (!data) return status;
   const { reports, next } = data;
   return (
@@ -46,11 +46,10 @@ function Page(query: { state: ReportView["state"]; cursor?: string }) {
         <Entry key={report.report_id} initial={report} />
       ))}
       {!next && reports.length === 0 && <p class="hint">{t.nothingHere}</p>}
-      {next && more && <Page state={query.state} cursor={next} />}
-      {next && !more && (
-        <button type="button" class="button" onClick={() => setMore(true)}>
-          {t.showMore}
-        </button>
+      {next && (
+        <More>
+          <Page state={query.state} cursor={next} />
+        </More>
       )}
     </>
   );

@@ -1,0 +1,1 @@
+import{M as e}from"./route.js";import{A as t,gt as n}from"./dialog.js";function r({children:r}){let[i,a]=e(!1);return i?r:t(`button`,{type:`button`,class:`button`,onClick:()=>a(!0),children:n.showMore})}export{r as t};
