@@ -3050,7 +3050,7 @@ components:
     MessagePayload:
       type: "object"
       description: "A message: the payload of `message.new` and an element of history pages."
-      required: ["message_id", "seq", "ver", "epoch", "sender", "device_id", "ts_ms", "body"]
+      required: ["message_id", "seq", "ver", "epoch", "sender", "ts_ms", "body"]
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
         body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
@@ -3059,7 +3059,7 @@ components:
         client_msg_id: {"type": "string", "description": "The sender's idempotency key. Older edges include it only in history."}
         deleted: {"type": "boolean", "description": "True if the message was deleted. It then has no content."}
         deleted_by: {"type": "string", "description": "The user who deleted the message."}
-        device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device."}
+        device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device, and absent if the sender has been erased."}
         edited_ts_ms: {"type": "integer", "description": "When the message was last edited, in Unix milliseconds.", "minimum": 0}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
         mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}, "maxItems": 64}

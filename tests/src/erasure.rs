@@ -102,7 +102,7 @@ impl Scenario {
         erasure
     }
 
-    pub fn assert_counts(&self, erasure: &Value) {
+    fn assert_counts(&self, erasure: &Value) {
         let messages = self.before.iter().flatten().filter(|it| it["sender"] == USER).count();
         let counts = json!({"conversations": self.conversations.len(), "messages": messages});
         assert_eq!(erasure["counts"], counts);
@@ -225,6 +225,7 @@ fn assert_history(before: &[Value], after: &[Value]) {
         if before["sender"] == USER {
             assert_eq!((&after["sender"], &after["deleted"]), (&json!("erased:"), &json!(true)));
             assert_ne!(after["message_id"], before["message_id"]);
+            assert_eq!(after.get("device_id"), None);
             continue;
         }
         for field in ["sender", "body", "message_id", "client_msg_id", "ts_ms", "thread"] {

@@ -216,6 +216,12 @@ impl Mesh {
         self.process = Some(process);
     }
 
+    /// Like [`Mesh::start`], with additional arguments for this and all later starts.
+    pub fn start_adding(&mut self, args: &[&str]) {
+        self.args.extend(args.iter().map(ToString::to_string));
+        self.start();
+    }
+
     /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
         let mut process = self.process.take().expect("the mesh is running");

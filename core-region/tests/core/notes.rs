@@ -1,7 +1,16 @@
 //! Tests for the consumer that notifies user streams of membership changes.
 
-use wire::command::{Answer, InboxItem, Query, UserCommand};
-use wire::{ConversationId, Durability};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
+use conversation::log::LogFrame;
+use hearth_core_region::InboxNotifier;
+use store::Mark;
+use tokio::sync::watch;
+use wire::command::{Answer, InboxItem, MeshCommand, Query, UserCommand};
+use wire::service::LateJoin;
+use wire::{ConversationId, Durability, RegionId};
 
 use super::edge::{Edge, actor, user};
 use super::harness::{Harness, ONE, THREE, node};
@@ -26,7 +35,7 @@ pub(crate) async fn wait_for_inbox(
     while inbox(edge, tenant, name, 0).await.iter().any(|line| line.conversation == id) != is_listed
     {
         assert!(started_at.elapsed() < super::harness::DEADLINE, "{name} was not notified");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -45,7 +54,7 @@ async fn members_find_their_conversations_in_their_inbox() {
     let started_at = tokio::time::Instant::now();
     let mut lines = inbox(&edge, "demo", "bob", 50).await;
     while lines[0].head_seq < 1 && started_at.elapsed() < super::harness::DEADLINE {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
         lines = inbox(&edge, "demo", "bob", 50).await;
     }
     let [line] = &lines[..] else { panic!("{lines:?}") };
@@ -122,4 +131,66 @@ async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns()
     let edge = harness.edge(&node("r2/edge/1"));
     wait_for_inbox(&edge, "local", &far, id, true).await;
     wait_for_inbox(&edge, "local", &near, id, true).await;
+}
+
+/// An inbox notifier that processes no frame until it is released.
+struct Delayed(InboxNotifier, watch::Receiver<bool>);
+
+#[async_trait::async_trait]
+impl Consumer for Delayed {
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    async fn on_frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        context: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        self.1.wait_for(|is_released| *is_released).await.map(drop).unwrap();
+        self.0.on_frame(frame, context).await
+    }
+}
+
+/// An erasure waits for the notifier's cursor, and then reads the stream and the queue.
+#[tokio::test(start_paused = true)]
+async fn a_join_whose_note_finds_the_stream_closed_is_queued_before_the_cursor_passes() {
+    let (mut harness, notifier) = (Harness::empty(THREE), InboxNotifier::factory());
+    let (release, is_released) = watch::channel(false);
+    harness.consumers = Consumers::new().with(move || Delayed(notifier(), is_released.clone()));
+    harness.add_all();
+    harness.wait_for_owners().await;
+    let (edge, worker) = (harness.edge(&node("r1/edge/1")), harness.edge(&node("r1/worker/1")));
+    let (job, store) = (actor("demo", "erased:"), harness.store(RegionId(1)));
+    let stream = edge.world.user_stream_id(&job.tenant, &user("bob")).unwrap();
+    let queue = edge.world.table_id(&job.tenant, LateJoin::TABLE).unwrap();
+    let id = edge.group_in(stream.shard);
+    edge.create(&actor("demo", "ann"), id, &["bob"]).await;
+    worker.request(&job, stream, MeshCommand::Close).await.unwrap();
+    // The clock is paused, so this lets everything that is not held back finish.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+
+    let joined_at = store.change_entries(id, 0, 1).await.unwrap()[0].at;
+    let has_passed = async || {
+        let cursor = store.mark(id.shard, &Mark::Consumer("notes".into())).await.unwrap();
+        cursor.is_some_and(|cursor| cursor.slot > joined_at.slot)
+    };
+    let queued = async || {
+        let query = Query::Entries { prefix: LateJoin::prefix(None).into(), after: None, limit: 9 };
+        let answer = worker.query(&job, queue, query).await;
+        let Ok(Answer::Entries { entries, .. }) = answer else { panic!("{answer:?}") };
+        entries
+    };
+    assert!(!has_passed().await && queued().await.is_empty(), "the note is still pending");
+
+    release.send_replace(true);
+    let started_at = tokio::time::Instant::now();
+    while !has_passed().await {
+        assert!(started_at.elapsed() < super::harness::DEADLINE, "the cursor did not advance");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let values: Vec<_> = queued().await.into_iter().map(|entry| entry.value).collect();
+    let expected = format!(r#"{{"user":"bob","conversation":"{id}"}}"#);
+    assert_eq!(values, [Some(bytes::Bytes::from(expected))]);
+    assert!(store.inbox(stream).await.unwrap().is_empty(), "only the queue lists the group");
 }

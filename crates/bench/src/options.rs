@@ -158,7 +158,7 @@ pub(super) struct TemporaryMeshOptions {
     /// Serve clients over TLS [default: false; both for idle and storm]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(super) tls: Option<bool>,
-    /// Also run push, search, media, hooks and moderation
+    /// Also run push, search, media, hooks, moderation and compliance
     #[arg(long)]
     pub(super) services: bool,
     /// Pin the mesh and the baseline server to these CPUs, in taskset's list format

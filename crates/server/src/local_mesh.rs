@@ -77,11 +77,11 @@ pub struct Options {
     /// Repeat for each zone; zones cannot share a server
     #[arg(long, value_name = "ZONE=HOST:PORT", value_parser = zone_and_server)]
     redis: Vec<(String, String)>,
-    /// Configuration file for push, search, media, hooks and moderation. Omitted settings use their
-    /// defaults
+    /// Configuration file for push, search, media, hooks, moderation and compliance. Omitted
+    /// settings use their defaults
     #[arg(long, value_name = "FILE")]
     services: Option<PathBuf>,
-    /// Disable push, search, media, hooks and moderation
+    /// Disable push, search, media, hooks, moderation and compliance (erasure, retention and purges)
     #[arg(long, conflicts_with = "services")]
     no_services: bool,
     /// Disable the development login, which gives local clients a token for any user. `hearth

@@ -93,7 +93,8 @@ pub struct EdgeOptions {
     config: PathBuf,
 }
 
-/// Run a worker node, which hosts push, search, media, hooks or moderation outside the cores
+/// Run a worker node, which hosts push, search, media, hooks, moderation or compliance outside the
+/// cores
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin config worker > worker.toml\n  hearth worker --config worker.toml\n\nSIGTERM hands the node's shards over to other workers and exits; a second SIGTERM exits \

@@ -46,7 +46,7 @@ impl Report {
         }
     }
 
-    /// Inspects a node's service folder and the buckets of its region.
+    /// Inspects a node's service folder, its OpenSearch clusters and the buckets of its region.
     ///
     /// # Errors
     /// Fails if the node is an edge.
@@ -67,6 +67,14 @@ impl Report {
                 Ok(dirs) => line.foreign.extend(dirs.iter().map(|it| place(&region, it.display()))),
                 Err(error) => {
                     line.unchecked.push(place(&region, format!("service folder: {error}")))
+                }
+            }
+            if let Some(config) = &services.search {
+                match Box::pin(search::foreign_indexes(context, config, zone)).await {
+                    Ok(urls) => line.foreign.extend(urls.iter().map(|it| place(&region, it))),
+                    Err(error) => {
+                        line.unchecked.push(place(&region, format!("OpenSearch: {error}")))
+                    }
                 }
             }
             tenants.push(line.tenant.clone());

@@ -92,7 +92,8 @@ impl Layer for Encrypted {
         let mut request = request.clone();
         if let Some(keys) = self.zone_keys(request.zone) {
             request.decrypt = Arc::new(move |id: &RowId, value: Bytes| {
-                let (context, value) = split(id.partition.conversation(), id.kind, &value);
+                let mut context = Vec::new();
+                let value = split(&mut context, id.partition.conversation(), id.kind, &value);
                 Decryptor::new(&keys).try_decrypt(&context, value).ok().map(Bytes::from)
             });
         }
@@ -119,10 +120,10 @@ impl EncryptedRows {
         select: impl Fn(&mut T) -> (Kind, &mut Bytes) + Send,
     ) -> Result<Vec<T>, StoreError> {
         let Some(keys) = self.keyring.get(&id.shard.zone) else { return Ok(rows) };
-        let mut decryptor = Decryptor::new(keys);
+        let (mut decryptor, mut context) = (Decryptor::new(keys), Vec::new());
         for row in &mut rows {
             let (kind, value) = select(row);
-            let (context, encrypted) = split(id, kind, value);
+            let encrypted = split(&mut context, id, kind, value);
             let plain = decryptor.decrypt(&context, encrypted).await;
             *value = plain.map_err(|error| self.failed(id.shard.zone, &error))?.into();
             tokio::task::coop::consume_budget().await;
@@ -155,11 +156,11 @@ impl Rows for EncryptedRows {
         mut rows: Vec<StampedRow>,
     ) -> Result<(), StoreError> {
         if let Some(keys) = self.keyring.get(&shard.zone) {
-            let mut encryptor = Encryptor::new(keys);
+            let (mut encryptor, mut context) = (Encryptor::new(keys), Vec::new());
             for row in rows.iter_mut().filter(|row| !row.is_removal()) {
                 let tie_breaker = tie_breaker(row);
                 let prefix = tie_breaker.as_deref().unwrap_or(&[0]);
-                let context = context(row.id.partition.conversation(), row.id.kind, prefix);
+                set_context(&mut context, row.id.partition.conversation(), row.id.kind, prefix);
                 row.value = encryptor.encrypt(prefix, &context, &row.value).into();
             }
         }
@@ -241,14 +242,20 @@ fn tie_breaker(row: &StampedRow) -> Option<Vec<u8>> {
     row.read::<DeliveredRow>().map(|receipt| [&[8][..], &bytes(receipt.epoch)].concat())
 }
 
-/// Returns the context and the encrypted part of a stored value. Malformed ones fail to decrypt.
-fn split(id: ConversationId, kind: Kind, value: &[u8]) -> (Vec<u8>, &[u8]) {
+/// Sets a stored value's context and returns its encrypted part. Malformed ones fail to decrypt.
+fn split<'a>(context: &mut Vec<u8>, id: ConversationId, kind: Kind, value: &'a [u8]) -> &'a [u8] {
     let parts = value.first().and_then(|length| value.split_at_checked(1 + usize::from(*length)));
     let (prefix, encrypted) = parts.unwrap_or_default();
-    (context(id, kind, prefix), encrypted)
+    set_context(context, id, kind, prefix);
+    encrypted
 }
 
 /// A row's context is longer than a frame's, so neither can be substituted for the other.
-fn context(id: ConversationId, kind: Kind, prefix: &[u8]) -> Vec<u8> {
-    [&id.to_bytes()[..], &[kind.code()], prefix].concat()
+fn set_context(context: &mut Vec<u8>, id: ConversationId, kind: Kind, prefix: &[u8]) {
+    let id = id.to_bytes();
+    context.clear();
+    context.reserve(id.len() + 1 + prefix.len());
+    context.extend_from_slice(&id);
+    context.push(kind.code());
+    context.extend_from_slice(prefix);
 }

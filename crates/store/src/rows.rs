@@ -37,9 +37,6 @@ const SLICE_BYTES: usize = 64 * 1024;
 
 /// Maximum number of rows in one result.
 pub(crate) const ROWS_MAX: usize = 16_384;
-/// The key of the row with which a store records that it cannot list a sender's rows. No
-/// `client_msg_id` contains this byte.
-pub(crate) const OVERFLOW_MARKER: [u8; 1] = [0xff];
 /// Number of conversations per scan page.
 const SCAN_PAGE: usize = 1_000;
 /// Maximum number of concurrent reads for one query.

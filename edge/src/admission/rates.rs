@@ -10,7 +10,7 @@ pub(crate) mod regional;
 mod tenant;
 
 use std::collections::HashMap;
-use std::hash::Hash;
+use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,6 +43,8 @@ const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
 
 pub(super) type KeyedLimiter<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
 pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
+/// A bucket can take an hour to refill, and an edge may not keep a user ID for that long.
+type UserHash = u64;
 
 pub(crate) struct RateLimits {
     tenants: RwLock<HashMap<TenantId, Arc<TenantBuckets>>>,
@@ -63,13 +65,15 @@ struct TenantBuckets {
 struct Buckets {
     limits: TenantLimits,
     quotas: Quotas,
-    sends: KeyedLimiter<UserId>,
-    conversations: KeyedLimiter<UserId>,
-    members: KeyedLimiter<UserId>,
-    requests: KeyedLimiter<UserId>,
-    connects: KeyedLimiter<UserId>,
-    frames: KeyedLimiter<UserId>,
-    wasted: KeyedLimiter<UserId>,
+    /// Randomly keyed, so that nobody can choose an ID that shares the bucket of another user.
+    hasher: RandomState,
+    sends: KeyedLimiter<UserHash>,
+    conversations: KeyedLimiter<UserHash>,
+    members: KeyedLimiter<UserHash>,
+    requests: KeyedLimiter<UserHash>,
+    connects: KeyedLimiter<UserHash>,
+    frames: KeyedLimiter<UserHash>,
+    wasted: KeyedLimiter<UserHash>,
 }
 
 /// Creates an unkeyed limiter of `max` events per second.
@@ -110,6 +114,7 @@ impl Buckets {
                 limits.sends_per_second.max(WASTED_PER_SECOND),
             ))),
             quotas,
+            hasher: RandomState::new(),
             limits: limits.clone(),
         }
     }
@@ -209,26 +214,27 @@ impl RateLimits {
         let Some(tenant) = self.tenant_buckets(&actor.tenant) else { return Ok(()) };
         let buckets = tenant.for_user(Some(&actor.user));
         let (user, is_shedding) = (&actor.user, self.is_shedding.load(Ordering::Relaxed));
+        let key = &buckets.hasher.hash_one(user);
         let (result, kind, resource, count) = match request {
             RequestKind::Send => {
                 // Check the user first, so that a rejected message does not consume the tenant's
                 // quota.
                 let regional = self.regional.acquire(&actor.tenant, Some(user), SEND, 0);
                 let cost = if is_shedding { buckets.limits.sends_per_second } else { 1 };
-                let result = regional.and_then(|()| acquire_n(&buckets.sends, user, cost.into()));
+                let result = regional.and_then(|()| acquire_n(&buckets.sends, key, cost.into()));
                 let result = result.and_then(|()| self.acquire_all_sends(&actor.tenant, &tenant));
                 (result, SEND, "messages", 1)
             }
-            RequestKind::Frame => (acquire_one(&buckets.frames, user), FRAME, "frames", 1),
-            RequestKind::Request => (acquire_one(&buckets.requests, user), REQUEST, "requests", 1),
+            RequestKind::Frame => (acquire_one(&buckets.frames, key), FRAME, "frames", 1),
+            RequestKind::Request => (acquire_one(&buckets.requests, key), REQUEST, "requests", 1),
             RequestKind::Connect => {
-                (acquire_one(&buckets.connects, user), CONNECT, "new sessions", 1)
+                (acquire_one(&buckets.connects, key), CONNECT, "new sessions", 1)
             }
             RequestKind::Conversation => {
-                (acquire_one(&buckets.conversations, user), CONVERSATION, "new conversations", 1)
+                (acquire_one(&buckets.conversations, key), CONVERSATION, "new conversations", 1)
             }
             RequestKind::Members(n) => {
-                (acquire_n(&buckets.members, user, n), MEMBERS, "new members", n)
+                (acquire_n(&buckets.members, key, n), MEMBERS, "new members", n)
             }
         };
         let result =
@@ -291,7 +297,7 @@ impl RateLimits {
     pub(crate) fn charge_wasted(&self, actor: &Actor, frames: u32) -> Option<u32> {
         let tenant = self.tenant_buckets(&actor.tenant)?;
         let buckets = tenant.for_user(Some(&actor.user));
-        acquire_n(&buckets.wasted, &actor.user, frames).ok()?;
+        acquire_n(&buckets.wasted, &buckets.hasher.hash_one(&actor.user), frames).ok()?;
         Some(buckets.limits.sends_per_second.into())
     }
 
@@ -332,7 +338,7 @@ fn acquire_one<K: Hash + Eq + Clone>(bucket: &KeyedLimiter<K>, key: &K) -> Resul
 
 /// Takes `n` tokens, capped at the bucket's capacity. The size of a single request is limited
 /// elsewhere.
-fn acquire_n(bucket: &KeyedLimiter<UserId>, key: &UserId, n: u32) -> Result<(), Duration> {
+fn acquire_n(bucket: &KeyedLimiter<UserHash>, key: &UserHash, n: u32) -> Result<(), Duration> {
     let Some(n) = NonZeroU32::new(n) else { return Ok(()) };
     match bucket.check_key_n(key, n) {
         Ok(result) => result.map_err(|wait| retry_delay(&wait)),

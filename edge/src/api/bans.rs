@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use http::StatusCode;
+use wire::UserId;
 use wire::change::RestrictionKind;
 use wire::client::rights::{BanEntry, BansResponse, PutBan};
 use wire::command::{Answer, Query, UserCommand};
@@ -61,7 +62,13 @@ async fn restrict(
     until_ms: Option<u64>,
 ) -> Result<StatusCode, Refused> {
     let id = conversation(shared, &user, id)?;
-    let command = UserCommand::Restrict { user: user_id(target)?, kind, until_ms };
+    let target = user_id(target)?;
+    let command = if kind.is_some() && shared.auth.erased.contains(&user.actor.tenant, &target) {
+        // An erased user needs no restriction. This checks the caller's role without storing the id.
+        UserCommand::Restrict { user: UserId::erased(), kind: None, until_ms: None }
+    } else {
+        UserCommand::Restrict { user: target, kind, until_ms }
+    };
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     shared.route.command(id, user.actor, command).await?;
     Ok(StatusCode::NO_CONTENT)

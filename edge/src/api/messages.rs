@@ -122,7 +122,9 @@ pub(crate) async fn send(
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
     attachments::resolve(&shared.env, &user.actor, id, &mut draft).await?;
-    let answer = shared.route.command(id, user.actor.clone(), UserCommand::Send(draft)).await?;
+    let mut command = UserCommand::Send(draft);
+    shared.auth.erased.anonymize(&user.actor.tenant, &mut command);
+    let answer = shared.route.command(id, user.actor.clone(), command).await?;
     let Answer::Ack(ack) = answer else { return Err(internal().into()) };
     let write = Write::Sent { seq: ack.seq, ts_ms: ack.ts_ms };
     shared.dispatcher.own_writes.record(&user.actor, id, write);
@@ -248,7 +250,8 @@ async fn change_message(
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    let command = command(seq);
+    let mut command = command(seq);
+    shared.auth.erased.anonymize(&user.actor.tenant, &mut command);
     let is_revision = matches!(
         command,
         UserCommand::Amend { amendment: Amendment::Edit(_) | Amendment::Delete, .. }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
+use wire::change::Reactors;
+use wire::command::{Amendment, Edit, UserCommand};
 use wire::{Subject, TenantId, UserId};
 
 #[derive(Default)]
@@ -48,6 +50,30 @@ impl ErasedUsers {
             let subjects = erasures.subjects.read();
             !subjects.is_empty() && subjects.contains(&number(&Subject::of(tenant, user)))
         })
+    }
+
+    /// Replaces erased users with `erased:` where a command would write their ids into a history.
+    pub(crate) fn anonymize(&self, tenant: &TenantId, command: &mut UserCommand) {
+        let users =
+            if let UserCommand::Send(draft)
+            | UserCommand::Amend { amendment: Amendment::Edit(Edit { draft, .. }), .. } = command
+            {
+                draft.mentions.as_mut_slice()
+            } else if let UserCommand::RemoveReactions { of: Reactors::User(user), .. } = command {
+                std::slice::from_mut(user)
+            } else {
+                return;
+            };
+        for user in users {
+            if self.contains(tenant, user) {
+                *user = UserId::erased();
+            }
+        }
+    }
+
+    /// Returns whether the tenant's list has been loaded and is being polled.
+    pub(crate) fn is_loaded(&self, tenant: &TenantId) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|list| list.status() == Status::Current)
     }
 
     /// Adds a user ahead of the next poll.

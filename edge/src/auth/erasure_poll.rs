@@ -3,7 +3,8 @@
 //!
 //! Unlike the suspension check, those first requests fail closed. Any one region of the zone can
 //! respond from its ledger, so the loss of another region locks nobody out. Once the list is
-//! loaded, it stays in effect while the service is unavailable.
+//! loaded, it stays in effect while the service is unavailable. If no live node runs the service,
+//! the list is not loaded and `closed_streams` checks each user instead.
 
 use std::sync::Arc;
 use std::time::Duration;

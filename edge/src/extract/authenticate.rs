@@ -70,7 +70,11 @@ pub(crate) async fn authenticate(
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
     let admits_erased = extensions.get::<AdmitsErased>().is_some();
-    match shared.auth.check_account(&actor).await {
+    let mut checked = shared.auth.check_account(&actor).await;
+    if checked.is_ok() && matches!(endpoint, Endpoint::Api) {
+        checked = shared.closed_streams.check(&actor).await;
+    }
+    match checked {
         Ok(()) => shared.auth.report_roles(&claims),
         Err(refusal) if admits_erased && refusal.code == ErrorCode::Erased => {}
         Err(refusal) => return Err(refusal.into()),

@@ -1,6 +1,7 @@
 //! Ends the sessions of a removed device. Each region lists only its own sessions, so the edge that
 //! receives the request passes it to every live edge that serves the user's zone. It remembers
-//! the removal, in memory, for edges that are cut off at the time.
+//! the removal, in memory, for edges that are cut off at the time. An edge outside the zone may do
+//! so only briefly, so the zone's edges also remember the removals that they receive from it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use limits::{Capacity, Pool};
-use region_cache::{Unavailable, UserKey};
+use region_cache::{TRANSIT_SEEN_TTL, Unavailable, UserKey};
 use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -87,7 +88,9 @@ impl Removal {
             let tenant = &self.user.tenant;
             return tracing::warn!(%tenant, "too many device removals, skipping unreachable edges");
         };
-        let sending = timeout(RETENTION, self.keep_sending(sessions.clone()));
+        let is_inside = is_in_zone(sessions, &sessions.env.node, &self.user);
+        let retention = if is_inside { RETENTION } else { TRANSIT_SEEN_TTL };
+        let sending = timeout(retention, self.keep_sending(sessions.clone()));
         sessions.env.tasks.spawn_until_stop("device removal", async move {
             tokio::select! {
                 biased;
@@ -119,7 +122,7 @@ pub(crate) async fn remove(
 
 /// Handles the request of another edge.
 pub(super) async fn serve(
-    sessions: &Sessions,
+    sessions: &Arc<Sessions>,
     peer: &NodeId,
     user: &UserKey,
     device: &DeviceId,
@@ -129,7 +132,19 @@ pub(super) async fn serve(
         let message = "only an edge that serves the user may remove a device";
         return Err(Refusal::new(ErrorCode::Forbidden, message));
     }
-    remove_here(sessions, user, device, age_ms).await
+    let (now, age) = (Instant::now(), Duration::from_millis(age_ms.unwrap_or(0)));
+    remove_here(sessions, user, device, age_ms).await?;
+    if !is_in_zone(sessions, peer, user) && is_in_zone(sessions, &sessions.env.node, user) {
+        // The peer sends the removal to the live edges itself.
+        let confirmed = other_edges(sessions, user).into_iter().collect();
+        let since = Some(now.checked_sub(age).unwrap_or(now));
+        Removal { user: user.clone(), device: device.clone(), since, confirmed }.retain(sessions);
+    }
+    Ok(())
+}
+
+fn is_in_zone(sessions: &Sessions, node: &NodeId, user: &UserKey) -> bool {
+    sessions.env.world.zone_of(&user.tenant).is_some_and(|zone| zone.regions.contains(&node.region))
 }
 
 fn serves(sessions: &Sessions, node: &NodeId, user: &UserKey) -> bool {

@@ -246,7 +246,7 @@ fn submit_command(
     session: &Arc<Session>,
     (echo, message_id): (Echo, Option<MessageId>),
     conversation: ConversationId,
-    command: UserCommand,
+    mut command: UserCommand,
 ) {
     let charged = charge_send(sessions, session);
     let admitted = charged
@@ -255,6 +255,7 @@ fn submit_command(
         session.outbox.respond(frame::error(echo, refusal));
         return;
     }
+    sessions.auth.erased.anonymize(&session.actor.tenant, &mut command);
     session.begin_request();
     let pending = PendingAck { session: session.clone(), echo, conversation, message_id };
     let reply = Box::new(move |result| pending.reply(result));

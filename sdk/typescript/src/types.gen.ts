@@ -1976,8 +1976,8 @@ export interface components {
             deleted?: boolean;
             /** @description The user who deleted the message. */
             deleted_by?: string;
-            /** @description The sending device. Empty if the sender's token had no device. */
-            device_id: string;
+            /** @description The sending device. Empty if the sender's token had no device, and absent if the sender has been erased. */
+            device_id?: string;
             /** @description When the message was last edited, in Unix milliseconds. */
             edited_ts_ms?: number;
             /** @description The epoch in which the change was committed. Never decreases within a conversation. */

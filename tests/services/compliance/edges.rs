@@ -104,6 +104,24 @@ async fn every_edge_and_transport_rejects_an_erased_user() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn an_erased_user_is_rejected_without_the_compliance_service() {
+    let mut mesh = Mesh::in_world(&small_world());
+    let scene = Scene::new(&mesh).await;
+    scene.erase(json!({"user_id": ERASED})).await;
+    mesh.stop();
+    mesh.start_adding(&["--no-services"]);
+    for edge in mesh.regions().iter().map(|region| mesh.edge(region)) {
+        // A request is admitted if the user's home responds too slowly.
+        eventually("the rejection", || async {
+            (http::get(&edge, "/v1/limits", &scene.erased).await.code() == "erased").then_some(())
+        })
+        .await;
+        assert_eq!(http::get(&edge, "/v1/limits", &scene.admin).await.status, 200);
+    }
+}
+
 async fn members_see_dense_versions_without_the_user(scene: &Scene, member: &mut Socket) {
     let mut last_ver = 2;
     loop {

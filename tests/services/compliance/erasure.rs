@@ -14,6 +14,7 @@ use hearth_stories::{eventually, http, markers};
 use serde_json::{Value, json};
 
 const EU: &str = "eu-west";
+const AP: &str = "ap-south";
 const GROUP_MARKERS: [&str; 4] =
     ["zq-group-7d02", "zq-topic-a4c8", "zqgrouptext19e5", "zq-groupfile-f360"];
 
@@ -70,6 +71,8 @@ async fn after_an_erasure_and_a_purge_no_file_of_any_region_has_a_trace() {
     })
     .await;
 
+    Box::pin(later_messages_do_not_restore_the_id(admin)).await;
+
     assert_purged(&mesh, &scenario, &erasure).await;
     markers::assert_absent(mesh.dir(), &[&GROUP_MARKERS[..], &["zq-late-user"]].concat(), CONTROL);
     for region in mesh.regions() {
@@ -112,6 +115,37 @@ async fn invalid_requests_are_rejected(mesh: &Mesh, scenario: &Scenario, officer
     ] {
         assert_eq!(caller.request(method, path, Value::Null).await.code(), code, "{path}");
     }
+}
+
+async fn later_messages_do_not_restore_the_id(admin: &User) {
+    let id = group(admin, json!({"name": "later", "members": []})).await;
+    let chat = format!("/v1/conversations/{id}");
+    let mut content = json!({"body": "x", "mentions": [USER, "bob"]});
+    send(admin, &id, "1", json!({"body": "x"})).await;
+    send(admin, &id, "2", content.clone()).await;
+    let mut session = Socket::session(&admin.edge, &admin.token).await;
+    let frame = json!({
+        "type": "message.send", "conversation_id": id, "client_msg_id": "3", "payload": content
+    });
+    session.send(frame).await.unwrap();
+    session.next_of("message.ack").await;
+    content["client_msg_id"] = "4".into();
+    admin.request_ok("PATCH", &format!("{chat}/messages/1"), content).await;
+    let reaction = format!("{chat}/messages/1/reactions/%F0%9F%94%A5?user_id={USER}");
+    admin.request_ok("DELETE", &reaction, Value::Null).await;
+    let bans = format!("/v1/groups/{id}/bans");
+    for (user, kind) in [(USER, "mute"), (USER, "ban"), ("stranger", "ban")] {
+        admin.request_ok("PUT", &format!("{bans}/{user}"), json!({"kind": kind})).await;
+    }
+    let bans = admin.request_ok("GET", &bans, Value::Null).await.to_string();
+    assert!(bans.contains("stranger") && !bans.contains(USER), "{bans}");
+
+    let history = http::history(&admin.edge, &id, &admin.token).await;
+    let mentions: Vec<_> = history.iter().map(|message| &message["mentions"]).collect();
+    assert_eq!(mentions, [&json!(["erased:", "bob"]); 3]);
+    let path = format!("{chat}/changes?after_ver=0");
+    let changes = admin.request_ok("GET", &path, Value::Null).await.to_string();
+    assert!(!changes.contains(USER), "{changes}");
 }
 
 async fn assert_listed(reader: &User, expected: [&Value; 3]) {
@@ -217,6 +251,14 @@ async fn an_erasure_survives_sigkill_in_every_stage() {
 #[ignore = "soak: compliance"]
 async fn an_erasure_deletes_at_once_but_waits_for_a_region_that_is_away() {
     let (mesh, mut scenario) = planted().await;
+    let far = json!({"name": "far", "members": [USER], "home_region": AP, "durability": "region"});
+    let far = group(&scenario.admin, far).await;
+    send(&scenario.user, &far, "1", json!({"body": TEXT})).await;
+    eventually("the group in the inbox", || async {
+        let inbox = scenario.user.request_ok("GET", "/v1/inbox", Value::Null).await;
+        inbox.to_string().contains(&far).then_some(())
+    })
+    .await;
     mesh.run_ok(&["region", "kill", "ap-south"]);
     let erasure = request(&scenario.admin, json!({"user_id": USER})).await;
     let path = format!("/v1/conversations/{}/messages", scenario.conversations[0]);
@@ -231,9 +273,13 @@ async fn an_erasure_deletes_at_once_but_waits_for_a_region_that_is_away() {
     mesh.run_ok(&["region", "restore", "ap-south"]);
     (scenario.user.edge, scenario.admin.edge) = (mesh.edge("ap-south"), mesh.edge("ap-south"));
     assert_eq!(scenario.user.request("GET", "/v1/inbox", Value::Null).await.code(), "erased");
-    let page = scenario.admin.request_ok("GET", &path, Value::Null).await;
-    assert_eq!(page["messages"][1]["deleted"], true);
-    scenario.assert_counts(&until_state(&scenario.admin, &erasure, "hidden").await);
+    // The erasure could not reach the first of these until now.
+    for path in [format!("/v1/conversations/{far}/messages"), path] {
+        let page = scenario.admin.request_ok("GET", &path, Value::Null).await.to_string();
+        assert!(page.contains("erased:") && !MARKERS.iter().any(|it| page.contains(it)), "{page}");
+    }
+    let erasure = until_state(&scenario.admin, &erasure, "hidden").await;
+    assert_eq!(erasure["counts"], json!({"conversations": 6, "messages": 7}));
     scenario.assert_hidden().await;
     assert_purged(&mesh, &scenario, &erasure).await;
 }
@@ -272,6 +318,38 @@ async fn a_mesh_that_starts_from_a_backup_erases_again_before_it_serves() {
     assert_eq!(newcomer.request("GET", "/v1/inbox", Value::Null).await.code(), "erased");
     assert_eq!(show(&scenario.admin, &erasure).await["requested_ms"], erasure["requested_ms"]);
     assert_purged(&mesh, &scenario, &erasure).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn an_unreadable_ledger_fails_closed_and_a_lost_one_is_refilled() {
+    let mesh = Mesh::in_world(&small_world());
+    let (user, admin) = users(&mesh);
+    let erasure = request(&admin, json!({"user_id": USER})).await;
+    until_state(&admin, &erasure, "hidden").await;
+    mesh.purge("global");
+    mesh.run_ok(&["region", "kill", AP]);
+    let ledger = mesh.dir().join(AP).join("ledger");
+    let entry = ledger.join(format!("demo/{}.hidden", erasure["erasure_id"].as_str().unwrap()));
+    let original = std::fs::read(&entry).unwrap();
+    std::fs::remove_dir_all(&ledger).unwrap();
+    std::fs::write(&ledger, "not a directory").unwrap();
+
+    mesh.run_ok(&["region", "restore", AP]);
+    let failures = r#"hearth_compliance_job_failures_total{job="erasure-ledger"}"#;
+    eventually("retries of the ledger", || async {
+        (http::counter(&mesh.admin(AP), failures).await >= 4).then_some(())
+    })
+    .await;
+    let [user, admin] = [user, admin].map(|it| User { edge: mesh.edge(AP), ..it });
+    let response = http::request("GET", &admin.edge, "/v1/inbox", Some(&admin.token), "").await;
+    assert_eq!(response.unwrap().code(), "home_unavailable");
+
+    std::fs::remove_file(&ledger).unwrap();
+    let refilled = eventually("the ledger entry", || async { std::fs::read(&entry).ok() }).await;
+    assert_eq!(refilled, original);
+    admin.request_ok("GET", "/v1/inbox", Value::Null).await;
+    assert_eq!(user.request("GET", "/v1/inbox", Value::Null).await.code(), "erased");
 }
 
 fn copy(directory: &Path, into: &Path) {

@@ -1,5 +1,7 @@
 //! Legal holds and takeouts.
 
+#[path = "holds/erasures.rs"]
+mod erasures;
 #[path = "holds/object_lock.rs"]
 mod object_lock;
 #[path = "holds/outages.rs"]
@@ -19,6 +21,8 @@ use ring::digest;
 use serde_json::{Value, json};
 
 const EU: &str = "eu-west";
+const COPY_FAILURES: &str = r#"hearth_consumer_failures_total{consumer="compliance-holds"}"#;
+const TAKEOUT_FAILURES: &str = r#"hearth_compliance_job_failures_total{job="takeouts"}"#;
 
 /// A user of the tenant `demo`.
 struct Person(User);
@@ -65,6 +69,12 @@ impl Person {
 
     async fn change_members(&self, group: &str, change: Value) {
         self.0.request_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
+    }
+
+    async fn set_avatar(&self, group: &str, content: &[u8]) -> String {
+        let (path, id) = (format!("/v1/groups/{group}"), self.0.upload(content).await);
+        self.0.request_ok("PATCH", &path, json!({"avatar_media_id": id})).await;
+        id
     }
 
     /// Sends a message and returns its path.
@@ -116,6 +126,11 @@ fn id_of(path: &str) -> &str {
 fn folder(mesh: &Mesh, region: &str, path: &str) -> PathBuf {
     let area = path.split('/').nth(2).unwrap();
     mesh.dir().join(region).join("services").join(area).join("demo").join(id_of(path))
+}
+
+/// Returns the folder of the checked uploads.
+fn media_folder(mesh: &Mesh) -> PathBuf {
+    mesh.dir().join(EU).join("services/media/m")
 }
 
 async fn until_gone(path: &Path) {
@@ -199,6 +214,8 @@ async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its
     for group in [&former, &future, &named, &other] {
         bob.send(group, "earlier", &[]).await;
     }
+    bob.set_avatar(&named, b"avatar-1").await;
+    bob.set_avatar(&named, b"avatar-2").await;
     let request = json!({"name": "matter-7", "user_ids": ["ann"], "conversation_ids": [named]});
     let hold = officer.start("legal_hold", request).await;
     assert_rejections(&admin, &officer, &hold).await;
@@ -212,11 +229,17 @@ async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its
     ann.unsend(&first).await;
     let file = ann.0.upload(b"brief-file").await;
     ann.unsend(&ann.send(&present, "brief", &[&file]).await).await;
-    let failures = r#"hearth_consumer_failures_total{consumer="compliance-holds"}"#;
-    until_increased(&mesh, failures, 2).await;
+    until_increased(&mesh, COPY_FAILURES, 2).await;
     assert_eq!(bob.0.metadata(&file).await.status, 404);
     repair();
     bob.change_members(&future, json!({"add": ["ann"]})).await;
+    bob.set_avatar(&named, b"avatar-3").await;
+    // A file that does not exist must not stall the copy.
+    for id in ["med_1".to_owned(), format!("med_0001{:028}", 0)] {
+        bob.0
+            .request_ok("PATCH", &format!("/v1/groups/{former}"), json!({"avatar_media_id": id}))
+            .await;
+    }
     let created = ann.group(&["bob"]).await;
     for group in [&former, &future, &named, &created, &other] {
         bob.unsend(&bob.send(group, "later", &[]).await).await;
@@ -228,7 +251,7 @@ async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its
         assert_eq!(copy.texts(group), ["earlier", "later"]);
     }
     assert_eq!((copy.texts(&created), copy.texts(&other)), (vec!["later".into()], vec![]));
-    assert_eq!(copy.files(), ["brief-file", "old-file"]);
+    assert_eq!(copy.files(), ["avatar-2", "avatar-3", "brief-file", "old-file"]);
     assert_eq!((&copy.manifest["gaps"], &copy.manifest["up_to_date"]), (&json!([]), &json!(true)));
 
     let held = ["version-2", "brief-file", "matter-7"];
@@ -263,36 +286,4 @@ async fn assert_rejections(admin: &Person, officer: &Person, hold: &str) {
     let takeout = |id| json!({"legal_hold_id": id});
     assert_eq!(admin.status("POST", "/v1/takeouts", takeout(id_of(hold))).await, 403);
     assert_eq!(officer.status("POST", "/v1/takeouts", takeout("lgh_0")).await, 404);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing_back() {
-    let mesh = Mesh::for_load("one-region");
-    let [ann, bob, admin, officer] = people(&mesh);
-    let group = bob.group(&["ann"]).await;
-    ann.send(&group, "by ann", &[&ann.0.upload(b"file of ann").await]).await;
-    bob.send(&group, "by bob", &[]).await;
-
-    // Neither hold can finish, so the later one reads rows that the erasure has not removed yet.
-    let repair = obstruct(&mesh.dir().join(EU).join("services/legal-holds"));
-    let earlier = json!({"name": "earlier", "user_ids": ["ann"], "confidential": true});
-    let earlier = officer.start("legal_hold", earlier).await;
-    let erasure = admin.start("erasure", json!({"user_id": "ann"})).await;
-    let later = json!({"name": "later", "conversation_ids": [group]});
-    let later = officer.start("legal_hold", later).await;
-    until_increased(&mesh, r#"hearth_compliance_job_failures_total{job="legal-holds"}"#, 2).await;
-    assert_eq!(officer.get(&earlier).await["state"], "placing");
-    assert_eq!(admin.get(&erasure).await["state"], "pending");
-    repair();
-
-    let is_kept = |erasure: Value| erasure["kept"].to_string().contains("legal_hold");
-    assert!(is_kept(admin.until(&erasure, "hidden").await));
-    let (before, after) = tokio::join!(officer.copy_of(&earlier), officer.copy_of(&later));
-    assert_eq!(before.texts(&group), ["by ann", "by bob"]);
-    assert_eq!(after.texts(&group), ["by bob"]);
-    assert_eq!((before.files(), after.files()), (vec!["file of ann"], vec![]));
-    officer.delete(&later).await;
-    assert!(!is_kept(admin.get(&erasure).await) && is_kept(officer.get(&erasure).await));
-    officer.delete(&earlier).await;
-    assert!(!is_kept(officer.get(&erasure).await));
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hearth_stories::media::servers::Server;
 use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::opensearch::OpenSearch;
 use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
@@ -139,6 +140,26 @@ async fn objects_in_the_bucket_of_another_region_are_found() {
         let (is_ok, line) = inspect(&mesh);
         assert_eq!((is_ok, &line["foreign"]), (tenant == "demo", &foreign), "{line}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn an_index_in_the_opensearch_cluster_of_another_zone_is_found() {
+    let Some(server) = OpenSearch::start().await else { return };
+    let url = server.url.clone();
+    let mesh = Mesh::with_services(&format!("[search.opensearch.global]\nurl = '{url}'"));
+    let (is_ok, line) = inspect(&mesh);
+    assert!(is_ok, "{line}");
+
+    assert_eq!(http::request("PUT", &url, "/hearth-z2-1", None, "").await.unwrap().status, 200);
+    let place = format!("{url}/hearth-z2-1");
+    let found = ["us-east", "ap-south"].map(|region| json!({"region": region, "place": place}));
+    let (is_ok, line) = inspect(&mesh);
+    assert_eq!((is_ok, &line["foreign"]), (false, &json!(found)), "{line}");
+
+    drop(server);
+    let (is_ok, line) = inspect(&mesh);
+    assert!(!is_ok && line["unchecked"].to_string().contains("OpenSearch"), "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,22 +22,19 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
         receiver.subscribe_to(&ann, Some(&group), &["reaction"]),
     );
 
-    let sent_at = tokio::time::Instant::now();
+    // A late delivery has the current content, so each event must arrive before it is superseded.
     ann.send(&group, "helo").await;
+    all.events(1).await;
     let message = format!("/v1/conversations/{group}/messages/2");
     ann.request_ok("PATCH", &message, json!({"client_msg_id": "e", "body": "hello"})).await;
     ann.request_ok("PUT", &format!("{message}/reactions/%F0%9F%91%8D"), Value::Null).await;
     all.events(3).await;
-    let is_late = sent_at.elapsed().as_secs() >= 2;
+    reactions.events(1).await;
     ann.request_ok("DELETE", &format!("{message}?client_msg_id=d"), Value::Null).await;
     ann.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["bob"]})).await;
     let events = all.events(5).await;
     for (event, kind) in events.iter().zip(EVENTS) {
-        let frame = session.next_of(kind).await;
-        // An event that is delivered 2 s after an edit must not contain the former text.
-        if !(is_late && kind == "message.new" && event["payload"]["body"] == "hello") {
-            assert_eq!(*event, frame);
-        }
+        assert_eq!(*event, session.next_of(kind).await);
     }
     assert_eq!(reactions.events(1).await, events[2..3]);
 

@@ -14,6 +14,12 @@ pub struct DedupeRow {
     pub entry: DedupeEntry,
 }
 
+impl DedupeRow {
+    /// The key of the row with which a store records that it cannot list a sender's rows. No
+    /// `client_msg_id` contains this byte.
+    pub const OVERFLOW_MARKER: [u8; 1] = [0xff];
+}
+
 impl Projection for DedupeRow {
     const KIND: Kind = Kind::Dedupe;
     type Read = DedupeEntry;

@@ -7,9 +7,9 @@ use super::anonymize::Anonymizer;
 use super::changes::clear_unlisted_name;
 use super::{Plan, Scrub};
 use crate::projection::{
-    ClusteringKey, EntryRow, FactsRow, InboxRow, InviteRow, Kind, ListedRow, MentionRow,
-    MessageRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow, ReplyRow, RestrictionRow,
-    RowId, StampedRow, SummaryRow, WholeRow,
+    ClusteringKey, DedupeRow, EntryRow, FactsRow, InboxRow, InviteRow, Kind, ListedRow, MemberRow,
+    MentionRow, MessageRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow, ReplyRow,
+    RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
 };
 
 impl Scrub {
@@ -96,6 +96,12 @@ impl Plan<'_> {
         // A message from the lost side of a fork has no change that leads to its dedupe row.
         if let Some(sent) = row.read::<MessageRow>() {
             self.remove_request(&sent.event);
+        }
+        // No change leads to a sender's overflow marker, whose partition key names them.
+        if let Some(member) = row.read::<MemberRow>() {
+            let partition = Partition::Sender(member.conversation, member.user);
+            let key = ClusteringKey::Encoded(DedupeRow::OVERFLOW_MARKER.into());
+            self.remove(RowId { partition, kind: Kind::Dedupe, key });
         }
         self.remove(row.id.clone());
     }

@@ -17,7 +17,7 @@ use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 use super::reactions::{self, ReactionChange};
 use super::targets::{LoadedMessage, MessageMeta, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment};
+use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment, is_anonymized};
 use crate::moving::DecisionContext;
 use crate::redact::without_content;
 use crate::roles;
@@ -136,9 +136,9 @@ impl Conversation {
         }
         check_amendment(&amendment)?;
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
-        if let Some(ack) =
-            self.find_duplicate(context, actor, &client_msg_id, fingerprint, stored)?
-        {
+        let may_differ = matches!(&amendment, Amendment::Edit(edit) if is_anonymized(&edit.draft));
+        let expected = (!may_differ).then_some(fingerprint);
+        if let Some(ack) = self.find_duplicate(context, actor, &client_msg_id, expected, stored)? {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }
         let role = role.ok_or_else(roles::not_a_member)?;
@@ -203,20 +203,20 @@ impl Conversation {
     }
 
     /// Returns the acknowledgement of an earlier identical request with this `client_msg_id`, if
-    /// any. Fails if the id was used for a different request.
+    /// any. Fails if the id was used for a different request, unless `fingerprint` is `None`.
     pub(super) fn find_duplicate(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
         client_msg_id: &ClientMsgId,
-        fingerprint: u64,
+        fingerprint: Option<u64>,
         stored: Option<&DedupeEntry>,
     ) -> Result<Option<Ack>, Refusal> {
         let stored = self.dedupe.find(&actor.user, client_msg_id).or(stored);
         let Some(stored) = stored.filter(|stored| stored.is_live(context.now_ms)) else {
             return Ok(None);
         };
-        if ![fingerprint, FORGOTTEN].contains(&stored.fingerprint) {
+        if fingerprint.is_some_and(|it| ![it, FORGOTTEN].contains(&stored.fingerprint)) {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
         }

@@ -14,7 +14,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 use super::closed::check_not_reserved;
 use super::settings::check_name;
 use super::{Conversation, Decision, Member, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, Preload, fingerprint};
+use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
 
@@ -246,10 +246,11 @@ impl Conversation {
             ));
         }
         check_draft(&draft)?;
+        let expected = (!is_anonymized(&draft)).then(|| fingerprint(&draft));
         // Deduplicate before checking membership, so that a sender who has since been removed still
         // gets the result of their send.
         let duplicate =
-            self.find_duplicate(context, actor, &draft.client_msg_id, fingerprint(&draft), stored)?;
+            self.find_duplicate(context, actor, &draft.client_msg_id, expected, stored)?;
         if let Some(ack) = duplicate {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }

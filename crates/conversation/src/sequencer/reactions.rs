@@ -163,7 +163,7 @@ impl Conversation {
         self.facts_for(&actor.tenant)?;
         let fingerprint = fingerprint_of_removal(seq, emoji, &of);
         if let Some(ack) =
-            self.find_duplicate(context, actor, &client_msg_id, fingerprint, stored)?
+            self.find_duplicate(context, actor, &client_msg_id, Some(fingerprint), stored)?
         {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }

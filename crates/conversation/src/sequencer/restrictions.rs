@@ -48,7 +48,7 @@ impl Restrictions {
     }
 
     /// Returns the user's number, or else an unused one, or else that of the oldest restriction
-    /// that has ended.
+    /// that has ended, or else one of an erased user.
     fn number_for(&self, user: &UserId, now_ms: u64) -> Option<u16> {
         if let Some(own) = self.by_user.get(user) {
             return Some(own.number);
@@ -57,7 +57,10 @@ impl Restrictions {
             return u16::try_from(self.user_by_number.len()).ok();
         }
         let ended = self.by_user.values().filter(|it| it.in_force(now_ms).is_none());
-        ended.min_by_key(|it| it.since).map(|it| it.number)
+        ended.min_by_key(|it| it.since).map(|it| it.number).or_else(|| {
+            // Erased users share one id, so `by_user` has at most one of their numbers.
+            self.user_by_number.iter().find(|(_, user)| user.is_erased()).map(|(number, _)| *number)
+        })
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {

@@ -28,7 +28,12 @@ impl LocalWorld {
                 }
             }
             match region.with_running_core(|core| core.node.clone()) {
-                Some(core) => report.inspect_files(&core, &resources.services(&core.id)).await?,
+                Some(core) => {
+                    // Only a region's first core runs search, and this may be another one.
+                    let mut services = resources.services(&core.id);
+                    services.search.clone_from(&resources.services.search);
+                    report.inspect_files(&core, &services).await?;
+                }
                 None => report.add_unchecked(name, "files: no core is serving"),
             }
         }

@@ -148,7 +148,7 @@ impl StoreSection {
 }
 
 section! {
-    /// Push, search, media, hooks and moderation.
+    /// Push, search, media, hooks, moderation and compliance.
     #[derive(Clone, Debug)]
     pub(crate) struct ServicesSection {
         /// File with one section for each service that this node runs. If unset, it runs none.

@@ -66,7 +66,7 @@ impl Process {
         self.node()
     }
 
-    /// Inspects the replication of all keyspaces, this node's folder and its region's buckets.
+    /// Inspects the replication of all keyspaces, and the files and indexes that this node can reach.
     async fn residency(&self, node: &Node) -> anyhow::Result<Value> {
         let Some((store, services)) = self.shared.store.get().zip(self.shared.services.get())
         else {

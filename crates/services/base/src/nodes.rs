@@ -7,7 +7,7 @@ use std::time::Duration;
 use tasks::{Backoff, retry};
 use wire::command::Refusal;
 use wire::service::NAMES;
-use wire::{NodeId, NodeRole, RegionId, ZoneId};
+use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, ZoneId};
 
 use crate::context::ServiceContext;
 
@@ -24,6 +24,26 @@ pub(crate) fn register(context: &ServiceContext, services: &BTreeSet<String>) {
             // Cannot fail, because every error is retried.
             let _ = retry::forever(BACKOFF, |_: &Refusal| true, write).await;
         });
+    }
+}
+
+impl ServiceContext {
+    /// Returns `home_unavailable` if a service is enabled in the region or, without one, anywhere in
+    /// the tenant's zone. Use it after a call has returned `not_found`, which happens both if the
+    /// service is disabled and if gossip has forgotten its dead nodes.
+    pub async fn require_disabled(
+        &self,
+        service: &str,
+        tenant: &TenantId,
+        region: Option<RegionId>,
+    ) -> Result<(), Refusal> {
+        let Some(zone) = self.world.zone_of(tenant) else { return Ok(()) };
+        let regions = region.map_or_else(|| zone.regions.clone(), |region| vec![region]);
+        let nodes = Box::pin(Nodes::load(self, zone.id, &regions)).await?;
+        if nodes.covering(service, Scope::Zone).is_empty() {
+            return Ok(());
+        }
+        Err(Refusal::new(ErrorCode::HomeUnavailable, format!("the {service} service is down")))
     }
 }
 

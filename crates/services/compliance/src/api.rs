@@ -38,6 +38,11 @@ impl Handler for Api {
             if tenant.zone == zone {
                 Box::pin(crate::holds::sweep(&self.0, &tenant.id)).await?;
                 Box::pin(crate::takeout::sweep(&self.0, &tenant.id)).await?;
+                // A full disk in another region must not delay deletions or attestations.
+                let repair = crate::holds::vault::repair(&self.0, zone, &tenant.id);
+                if let Err(error) = Box::pin(repair).await {
+                    tracing::warn!(%error, tenant = %tenant.id, "legal hold repair failed, retrying in the next purge");
+                }
             }
         }
         self.0.context.purge_edges(zone).await

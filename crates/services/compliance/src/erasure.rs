@@ -9,10 +9,12 @@
 //! | [`runner`] | schedules the work in the [queue](crate::erasure_queue) |
 //! | [`job`], [`walk`] | the steps of an erasure, and its passes over conversations |
 //! | [`restore`] | repeats the erasures that the store has lost |
+//! | [`catch_up`] | handles the erasures that a starting region's ledger lacks |
 //!
 //! Only the queue ever contains a user id, and no longer does when an erasure becomes `hidden`.
 
 mod api;
+mod catch_up;
 mod gate;
 mod job;
 mod ledger;

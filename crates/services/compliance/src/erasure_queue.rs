@@ -16,7 +16,7 @@ use wire::{ConversationId, Subject, TenantId, UserId};
 pub(crate) use self::id::{ErasureId, not_found};
 use crate::Shared;
 
-const BUCKET_PREFIX: &str = "bucket/";
+pub(crate) const BUCKET_PREFIX: &str = "bucket/";
 
 /// Everything that is needed to repeat an erasure.
 #[derive(Clone, Serialize, Deserialize)]

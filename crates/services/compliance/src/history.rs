@@ -128,7 +128,7 @@ pub(crate) fn author(event: &Event) -> Option<&UserId> {
 }
 
 /// Streams a file from the media service. Returns `None` if it does not exist, or if `reader` is
-/// given and may not read it.
+/// given and may not read it. Fails while the file's media nodes are down.
 pub(crate) async fn read_file(
     context: &ServiceContext,
     tenant: &TenantId,
@@ -140,5 +140,8 @@ pub(crate) async fn read_file(
         path: vec![media_id.to_owned()],
         ..CallHead::new("media", "read", tenant.clone())
     };
-    Ok(found(context.call(head, service::body("")).await)?.map(|reply| reply.body))
+    match found(context.call(head, service::body("")).await)? {
+        Some(reply) => Ok((reply.status == 200).then_some(reply.body)),
+        None => context.require_disabled("media", tenant, None).await.map(|()| None),
+    }
 }

@@ -36,32 +36,39 @@ impl Job {
     }
 
     async fn repeat(&self, shared: Arc<Shared>, tenant: TenantId, written: Arc<Notify>) {
-        let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
         let mut delay = None;
         loop {
             match delay {
                 Some(delay) => drop(tokio::time::timeout(delay, written.notified()).await),
                 None => written.notified().await,
             }
-            delay = None;
-            while shared.context.world.tenancy(&tenant).is_some() {
-                match (self.run)(shared.clone(), tenant.clone()).await {
-                    Ok(next) => {
-                        delay = next;
-                        break;
-                    }
-                    Err(error) => report(self.table, &tenant, &error),
-                }
-                backoff.pause().await;
-            }
-            backoff.reset();
+            let run = || (self.run)(shared.clone(), tenant.clone());
+            delay = retry(&shared, self.table, &tenant, run).await.flatten();
         }
     }
 }
 
-/// Counts and logs a failed run of the job that watches `table`.
-pub(crate) fn report(table: &'static str, tenant: &TenantId, error: &Refusal) {
-    let job = table.trim_end_matches('/');
+/// Repeats an attempt with a backoff until it succeeds. Returns `None` if the tenant is removed.
+pub(crate) async fn retry<T, F: Future<Output = Result<T, Refusal>>>(
+    shared: &Shared,
+    job: &'static str,
+    tenant: &TenantId,
+    attempt: impl Fn() -> F,
+) -> Option<T> {
+    let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
+    while shared.context.world.tenancy(tenant).is_some() {
+        match attempt().await {
+            Ok(value) => return Some(value),
+            Err(error) => report(job, tenant, &error),
+        }
+        backoff.pause().await;
+    }
+    None
+}
+
+/// Counts and logs a failed run of a job.
+pub(crate) fn report(job: &'static str, tenant: &TenantId, error: &Refusal) {
+    let job = job.trim_end_matches('/');
     metrics::counter!("hearth_compliance_job_failures_total", "job" => job).increment(1);
     if error.code.is_retryable() {
         tracing::debug!(%tenant, job, %error, "compliance job is blocked, retrying");

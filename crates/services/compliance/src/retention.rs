@@ -6,11 +6,11 @@ mod sweep;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use service::{Call, Reply, audit};
 use tasks::clock::unix_ms;
-use wire::TenantId;
 use wire::command::Refusal;
+use wire::{TenantId, UserId};
 
 use self::policy::Policy;
 use crate::Shared;
@@ -40,6 +40,17 @@ struct Schedule {
     /// The periods in force when `policy` was set. They protect messages until `effective_ms`.
     previous: Option<Policy>,
     effective_ms: u64,
+    /// Stored together with the policy, so that a crash cannot lose an audit entry.
+    #[serde(default)]
+    unaudited: Vec<Unaudited>,
+}
+
+/// A request whose audit entry may not have been written yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Unaudited {
+    ts_ms: u64,
+    by: UserId,
+    detail: Value,
 }
 
 impl Schedule {
@@ -61,10 +72,40 @@ impl Schedule {
         }
         let in_force = self.in_force(now_ms);
         if policy.shortens(&in_force) {
-            Self { policy, previous: Some(in_force.bounded()), effective_ms: now_ms + grace_ms }
+            let previous = Some(in_force.bounded());
+            Self { policy, previous, effective_ms: now_ms + grace_ms, ..self }
         } else {
-            Self { policy, previous: None, effective_ms: now_ms }
+            Self { policy, previous: None, effective_ms: now_ms, ..self }
         }
+    }
+
+    /// Queues the audit entry for the current policy.
+    fn requested(mut self, by: UserId, ts_ms: u64) -> Self {
+        let detail = json!({
+            "keep_s": self.policy.keep_s,
+            "kinds": self.policy.kinds,
+            "conversation_count": self.policy.conversations.len(),
+            "effective_ms": self.effective_ms,
+        });
+        self.unaudited.push(Unaudited { ts_ms, by, detail });
+        self
+    }
+
+    /// Writes the queued audit entries and removes them from the stored schedule. Idempotent.
+    async fn audit(&self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+        let table = shared.context.table(tenant, TABLE);
+        for request in &self.unaudited {
+            let Unaudited { ts_ms, by, detail } = request.clone();
+            let action = "retention.set".to_owned();
+            let entry = audit::Entry { ts_ms, by: Some(by), action, detail };
+            audit::append(&shared.context, tenant, &entry).await?;
+            let remove = |mut stored: Option<Self>| {
+                stored.iter_mut().for_each(|stored| stored.unaudited.retain(|it| it != request));
+                Ok(stored)
+            };
+            Box::pin(table.update(KEY, remove)).await?;
+        }
+        Ok(())
     }
 }
 
@@ -85,18 +126,15 @@ async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
     let policy = Policy::parse(&body, |id| context.conversation(&actor.tenant, id).ok())?;
     let tenancy = context.world.tenancy(&actor.tenant).ok_or_else(|| call.unsupported())?;
     let grace_ms = u64::from(tenancy.retention_grace_s) * 1_000;
+    let requested_ms = unix_ms();
     let replace = |old: Option<Schedule>| {
-        Ok(Some(old.unwrap_or_default().replace(policy.clone(), unix_ms(), grace_ms)))
+        let schedule = old.unwrap_or_default().replace(policy.clone(), unix_ms(), grace_ms);
+        Ok(Some(schedule.requested(actor.user.clone(), requested_ms)))
     };
     let table = context.table(&actor.tenant, TABLE);
     let schedule = table.update(KEY, replace).await?.unwrap_or_default();
-    let detail = json!({
-        "keep_s": policy.keep_s,
-        "kinds": policy.kinds,
-        "conversation_count": policy.conversations.len(),
-        "effective_ms": schedule.effective_ms,
-    });
-    audit::record(context, &actor, "retention.set", detail).await?;
+    // The job retries a failure, but it may be busy with a long sweep.
+    let _ = Box::pin(schedule.audit(shared, &actor.tenant)).await;
     Ok(schedule)
 }
 

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use tasks::Backoff;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use wire::TenantId;
 use wire::command::Refusal;
 use wire::service::CallHead;
 
-use crate::Shared;
+use crate::{Shared, jobs};
 
 /// The interval at which a job looks for new and obsolete steps while any step is running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,11 +51,7 @@ impl<K: Clone + Eq + Hash + Send + Sync + 'static> Steps<K> {
         let (job, run, finished) = (self.job, self.run, self.finished.clone());
         let (tasks, shared) = (&shared.context.tasks, shared.clone());
         AbortOnDropHandle::new(tasks.spawn_until_stop("compliance step", async move {
-            let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
-            while let Err(error) = run(&shared, &tenant, &step).await {
-                crate::jobs::report(job, &tenant, &error);
-                backoff.pause().await;
-            }
+            jobs::retry(&shared, job, &tenant, || run(&shared, &tenant, &step)).await;
             finished.notify_one();
         }))
     }

@@ -4,14 +4,16 @@
 mod attach;
 mod blobs;
 mod links;
+mod unposted;
 mod uploads;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use service::{Call, Forget, Forgotten, Handler, Reply};
-use wire::ZoneId;
+use service::{Body, Call, Forget, Forgotten, Handler, Reply};
 use wire::command::Refusal;
+use wire::service::Caller;
+use wire::{ErrorCode, ZoneId};
 
 use crate::shared::{File, Shared, not_found};
 use crate::ticket::Variant;
@@ -32,14 +34,15 @@ impl Handler for Api {
         let file = |call: &Call| shared.file(&call.head.tenant, call.path(0)?);
         match call.operation() {
             "create" => uploads::create(shared, call).await,
-            "resume" | "complete" | "read" if !file(&call)?.is_reachable() => {
+            "resume" | "complete" if !file(&call)?.is_reachable() => {
                 call.head.region = Some(file(&call)?.id.region());
                 shared.context.call(call.head, call.body).await
             }
             "resume" => uploads::resume(file(&call)?, call).await,
             "complete" => uploads::complete(file(&call)?, call).await,
             "show" => show(file(&call)?, call).await,
-            "read" => read(file(&call)?, call).await,
+            "read" => read(shared, call).await,
+            "unposted" => Box::pin(unposted::list(shared, call)).await,
             "upload" => blobs::put(shared, call).await,
             "download" => blobs::get(shared, call).await,
             "attach" => attach::attach(shared, call).await,
@@ -64,12 +67,25 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(200, &links.describe(&record).await?))
 }
 
-/// Streams a file to another service, with the caller's permissions if the call has one.
-async fn read(file: File, call: Call) -> Result<Reply, Refusal> {
-    let record = match call.head.caller {
-        Some(caller) => access::authorize_read(&file, &caller.actor).await?,
+/// Streams a file to another service, with the caller's permissions if the call has one. A missing
+/// file yields 204, because `not_found` also means that no known node runs this service.
+async fn read(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+    let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
+    if !file.is_reachable() && file.record().await?.is_some() {
+        call.head.region = Some(file.id.region());
+        return shared.context.call(call.head, call.body).await;
+    }
+    match Box::pin(open(&file, call.head.caller)).await {
+        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(Reply::empty()),
+        body => Ok(Reply::stream(200, body?)),
+    }
+}
+
+async fn open(file: &File, caller: Option<Caller>) -> Result<Body, Refusal> {
+    let record = match caller {
+        Some(caller) => access::authorize_read(file, &caller.actor).await?,
         None => file.record().await?.ok_or_else(not_found)?,
     };
     let key = file.keys.object(&record.content().ok_or_else(not_found)?.attempt, Variant::Full);
-    Ok(Reply::stream(200, file.storage().await?.read(vec![key])))
+    file.storage().await?.read_range(&key, None).await
 }

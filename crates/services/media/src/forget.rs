@@ -3,28 +3,27 @@
 //!
 //! Records are indexed neither by owner nor by conversation, so an erasure reads all of them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::path::Path;
-use objects::{Storage, failed};
 use service::{Forget, legal_holds};
+use wire::ZoneId;
 use wire::command::Refusal;
-use wire::{TenantId, ZoneId};
 
 use crate::consumer;
-use crate::id::MediaId;
 use crate::record::Record;
 use crate::shared::{File, Shared};
-use crate::storage::{COPIES, DUE_MARKERS};
+use crate::storage::{COPIES, DUE_MARKERS, record_tables};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
 
 const PAGE_RECORDS: u16 = 500;
 
 pub(crate) async fn forget(shared: &Arc<Shared>, request: &Forget) -> Result<(), Refusal> {
     let Some(storage) = shared.existing_storage(request.zone).await? else { return Ok(()) };
-    let tables = tables(shared, storage, &request.tenant).await?;
+    let region = shared.context.node.region;
+    // A file loses its marker only after it has a copy, so this order misses none.
+    let mut tables = record_tables(storage, DUE_MARKERS, &request.tenant, region).await?;
+    tables.extend(record_tables(storage, COPIES, &request.tenant, region).await?);
     if tables.is_empty() {
         return Ok(());
     }
@@ -52,24 +51,6 @@ pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
 /// Waits until the records reflect the log, and legal holds have copied the files that they need.
 async fn wait_for_references(shared: &Shared, zone: ZoneId) -> Result<(), Refusal> {
     shared.context.wait_for_consumers(zone, &[consumer::NAME, legal_holds::CONSUMER]).await
-}
-
-/// Returns the tables that hold the records of this region's files.
-async fn tables(
-    shared: &Shared,
-    storage: &Storage,
-    tenant: &TenantId,
-) -> Result<BTreeSet<String>, Refusal> {
-    let (mut tables, region) = (BTreeSet::new(), shared.context.node.region);
-    // A file loses its marker only after it has a copy, so this order misses none.
-    for area in [DUE_MARKERS, COPIES] {
-        let mut objects = storage.objects.list(Some(&Path::from_iter([area, tenant.as_str()])));
-        while let Some(object) = objects.try_next().await.map_err(failed)? {
-            let id = object.location.parts().nth(2).and_then(|id| MediaId::parse(id.as_ref()));
-            tables.extend(id.filter(|id| id.region() == region).map(MediaId::table));
-        }
-    }
-    Ok(tables)
 }
 
 async fn forget_in(shared: &Arc<Shared>, request: &Forget, table: String) -> Result<(), Refusal> {

@@ -6,13 +6,14 @@
 //! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; immutable once ready |
 //! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers that list the sweeper's pending work |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::TryStreamExt as _;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use objects::{Storage, failed};
-use wire::TenantId;
 use wire::command::Refusal;
+use wire::{RegionId, TenantId};
 
 use crate::id::MediaId;
 use crate::ticket::Variant;
@@ -78,4 +79,20 @@ impl Keys {
         }
         Ok(())
     }
+}
+
+/// Returns the tables that hold the records of a region's files that have an object in `area`.
+pub(crate) async fn record_tables(
+    storage: &Storage,
+    area: &str,
+    tenant: &TenantId,
+    region: RegionId,
+) -> Result<BTreeSet<String>, Refusal> {
+    let mut tables = BTreeSet::new();
+    let mut objects = storage.objects.list(Some(&Path::from_iter([area, tenant.as_str()])));
+    while let Some(object) = objects.try_next().await.map_err(failed)? {
+        let id = object.location.parts().nth(2).and_then(|id| MediaId::parse(id.as_ref()));
+        tables.extend(id.filter(|id| id.region() == region).map(MediaId::table));
+    }
+    Ok(tables)
 }

@@ -252,7 +252,7 @@ fn stream(object: object_store::GetResult) -> Body {
     };
     let Range { start, end } = object.range;
     let next = move |(mut file, offset): (tokio::fs::File, u64)| async move {
-        if offset == start {
+        if offset == start && start > 0 {
             file.seek(std::io::SeekFrom::Start(start)).await?;
         }
         let size = CHUNK_BYTES.min(end - offset);

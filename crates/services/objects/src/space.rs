@@ -25,15 +25,22 @@ pub struct Disk {
 }
 
 /// Space for a write in progress, released on drop.
-pub(crate) struct Claim(u64);
+pub(crate) struct Claim {
+    total: &'static AtomicU64,
+    bytes: u64,
+}
 
 impl Disk {
     /// Claims space for a write. Returns `quota_exceeded` if it would use the reserve.
     pub(crate) fn claim(&self, bytes: u64) -> Result<Claim, Refusal> {
+        self.claim_in(&CLAIMED, bytes)
+    }
+
+    fn claim_in(&self, total: &'static AtomicU64, bytes: u64) -> Result<Claim, Refusal> {
         // Count the claims before measuring. A write that ends in between is then counted twice
         // instead of being missed.
-        let claimed = CLAIMED.fetch_add(bytes, Ordering::SeqCst) + bytes;
-        let claim = Claim(bytes);
+        let claimed = total.fetch_add(bytes, Ordering::SeqCst) + bytes;
+        let claim = Claim { total, bytes };
         self.check(claimed).map(|()| claim)
     }
 
@@ -53,7 +60,7 @@ impl Disk {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        CLAIMED.fetch_sub(self.0, Ordering::SeqCst);
+        self.total.fetch_sub(self.bytes, Ordering::SeqCst);
     }
 }
 
@@ -63,12 +70,14 @@ mod tests {
 
     #[test]
     fn writes_in_progress_count_against_the_free_space() {
+        // These claims would make concurrent tests fail if they used the global counter.
+        static TOTAL: AtomicU64 = AtomicU64::new(0);
         let disk = Disk { root: std::env::temp_dir(), reserve_bytes: 0 };
         let measured = nix::sys::statvfs::statvfs(&disk.root).unwrap();
         let most = measured.blocks_available() * measured.fragment_size() / 3 * 2;
-        let first = disk.claim(most).unwrap();
-        assert!(disk.claim(most).is_err());
+        let first = disk.claim_in(&TOTAL, most).unwrap();
+        assert!(disk.claim_in(&TOTAL, most).is_err());
         drop(first);
-        assert!(disk.claim(most).is_ok());
+        assert!(disk.claim_in(&TOTAL, most).is_ok());
     }
 }

@@ -49,6 +49,7 @@ use crate::embedded::Embedded;
 use crate::engine::Engine;
 use crate::feed::Feed;
 use crate::opensearch::OpenSearch;
+pub use crate::opensearch::foreign_indexes;
 use crate::zone::Zone;
 
 /// Maximum number of concurrent searches that a node sends to one OpenSearch cluster.

@@ -8,6 +8,7 @@
 mod bodies;
 mod client;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -17,7 +18,7 @@ use service::{ServiceContext, StartError};
 use wire::ZoneId;
 
 use self::client::Client;
-use crate::config::Cluster;
+use crate::config::{Cluster, Config};
 use crate::document::{Document, Floor};
 use crate::engine::{
     Engine, EngineError, Opened, Purge, Rank, Reader, Request, Writer, blocking, unavailable,
@@ -43,9 +44,46 @@ impl OpenSearch {
         {
             return Err(StartError("search.opensearch: prefix must start with a letter and contain only a-z, 0-9 and -".into()));
         }
-        let prefix = format!("{}-z{}-", cluster.prefix, zone.0);
+        let prefix = index_prefix(cluster, zone);
         Ok(Self { client: Client::new(context, zone, cluster)?, cluster: cluster.clone(), prefix })
     }
+}
+
+fn index_prefix(cluster: &Cluster, zone: ZoneId) -> String {
+    format!("{}-z{}-", cluster.prefix, zone.0)
+}
+
+async fn index_names(client: &Client, prefix: &str) -> Result<Vec<String>, EngineError> {
+    let found = client.send(Method::GET, &format!("{prefix}*/_alias"), "").await?;
+    Ok(found.iter().filter_map(Value::as_object).flat_map(|found| found.keys()).cloned().collect())
+}
+
+/// Returns the URLs of a zone's indexes in the clusters that this node uses. The node must be
+/// outside that zone.
+///
+/// # Errors
+/// Fails if a cluster does not respond.
+pub async fn foreign_indexes(
+    context: &ServiceContext,
+    config: &Config,
+    zone: ZoneId,
+) -> Result<BTreeSet<String>, EngineError> {
+    let zone = context.world.zone(zone).ok_or_else(|| unavailable("the zone is unknown"))?;
+    let (own, mut found) = (config.opensearch.get(&zone.name), BTreeSet::new());
+    let local_zones: Vec<_> = context.world.zones_of(context.node.region).collect();
+    for local in local_zones {
+        let Some(cluster) = config.opensearch.get(&local.name) else { continue };
+        let url = cluster.url.trim_end_matches('/');
+        let shared = own.filter(|own| own.url.trim_end_matches('/') == url);
+        // Two zones may share a cluster that runs in a region of both.
+        if shared.is_some() && local.regions.iter().any(|region| zone.regions.contains(region)) {
+            continue;
+        }
+        let client = Client::new(context, local.id, cluster).map_err(unavailable)?;
+        let names = index_names(&client, &index_prefix(shared.unwrap_or(cluster), zone.id)).await?;
+        found.extend(names.iter().map(|name| format!("{url}/{name}")));
+    }
+    Ok(found)
 }
 
 #[async_trait]
@@ -59,9 +97,8 @@ impl Engine for OpenSearch {
     }
 
     async fn generations(&self) -> Result<Vec<u64>, EngineError> {
-        let found = self.client.send(Method::GET, &format!("{}*/_alias", self.prefix), "").await?;
-        let names = found.iter().filter_map(Value::as_object).flat_map(|found| found.keys());
-        Ok(names.filter_map(|name| name.strip_prefix(&self.prefix)?.parse().ok()).collect())
+        let names = index_names(&self.client, &self.prefix).await?;
+        Ok(names.iter().filter_map(|name| name.strip_prefix(&self.prefix)?.parse().ok()).collect())
     }
 
     async fn open(&self, generation: u64) -> Result<Opened, EngineError> {

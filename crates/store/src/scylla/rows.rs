@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
+use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
 use futures_util::stream::{StreamExt, TryStreamExt};
 use scylla::statement::batch::{Batch, BatchStatement, BatchType};
 use scylla::statement::bound::BoundStatement;
@@ -27,7 +27,7 @@ use super::routing::Routing;
 use super::senders::{OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::statements::{RowStatements, Statements};
 use crate::contract::StoreError;
-use crate::rows::{OVERFLOW_MARKER, Rows};
+use crate::rows::Rows;
 
 /// Maximum number of concurrent requests for one frame.
 const CONCURRENT_WRITES_MAX: usize = 16;
@@ -130,7 +130,7 @@ impl Handle {
                 values
             };
             if let Partition::Sender(id, sender) = &partition
-                && key != OVERFLOW_MARKER
+                && key != DedupeRow::OVERFLOW_MARKER
             {
                 part = part_of(&key);
                 let overflows =
@@ -148,7 +148,8 @@ impl Handle {
                         continue;
                     }
                     // The marker is rewritten with each batch, so it expires after the rows.
-                    (key, part, value) = (OVERFLOW_MARKER.to_vec(), 0, Bytes::from_static(&[1]));
+                    (key, part, value) =
+                        (DedupeRow::OVERFLOW_MARKER.to_vec(), 0, Bytes::from_static(&[1]));
                 }
             }
             let bytes = value.len() + ROW_OVERHEAD_BYTES;
@@ -352,7 +353,7 @@ impl Rows for Handle {
         let statement = self.bind(&statements.keys_of_sender, &values)?;
         let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
         let keys: Vec<Vec<u8>> = found.into_iter().map(|(key,)| key).collect();
-        Ok((!keys.iter().any(|key| *key == OVERFLOW_MARKER)).then_some(keys))
+        Ok((!keys.iter().any(|key| *key == DedupeRow::OVERFLOW_MARKER)).then_some(keys))
     }
 
     /// Scans in token order, which is unrelated to key order. If two conversations share a token

@@ -426,14 +426,14 @@ mod tests {
     }
 
     #[test]
-    fn expired_rows_are_dropped_without_waiting_for_a_repair() {
+    fn only_the_log_drops_its_tombstones_early() {
         for (dialect, option) in [
             (SCYLLA, "tombstone_gc = {'mode': 'immediate'}"),
             (Dialect::Cassandra, "gc_grace_seconds = 10800"),
         ] {
             for statement in steps(&options(), dialect, ZoneId(1)).remove(0).statements {
-                let expires = statement.contains(" z_1.") && statement.contains("time_to_live");
-                assert_eq!(statement.contains(option), expires, "{statement}");
+                let is_log = statement.contains(" z_1.shard_log");
+                assert_eq!(statement.contains(option), is_log, "{statement}");
             }
         }
     }

@@ -62,8 +62,10 @@ pub struct MessagePayload {
     /// The display name under which a webhook posted the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// The sending device. Empty if the sender's token had no device.
-    pub device_id: String,
+    /// The sending device. Empty if the sender's token had no device, and absent if the sender has
+    /// been erased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_id: Option<String>,
     /// When the change was ordered, in Unix milliseconds.
     pub ts_ms: u64,
     /// The message content.
@@ -121,6 +123,7 @@ impl MessagePayload {
         let Message { seq, sender, device, draft, recovered, revision, reply_no: _, unknown: _ } =
             message;
         let device = device.as_ref().filter(|_| !sender.is_hook());
+        let device_id = device.map(ToString::to_string).unwrap_or_default();
         let deletion = revision.as_ref().filter(|revision| revision.deleted);
         let edit = revision.as_ref().filter(|revision| !revision.deleted);
         Self {
@@ -131,7 +134,7 @@ impl MessagePayload {
             sender: sender.to_string(),
             bot: sender.is_bot(),
             username: message.username().map(str::to_owned),
-            device_id: device.map(ToString::to_string).unwrap_or_default(),
+            device_id: (!sender.is_erased()).then_some(device_id),
             ts_ms: *ts_ms,
             content: MessageContent::from_draft(draft),
             body_kind: draft.body.unreadable_kind().map(str::to_owned),

@@ -3,7 +3,9 @@
 use super::golden::check;
 use super::growth::assert_numbered_compat;
 use super::samples;
-use crate::change::{Closed, Event, RowPartition, RowWrite, Scrubbed};
+use crate::UserId;
+use crate::change::{Closed, Event, Message, RowPartition, RowWrite, Scrubbed};
+use crate::client::event::MessagePayload;
 use crate::codec::to_frame;
 use crate::command::{Answer, Command, MeshCommand, ScrubTarget};
 
@@ -33,4 +35,16 @@ fn scrub_encoding_is_stable_and_extensible() {
     check("deletion", cases.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
     assert_numbered_compat([scrubbed, closed]);
     assert_numbered_compat([scrub, close]);
+}
+
+#[test]
+fn only_the_messages_of_erased_users_have_no_device_id() {
+    for (sender, expected) in [(samples::actor().user, Some("")), (UserId::erased(), None)] {
+        let message = Message { sender, device: None, ..samples::message() };
+        let change = samples::change(Event::Message(message.clone()));
+        let json = serde_json::to_string(&MessagePayload::new(&change, &message)).unwrap();
+        assert_eq!(json.contains("device_id"), expected.is_some(), "{json}");
+        let parsed: MessagePayload = serde_json::from_str(&json).unwrap();
+        assert_eq!(parsed.device_id.as_deref(), expected);
+    }
 }

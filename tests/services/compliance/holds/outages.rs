@@ -1,10 +1,52 @@
-//! Legal holds while a region is away, and after the log has expired.
+//! Legal holds while a region is away or has lost its files, and after the log has expired.
 
+use hearth_stories::mesh::small_world;
 use store::Mark;
 use store::embedded::{Embedded, EmbeddedOptions};
 use wire::ConversationId;
 
 use super::*;
+
+fn regions_with_copy(mesh: &Mesh, hold: &str, marker: &str) -> Vec<String> {
+    let mut regions = mesh.regions();
+    regions.retain(|region| {
+        let folder = folder(mesh, region, hold);
+        folder.exists() && !markers::find(&folder, &[marker]).is_empty()
+    });
+    regions
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_purge_restores_the_second_copy_of_a_hold_after_a_region_has_lost_its_files() {
+    let mesh = Mesh::in_world(&small_world());
+    let [ann, _, _, officer] = people(&mesh);
+    let group = ann.group(&[]).await;
+    let message = ann.send(&group, "text-1", &[&ann.0.upload(b"file-1").await]).await;
+    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    officer.until(&hold, "active").await;
+    ann.unsend(&message).await;
+    let copies = || ["text-1", "file-1"].map(|it| regions_with_copy(&mesh, &hold, it).len());
+    assert_eq!(copies(), [2, 2]);
+
+    // Both of the original copies are lost, one after the other.
+    for region in regions_with_copy(&mesh, &hold, "text-1") {
+        fs::rename(folder(&mesh, &region, &hold), mesh.dir().join(unique())).unwrap();
+        assert_eq!(copies(), [1, 1]);
+        mesh.purge("global");
+        assert_eq!(copies(), [2, 2]);
+    }
+    let copy = officer.copy_of(&hold).await;
+    assert_eq!(copy.texts(&group), ["text-1"]);
+    assert_eq!(copy.files(), ["file-1"]);
+
+    // A user's takeout finds an upload in any region.
+    for region in mesh.regions() {
+        User::new(&mesh, &region, "demo", "ann").upload(region.as_bytes()).await;
+    }
+    let own = ann.download(&ann.start("takeout", json!({})).await).await;
+    assert_eq!(own.files(), ["ap-south", EU, "us-east"]);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
@@ -15,14 +57,7 @@ async fn a_hold_follows_a_move_outlives_a_region_and_is_released_there_on_its_re
     ann.send(&group, "text-1", &[&ann.0.upload(b"file-1").await]).await;
     let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
     officer.until(&hold, "active").await;
-    let regions_with = |marker: &str| {
-        let mut regions = mesh.regions();
-        regions.retain(|region| {
-            let folder = folder(&mesh, region, &hold);
-            folder.exists() && !markers::find(&folder, &[marker]).is_empty()
-        });
-        regions
-    };
+    let regions_with = |marker: &str| regions_with_copy(&mesh, &hold, marker);
     assert_eq!([regions_with("text-1").len(), regions_with("file-1").len()], [2, 2]);
     let away = regions_with("text-1").into_iter().find(|region| region != EU).unwrap();
 

@@ -4,8 +4,6 @@ use hearth_stories::socket::Socket;
 
 use super::*;
 
-const FAILURES: &str = r#"hearth_compliance_job_failures_total{job="takeouts"}"#;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_erasure() {
     let mut mesh = Mesh::for_load("one-region");
@@ -23,12 +21,13 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     let profile = json!({"display_name": "Ann", "avatar_media_id": bob.0.upload(b"private").await});
     ann.0.request_ok("PATCH", "/v1/users/me", profile).await;
     ann.0.request_ok("PUT", "/v1/blocks/eve", Value::Null).await;
+    add_unposted_files(&ann).await;
 
     // The job stalls in the middle of the archive, at the first file.
-    let files = mesh.dir().join(EU).join("services/media/m");
+    let files = media_folder(&mesh);
     let repair = obstruct(&files);
     let own = ann.start("takeout", json!({})).await;
-    until_increased(&mesh, FAILURES, 1).await;
+    until_increased(&mesh, TAKEOUT_FAILURES, 1).await;
     assert_eq!(ann.get(&own).await["state"], "running");
     mesh.kill_9();
     repair();
@@ -43,13 +42,14 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     let of_ann = || json!({"user_id": "ann"});
     assert_eq!(officer.status("POST", "/v1/takeouts", of_ann()).await, 403);
     let of_bob = admin.start("takeout", json!({"user_id": "bob"})).await;
-    assert_eq!(admin.download(&of_bob).await.texts(&present), ["by bob"]);
+    let (archive, ()) = tokio::join!(admin.download(&of_bob), assert_unknown_user_is_empty(&admin));
+    assert_eq!(archive.texts(&present), ["by bob"]);
     assert_eq!(bob.status("GET", &of_bob, Value::Null).await, 404);
 
     // A takeout has read the messages before the erasure, and could finish after it.
     let repair = obstruct(&files);
     let late = admin.start("takeout", of_ann()).await;
-    until_increased(&mesh, FAILURES, 1).await;
+    until_increased(&mesh, TAKEOUT_FAILURES, 1).await;
     markers::assert_present(&folder(&mesh, EU, &late), &["before leaving"]);
     assert!(folder(&mesh, EU, &own).exists());
     admin.start("erasure", of_ann()).await;
@@ -63,12 +63,33 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     assert!(folder(&mesh, EU, &of_bob).exists());
     admin.start("erasure", json!({"conversation_id": present})).await;
     until_gone(&folder(&mesh, EU, &of_bob)).await;
-    officer.until_audited("takeout.create", 3).await;
-    officer.until_audited("takeout.download", 3).await;
+    officer.until_audited("takeout.create", 4).await;
+    officer.until_audited("takeout.download", 4).await;
+}
+
+async fn add_unposted_files(ann: &Person) {
+    let group = ann.group(&[]).await;
+    let replaced = ann.set_avatar(&group, b"replaced avatar").await;
+    ann.set_avatar(&group, b"group avatar").await;
+    ann.0.upload(b"unposted").await;
+    ann.0.put(b"incomplete").await;
+    eventually("the former avatar to be hidden", || async {
+        (ann.0.metadata(&replaced).await.status == 404).then_some(())
+    })
+    .await;
+}
+
+async fn assert_unknown_user_is_empty(admin: &Person) {
+    let takeout = admin.download(&admin.start("takeout", json!({"user_id": "nobody"})).await).await;
+    assert!(takeout.entries["records.jsonl"].is_empty() && takeout.files().is_empty());
+    let user: Value = serde_json::from_str(&takeout.entries["user.json"]).unwrap();
+    assert_eq!(user["conversations"], json!([]));
 }
 
 async fn assert_content(takeout: &Takeout) {
-    assert_eq!(takeout.files(), ["file of ann"]);
+    assert_eq!(takeout.files(), ["file of ann", "group avatar", "unposted"]);
+    let names: Vec<_> = takeout.manifest["unposted_files"].as_object().unwrap().values().collect();
+    assert_eq!(json!(names), json!(["lamp ä.png", "lamp ä.png"]));
     let html = &takeout.entries["index.html"];
     assert!(html.contains("&lt;script&gt;") && html.contains("&lt;team&gt;"), "{html}");
     assert!(html.contains(r#"href="user.json""#));
@@ -77,7 +98,7 @@ async fn assert_content(takeout: &Takeout) {
     assert_eq!(user["profile"]["display_name"], "Ann");
     assert_eq!(user["settings"]["read_receipts"], true);
     assert_eq!(user["blocks"], json!(["eve"]));
-    assert_eq!(["devices", "conversations"].map(|it| user[it].as_array().unwrap().len()), [1, 2]);
+    assert_eq!(["devices", "conversations"].map(|it| user[it].as_array().unwrap().len()), [1, 3]);
 
     let range = fetch("GET", &takeout.url, &[("range", "bytes=0-1")], b"").await;
     assert_eq!((range.status().as_u16(), &range.body()[..]), (206, &b"PK"[..]));

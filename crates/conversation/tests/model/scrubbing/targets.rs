@@ -1,11 +1,13 @@
 //! Scrubs and closures of the other kinds of conversation, and their limits.
 
-use hearth_conversation::projection::{SummaryRow, project};
+use hearth_conversation::projection::{
+    ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow, SummaryRow, project,
+};
 use hearth_conversation::scrub::{directory_letters, superseded_after};
 use hearth_conversation::sequencer::Decision;
-use wire::change::{Role, StreamPosition};
+use wire::change::{RestrictionKind, Role, StreamPosition};
 use wire::command::{Amendment, Command, MeshCommand, ScrubTarget, UserCommand};
-use wire::limits::LOG_FRAME_BYTES;
+use wire::limits::{LOG_FRAME_BYTES, RESTRICTIONS};
 use wire::person::ProfileChange;
 use wire::{ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
 
@@ -147,6 +149,46 @@ fn a_retry_of_a_deleted_send_is_a_duplicate_whatever_its_text() {
     for text in ["123456", "000000"] {
         assert!(matches!(shard.try_run("ann", send(text)), Decision::AlreadyApplied(_)));
     }
+}
+
+#[test]
+fn a_retry_is_a_duplicate_although_an_edge_has_replaced_its_mention() {
+    let mut shard = Shard::group(ConversationKind::Group, &["ann"]);
+    let requests = |mention: &str| {
+        let edit = Amendment::Edit(draft("e", "y", &[mention]).into());
+        [UserCommand::Send(draft("m", "x", &[mention])), amend("e", 1, edit)]
+    };
+    requests("eve").into_iter().for_each(|request| shard.run("ann", request));
+    for (retry, other) in requests("erased:").into_iter().zip(requests("bob")) {
+        assert!(matches!(shard.try_run("ann", retry), Decision::AlreadyApplied(_)));
+        assert_eq!(error(&mut shard, "ann", other), Some(ErrorCode::ClientMsgIdReused));
+    }
+}
+
+#[test]
+fn an_erased_group_loses_the_overflow_markers_of_its_senders() {
+    for kind in [ConversationKind::Group, ConversationKind::Channel] {
+        let mut shard = Shard::group(kind, &["ann", "eve"]);
+        let partition = Partition::Sender(shard.id, user("eve"));
+        let key = ClusteringKey::Encoded(DedupeRow::OVERFLOW_MARKER.into());
+        let id = RowId { partition, kind: Kind::Dedupe, key };
+        shard.rows.put(StampedRow { id, stamp: shard.log[0].at(), value: vec![1_u8].into() });
+        shard.run("erased:", MeshCommand::Close);
+        assert_forgets(&mut shard, &ScrubTarget::Everything, &["eve"], "demo");
+    }
+}
+
+#[test]
+fn the_bans_of_erased_users_do_not_count_towards_the_limit() {
+    let mut shard = Shard::group(ConversationKind::Group, &["ann"]);
+    let (kind, until_ms) = (Some(RestrictionKind::Ban), None);
+    let ban = |n: usize| UserCommand::Restrict { user: user(&format!("u{n}")), kind, until_ms };
+    (0..RESTRICTIONS).for_each(|n| shard.run("ann", ban(n)));
+    for name in ["u0", "u1"] {
+        shard.scrub(&ScrubTarget::User(user(name)));
+    }
+    (0..2).for_each(|n| shard.run("ann", ban(RESTRICTIONS + n)));
+    assert!(error(&mut shard, "ann", ban(RESTRICTIONS + 2)).is_some());
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(super) async fn run(options: Options) -> anyhow::Result<()> {
     let tenants: Vec<TenantResidency> = match options.node.execute("/residency").await? {
         Some(tenants) => {
             out::note(
-                "inspected all keyspaces, but only this node's folder and its region's buckets",
+                "inspected all keyspaces, but only this node's folder, buckets and search clusters",
             );
             tenants
         }

@@ -37,6 +37,8 @@ struct List {
     subjects: Vec<Subject>,
     contained: HashSet<Subject>,
     store: StoreState,
+    /// Whether erasures that this region has missed are being applied. Only new edges wait for it.
+    is_catching_up: bool,
     reader: Arc<tokio::sync::Mutex<Reader>>,
 }
 
@@ -87,6 +89,17 @@ impl Gate {
         self.with(tenant, |list| list.store = state);
     }
 
+    pub(super) fn set_catching_up(&self, tenant: &TenantId, is_catching_up: bool) {
+        self.with(tenant, |list| list.is_catching_up = is_catching_up);
+    }
+
+    /// Returns whether a poll must fail. An edge has no cursor until it serves the tenant.
+    fn rejects(&self, tenant: &TenantId, cursor: Option<&str>) -> bool {
+        self.with(tenant, |list| {
+            list.store == StoreState::Unchecked || (list.is_catching_up && cursor.is_none())
+        })
+    }
+
     /// Returns the subjects after a cursor, or `None` if its holder is up to date.
     fn page(&self, tenant: &TenantId, known: &str) -> Option<Page> {
         self.with(tenant, |list| {
@@ -107,6 +120,7 @@ impl Gate {
             subjects: Vec::new(),
             contained: HashSet::new(),
             store: StoreState::Current,
+            is_catching_up: false,
             reader: Arc::default(),
         }))
     }
@@ -125,7 +139,7 @@ pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
         });
     }
     drop(timeout(REFRESH_WAIT, reader.lock()).await);
-    if gate.state(tenant) == StoreState::Unchecked {
+    if gate.rejects(tenant, cursor.as_deref()) {
         return Err(Refusal::new(
             ErrorCode::HomeUnavailable,
             "the erasure ledger is being checked",
@@ -181,6 +195,18 @@ mod tests {
         let other = Gate::default();
         other.add(&tenant, [subject(1)]);
         assert!(gate.page(&tenant, &other.page(&tenant, "").unwrap().cursor) == Some(first));
+    }
+
+    #[test]
+    fn an_unchecked_ledger_fails_all_polls_and_a_missed_erasure_only_those_of_new_edges() {
+        let (gate, tenant) = (Gate::default(), TenantId::new("demo").unwrap());
+        let rejected = || [None, Some("cursor")].map(|cursor| gate.rejects(&tenant, cursor));
+        assert_eq!(rejected(), [false, false]);
+        gate.set_state(&tenant, StoreState::Unchecked);
+        assert_eq!(rejected(), [true, true]);
+        gate.set_catching_up(&tenant, true);
+        gate.set_state(&tenant, StoreState::Current);
+        assert_eq!(rejected(), [true, false]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use service::Target;
 use tasks::clock::unix_ms;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use wire::command::{Refusal, ScrubTarget};
 use wire::service::LateJoin;
 use wire::version::Feature;
@@ -32,6 +32,8 @@ use crate::{Shared, audit, holds, takeout};
 
 /// Maximum time that deletions wait for the barrier that makes a single pass sufficient.
 const BARRIER_WAIT: Duration = Duration::from_secs(5);
+/// Time after a request by which the edges have polled it, and replace the id in new mentions.
+const EDGE_POLL_MS: u64 = 3_000;
 
 /// Creates the record, journal entry and audit entry of a new job.
 pub(super) async fn announce(
@@ -40,7 +42,7 @@ pub(super) async fn announce(
     job: &Job,
 ) -> Result<Record, Refusal> {
     let (records, id) = (Records::new(shared, tenant), &job.request.erasure_id);
-    let record = records.open(id, job.request.requested_ms).await?;
+    let record = records.open(&job.request).await?;
     if job.progress.stage == Stage::Announce && record.hidden_ms.is_none() {
         let audit = records.audit(id, "erasure.request", record.requested_ms, job.by.clone());
         tokio::try_join!(records.list(id, record.requested_ms).boxed(), audit.boxed())?;
@@ -171,6 +173,8 @@ impl Run<'_> {
         let Some(user) = user else { return Ok(()) };
         places.extend(self.walk.side_effects(stream, &user).await?);
         places.extend(forgotten.conversations);
+        let age_ms = unix_ms().saturating_sub(self.job.request.requested_ms);
+        sleep(Duration::from_millis(EDGE_POLL_MS.saturating_sub(age_ms))).await;
         let (walk, progress) = (self.walk, self.job.progress);
         let messages = progress.counts.messages / places.len().max(1) as u64;
         for batch in self.batches(places) {

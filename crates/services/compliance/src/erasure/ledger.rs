@@ -22,6 +22,8 @@ pub(super) const WRITE_OPERATION: &str = "erasure.write_ledger";
 const AREA: &str = "ledger";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
+pub(super) type Listing = BTreeMap<ErasureId, Milestone>;
+
 /// The progress of an erasure according to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Milestone {
@@ -70,20 +72,28 @@ pub(super) async fn write(
 /// Handles this region's part of [`write`].
 pub(super) async fn serve_write(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let Write { request, milestone } = call.json().await?;
-    let (tenant, id) = (&call.head.tenant, &request.erasure_id);
-    shared.erasures.gate.add(tenant, id.subject());
-    let (archive, key) = (shared.erasures.ledgers.of(tenant).await?, key(tenant, id, milestone));
-    if archive.get(&key).await?.is_none() {
-        archive.put(&key, to_json(&request).into()).await?;
-    }
+    write_local(shared, &call.head.tenant, &request, milestone).await?;
     Ok(Reply::empty())
 }
 
-/// Lists a tenant's erasures in this region's ledger.
-pub(super) async fn list(
+/// Writes to this region's ledger, unless it already has the entry.
+pub(super) async fn write_local(
     shared: &Shared,
     tenant: &TenantId,
-) -> Result<BTreeMap<ErasureId, Milestone>, Refusal> {
+    request: &Request,
+    milestone: Milestone,
+) -> Result<(), Refusal> {
+    let id = &request.erasure_id;
+    shared.erasures.gate.add(tenant, id.subject());
+    let (archive, key) = (shared.erasures.ledgers.of(tenant).await?, key(tenant, id, milestone));
+    if archive.get(&key).await?.is_none() {
+        archive.put(&key, to_json(request).into()).await?;
+    }
+    Ok(())
+}
+
+/// Lists a tenant's erasures in this region's ledger.
+pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, Refusal> {
     let keys = shared.erasures.ledgers.of(tenant).await?.list(&prefix(AREA, tenant)).await?;
     Ok(parse_keys(&keys))
 }
@@ -104,7 +114,7 @@ fn key(tenant: &TenantId, id: &ErasureId, milestone: Milestone) -> String {
     format!("{}/{id}{}", prefix(AREA, tenant), milestone.extension())
 }
 
-fn parse_keys(keys: &[String]) -> BTreeMap<ErasureId, Milestone> {
+fn parse_keys(keys: &[String]) -> Listing {
     let mut erasures = BTreeMap::new();
     for milestone in [Milestone::Requested, Milestone::Hidden] {
         let names = keys.iter().filter_map(|key| key.rsplit('/').next());

@@ -8,18 +8,20 @@ use serde_json::json;
 use service::journal::{EntryId, Journal};
 use service::{ServiceContext, Table, audit};
 use wire::command::Refusal;
-use wire::{RegionId, TenantId, UserId};
+use wire::{ConversationId, RegionId, TenantId, UserId};
 
 use crate::Shared;
-use crate::erasure_queue::{Buckets, Counts, ErasureId, not_found, table_name};
+use crate::erasure_queue::{Buckets, Counts, ErasureId, Request, not_found, table_name};
 use crate::holds::Coverage;
 
-const INDEX: &str = "erasure-index";
+pub(super) const INDEX: &str = "erasure-index";
 const VERSION_KEY: &str = "version";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
+    /// The [target](Request::target), from which a lost ledger is refilled.
+    pub(super) target: Option<ConversationId>,
     pub(super) requested_ms: u64,
     pub(super) hidden_ms: Option<u64>,
     pub(super) purged_ms: Option<u64>,
@@ -80,9 +82,10 @@ impl<'a> Records<'a> {
     }
 
     /// Returns the record of an erasure, and creates it if there is none.
-    pub(super) async fn open(&self, id: &ErasureId, requested_ms: u64) -> Result<Record, Refusal> {
-        let create =
-            |old: Option<Record>| Ok(old.or(Some(Record { requested_ms, ..Record::default() })));
+    pub(super) async fn open(&self, request: &Request) -> Result<Record, Refusal> {
+        let (id, requested_ms) = (&request.erasure_id, request.requested_ms);
+        let new = Record { target: Some(request.target), requested_ms, ..Record::default() };
+        let create = |old: Option<Record>| Ok(old.or_else(|| Some(new.clone())));
         Box::pin(self.table(id).update(&id.to_string(), create)).await?.ok_or_else(not_found)
     }
 

@@ -6,25 +6,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use tasks::Backoff;
+use futures_util::FutureExt as _;
+use futures_util::future::{join, join_all};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use wire::command::Refusal;
 use wire::service::LateJoin;
 use wire::{ConversationId, Durability, TenantId};
 
 use super::gate::StoreState;
-use super::ledger::{self, Milestone};
+use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
-use super::{no_tenant, zone_of};
+use super::{catch_up, no_tenant, zone_of};
 use crate::Shared;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
+use crate::jobs::retry;
 
+const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const CONCURRENT_LISTINGS_MAX: usize = 32;
-
-type Listing = BTreeMap<ErasureId, Milestone>;
+const CONCURRENT_READS_MAX: usize = 32;
 
 /// Compares this region's ledger with the store. Edges withhold a tenant's data until its lost
 /// erasures are hidden again. Must be called before the node accepts calls.
@@ -34,44 +35,50 @@ pub(crate) fn start(shared: &Arc<Shared>) {
     tenants.retain(|tenant| {
         zone_of(shared, tenant).is_ok_and(|zone| zone.regions.contains(&context.node.region))
     });
-    tenants.iter().for_each(|tenant| shared.erasures.gate.set_state(tenant, StoreState::Unchecked));
+    for tenant in &tenants {
+        shared.erasures.gate.set_state(tenant, StoreState::Unchecked);
+        shared.erasures.gate.set_catching_up(tenant, true);
+    }
     context.is_restoring.store(true, Ordering::Relaxed);
     let shared = shared.clone();
     context.tasks.spawn_until_stop("erasure ledger", async move {
-        let listings = Semaphore::new(CONCURRENT_LISTINGS_MAX);
-        join_all(tenants.into_iter().map(|tenant| check(&shared, tenant, &listings))).await;
+        let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        let checks = tenants.into_iter().map(|it| check(shared.clone(), it, permits.clone()));
+        join_all(checks).await;
         shared.context.is_restoring.store(false, Ordering::Relaxed);
     });
 }
 
-async fn check(shared: &Shared, tenant: TenantId, listings: &Semaphore) {
-    let listing = load_ledger(shared, &tenant, listings).await;
+async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
+    // A restore cannot be ruled out until the ledger is readable.
+    let load = || load_ledger(&shared, &tenant, &permits).boxed();
+    let Some(listing) = retry(&shared, JOB_NAME, &tenant, load).await else { return };
     shared.erasures.gate.add(&tenant, listing.keys().filter_map(ErasureId::subject));
-    let mut backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(5));
-    while zone_of(shared, &tenant).is_ok()
-        && let Err(Blocked { refusal, .. }) = Box::pin(repeat(shared, &tenant, &listing)).await
-    {
-        tracing::info!(%tenant, %refusal, "cannot compare the erasure ledger with the store yet");
-        backoff.pause().await;
-    }
+    let compare = || repeat(&shared, &tenant, &listing).boxed();
+    let caught_up = async {
+        catch_up::wait_for_missed(&shared, &tenant, &listing, &permits).boxed().await;
+        shared.erasures.gate.set_catching_up(&tenant, false);
+    };
+    join(retry(&shared, JOB_NAME, &tenant, compare), caught_up).await;
+    let tasks = shared.context.tasks.clone();
+    tasks.spawn_until_stop("erasure ledger refill", async move {
+        let refill = || catch_up::refill_ledger(&shared, &tenant, &listing, &permits).boxed();
+        retry(&shared, JOB_NAME, &tenant, refill).await;
+    });
 }
 
-/// Lists the ledger, retrying until it is readable. A restore cannot be ruled out before that.
-async fn load_ledger(shared: &Shared, tenant: &TenantId, listings: &Semaphore) -> Listing {
-    let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
-    while zone_of(shared, tenant).is_ok() {
-        let permit = listings.acquire().await;
-        match ledger::list(shared, tenant).await {
-            Ok(listing) => return listing,
-            Err(error) => tracing::error!(%tenant, %error, "failed to read the erasure ledger"),
-        }
-        drop(permit);
-        backoff.pause().await;
-    }
-    Listing::new()
+async fn load_ledger(
+    shared: &Shared,
+    tenant: &TenantId,
+    permits: &Semaphore,
+) -> Result<Listing, Refusal> {
+    let _permit = permits.acquire().await;
+    let listed = ledger::list(shared, tenant).await;
+    listed
+        .inspect_err(|error| tracing::error!(%tenant, %error, "failed to read the erasure ledger"))
 }
 
-async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result<(), Blocked> {
+async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result<(), Refusal> {
     let (gate, records) = (&shared.erasures.gate, Records::new(shared, tenant));
     let unfinished = unfinished_locally(shared, tenant, listing).await?;
     // The jobs that a failed attempt has queued may have recreated their records.

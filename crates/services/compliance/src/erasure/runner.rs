@@ -1,22 +1,20 @@
 //! Works through a tenant's queue. A blocked task gives up its place and is retried later, so that
 //! it never delays the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use tasks::Backoff;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::sleep;
+use wire::TenantId;
 use wire::command::Refusal;
 use wire::service::LateJoin;
-use wire::{ConversationId, TenantId};
 
 use super::{job, restore};
 use crate::Shared;
-use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Queue};
 use crate::jobs::{self, Job, Outcome};
 
@@ -36,20 +34,13 @@ enum Task {
     ReadLedger,
 }
 
-/// The state of a task between its attempts.
-struct Attempts {
-    due: Instant,
-    backoff: Backoff,
-    /// The conversations from which a blocked erasure has already deleted the user's messages.
-    visited: BTreeSet<ConversationId>,
-}
-
 /// Runs until the queue is empty.
 async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let queue = Queue::new(&shared, &tenant);
-    // A running task has no value.
-    let mut tasks = BTreeMap::from([(Task::ReadLedger, Some(Attempts::new()))]);
+    let permits = Semaphore::new(RUNNING_MAX);
+    let mut tasks = BTreeSet::from([Task::ReadLedger]);
     let mut running = FuturesUnordered::new();
+    running.push(complete(&shared, &tenant, Task::ReadLedger, &permits).boxed());
     let mut listing = list(&queue, Duration::ZERO).boxed();
     loop {
         tokio::select! {
@@ -59,20 +50,16 @@ async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
                     return listed.map(|_| None);
                 }
                 for task in listed.unwrap_or_default() {
-                    tasks.entry(task).or_insert_with(|| Some(Attempts::new()));
+                    if tasks.insert(task.clone()) {
+                        running.push(complete(&shared, &tenant, task, &permits).boxed());
+                    }
                 }
                 let delay = LIST_INTERVAL + LIST_INTERVAL_PER_TASK * tasks.len() as u32;
                 listing = list(&queue, delay).boxed();
             }
-            Some((task, retry)) = running.next() => match retry {
-                Some(attempts) => drop(tasks.insert(task, Some(attempts))),
-                None => drop(tasks.remove(&task)),
-            },
-        }
-        while running.len() < RUNNING_MAX
-            && let Some((task, attempts)) = take_due(&mut tasks)
-        {
-            running.push(attempt(&shared, &tenant, task, attempts));
+            Some(task) = running.next() => {
+                tasks.remove(&task);
+            }
         }
     }
 }
@@ -84,36 +71,19 @@ async fn list(queue: &Queue, delay: Duration) -> Result<Vec<Task>, Refusal> {
     Ok(jobs.into_iter().map(|(id, _)| Task::Erase(id)).chain(joins).collect())
 }
 
-/// Marks the task that has been due for longest as running.
-fn take_due(tasks: &mut BTreeMap<Task, Option<Attempts>>) -> Option<(Task, Attempts)> {
-    let waiting = tasks.iter_mut().filter_map(|(task, it)| Some((it.as_ref()?.due, task, it)));
-    let (due, task, attempts) = waiting.min_by_key(|(due, ..)| *due)?;
-    Some((task.clone(), attempts.take_if(|_| due <= Instant::now())?))
-}
-
-/// Runs a task once. The result has its new state if it must be retried.
-fn attempt<'a>(
-    shared: &'a Shared,
-    tenant: &'a TenantId,
-    task: Task,
-    mut attempts: Attempts,
-) -> BoxFuture<'a, (Task, Option<Attempts>)> {
-    Box::pin(async move {
+/// Retries a task until it succeeds, and returns it. Holds a permit only during an attempt.
+async fn complete(shared: &Shared, tenant: &TenantId, task: Task, permits: &Semaphore) -> Task {
+    // The conversations from which a blocked erasure has already deleted the user's messages.
+    let visited = Mutex::new(BTreeSet::new());
+    let attempt = || async {
+        let (_permit, mut visited) = (permits.acquire().await, visited.lock().await);
         let work = match &task {
-            Task::Erase(id) => job::resume(shared, tenant, id, &mut attempts.visited).boxed(),
+            Task::Erase(id) => job::resume(shared, tenant, id, &mut visited).boxed(),
             Task::RemoveAgain(key, join) => job::remove_again(shared, tenant, key, join).boxed(),
             Task::ReadLedger => restore::after_failover(shared, tenant).boxed(),
         };
-        let Err(Blocked { refusal, .. }) = work.await else { return (task, None) };
-        jobs::report(JOB.table, tenant, &refusal);
-        attempts.due = Instant::now() + attempts.backoff.next_pause();
-        (task, shared.context.world.tenancy(tenant).map(|_| attempts))
-    })
-}
-
-impl Attempts {
-    fn new() -> Self {
-        let backoff = Backoff::new(LIST_INTERVAL, Duration::from_secs(5));
-        Self { due: Instant::now(), backoff, visited: BTreeSet::new() }
-    }
+        work.await.map_err(Refusal::from)
+    };
+    jobs::retry(shared, LateJoin::TABLE, tenant, attempt).await;
+    task
 }

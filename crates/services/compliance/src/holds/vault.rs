@@ -1,5 +1,6 @@
 //! The objects of a hold. Each is written to any two regions of the zone, so all regions but one
-//! together have every object. Neither writers nor readers wait for one region that is away.
+//! together have every object. Neither writers nor readers wait for one region that is away. Each
+//! purge [repairs](repair) the objects that have lost a copy.
 //!
 //! | key under `legal-holds/TENANT/HOLD` | content |
 //! |---|---|
@@ -11,19 +12,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use service::{Body, Call, Reply};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ConversationId, RegionId, TenantId};
+use wire::{ConversationId, RegionId, TenantId, ZoneId};
 
 use super::segment::{Batch, Segment, Source};
 use super::{cached, delete_if_released, unavailable};
-use crate::archive::{self, collect};
+use crate::archive::{self, Archive, collect};
 use crate::{Shared, history};
 
 const COPIES: usize = 2;
+const CONCURRENT_REPAIRS_MAX: usize = 8;
 /// The period for which a region is tried last after a write to it has failed.
 const AVOID_FOR: Duration = Duration::from_secs(60);
 
@@ -35,11 +38,14 @@ pub(crate) struct Vault<'a> {
     regions: Vec<RegionId>,
     /// The number of regions that together have every object.
     read_quorum: usize,
+    /// The number of regions that must store a new object.
+    write_quorum: usize,
 }
 
 enum Content<'a> {
     Records(Bytes),
     File { media_id: &'a str },
+    LocalObject(&'a Archive),
 }
 
 impl<'a> Vault<'a> {
@@ -48,7 +54,8 @@ impl<'a> Vault<'a> {
         let zone = world.zone_of(tenant).map(|zone| &zone.regions[..]).unwrap_or_default();
         let regions = world.nearest_first(shared.context.node.region, zone);
         let read_quorum = regions.len().saturating_sub(COPIES) + 1;
-        Self { shared, tenant, hold, regions, read_quorum }
+        let write_quorum = COPIES.min(regions.len());
+        Self { shared, tenant, hold, regions, read_quorum, write_quorum }
     }
 
     /// Stores the files of a batch, and then its records.
@@ -76,12 +83,15 @@ impl<'a> Vault<'a> {
         regions.sort_by_cached_key(|region| {
             holds.failures.lock().get(region).copied().filter(|at| at.elapsed() < AVOID_FOR)
         });
-        let (mut needed, mut reason) = (COPIES.min(regions.len()), String::new());
+        let (mut needed, mut reason) = (self.write_quorum, String::new());
         for region in regions {
             let body = match &content {
                 Content::Records(lines) => Some(service::body(lines.clone())),
                 Content::File { media_id } => {
                     history::read_file(context, self.tenant, media_id, None).await?
+                }
+                Content::LocalObject(archive) => {
+                    Some(archive.read(&object_key(self.tenant, self.hold, key)))
                 }
             };
             // A takeout lists the files that no longer existed.
@@ -153,11 +163,51 @@ impl<'a> Vault<'a> {
     }
 }
 
+/// Copies the objects of the tenant's holds that only this region has to a second region. A region
+/// that is away may never return, so its copies do not count.
+pub(crate) async fn repair(
+    shared: &Shared,
+    zone: ZoneId,
+    tenant: &TenantId,
+) -> Result<(), Refusal> {
+    let (archive, away) = (&shared.archives.open(zone).await?, shared.context.regions_away(zone));
+    for hold in archive.children(&archive::prefix(archive::HOLDS, tenant)).await? {
+        let mut others = Vault::new(shared, tenant, &hold).regions;
+        others.retain(|region| *region != shared.context.node.region && !away.contains(region));
+        if others.is_empty() {
+            break;
+        }
+        let conversations = archive.children(&object_key(tenant, &hold, "changes")).await?;
+        let mut directories = vec!["files".to_owned()];
+        directories.extend(conversations.iter().map(|id| format!("changes/{id}")));
+        let hold = hold.as_str();
+        let copy = |directory: String| {
+            let (regions, read_quorum) = (others.clone(), others.len());
+            let vault = Vault { shared, tenant, hold, regions, read_quorum, write_quorum: 1 };
+            Box::pin(copy_missing(archive, vault, directory))
+        };
+        let directories = stream::iter(directories).map(Ok);
+        directories.try_for_each_concurrent(CONCURRENT_REPAIRS_MAX, copy).await?;
+    }
+    Ok(())
+}
+
+async fn copy_missing(from: &Archive, mut to: Vault<'_>, directory: String) -> Result<(), Refusal> {
+    let local = object_names(from, &object_key(to.tenant, to.hold, &directory)).await?;
+    let remote = to.list(&directory).await?;
+    for name in local {
+        if !remote.contains_key(&name) {
+            Box::pin(to.put(&format!("{directory}/{name}"), Content::LocalObject(from))).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Serves this region's objects to other nodes. The path is the id of a hold and a key within it.
 pub(super) async fn serve(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let (tenant, id) = (&call.head.tenant.clone(), call.path(0)?.to_owned());
     let archive = shared.archives.of(tenant).await?;
-    let key = format!("{}/{}", archive::prefix(archive::HOLDS, tenant), call.head.path.join("/"));
+    let key = object_key(tenant, &id, call.path(1).unwrap_or_default());
     match call.operation() {
         "holds.put" => {
             archive.put_held(&key, call.body).await?;
@@ -169,12 +219,18 @@ pub(super) async fn serve(shared: &Shared, call: Call) -> Result<Reply, Refusal>
         }
         "holds.get" => Ok(Reply::stream(200, archive.read(&key))),
         "holds.directories" => Ok(Reply::json(200, &archive.children(&key).await?)),
-        "holds.objects" => {
-            let keys = archive.list(&key).await?;
-            let names = keys.iter().filter_map(|it| it.strip_prefix(&key)?.strip_prefix('/'));
-            Ok(Reply::json(200, &names.collect::<Vec<_>>()))
-        }
+        "holds.objects" => Ok(Reply::json(200, &object_names(&archive, &key).await?)),
         "holds.destroy" => delete_if_released(shared, tenant, &id).await.map(|()| Reply::empty()),
         _ => Err(call.unsupported()),
     }
+}
+
+fn object_key(tenant: &TenantId, hold: &str, key: &str) -> String {
+    format!("{}/{hold}/{key}", archive::prefix(archive::HOLDS, tenant))
+}
+
+async fn object_names(archive: &Archive, directory: &str) -> Result<Vec<String>, Refusal> {
+    let keys = archive.list(directory).await?;
+    let names = keys.iter().filter_map(|key| key.strip_prefix(directory)?.strip_prefix('/'));
+    Ok(names.map(str::to_owned).collect())
 }

@@ -16,7 +16,7 @@ use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
 use wire::{ConversationId, Durability, ErrorCode, ShardId, TenantId, UserId};
 
 use super::{Policy, Schedule};
-use crate::jobs::Outcome;
+use crate::jobs::{self, Outcome};
 use crate::zone_scan::{self, unreadable};
 use crate::{Shared, holds};
 
@@ -37,6 +37,7 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let Some(tenancy) = shared.context.world.tenancy(&tenant) else { return Ok(None) };
     let started = Instant::now();
     let schedule = Schedule::load(&shared, &tenant).await?;
+    Box::pin(schedule.audit(&shared, &tenant)).await?;
     let Policy { conversations, .. } = &schedule.policy;
     if schedule.policy.keeps_unlisted() && conversations.values().all(Option::is_none) {
         return Ok(None);
@@ -63,9 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
         delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
     }
     if let Some(error) = failure {
-        metrics::counter!("hearth_compliance_job_failures_total", "job" => super::TABLE)
-            .increment(1);
-        tracing::info!(tenant = %sweep.tenant, %error, "retention sweep is incomplete, retrying");
+        jobs::report(super::TABLE, &sweep.tenant, &error);
         delay = delay.min(RETRY_DELAY);
     }
     Ok(Some(delay))

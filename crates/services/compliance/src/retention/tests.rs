@@ -1,4 +1,3 @@
-use serde_json::Value;
 use wire::ConversationKind::{Channel, Direct, Group};
 use wire::{ConversationId, ConversationKind, Durability, ErrorCode, RegionId, ShardId, ZoneId};
 
@@ -77,6 +76,19 @@ fn successive_full_policies_fit_into_a_table_entry_and_keep_their_grace() {
         assert_eq!(periods(&schedule, 2_499)[1], Some(policy::KEEP_S_MAX));
         assert_eq!(periods(&schedule, 2_500)[1], Some(1));
     }
+}
+
+#[test]
+fn an_unwritten_audit_entry_is_stored_with_the_policy_and_survives_later_policies() {
+    let mut stored = json!({"policy": {"keep_s": 10}, "previous": null, "effective_ms": 1});
+    for keep_s in [20, 5, 30] {
+        let loaded = serde_json::from_value(stored).unwrap();
+        let schedule = put(loaded, 1_000, &json!({"keep_s": keep_s}));
+        stored = json!(schedule.requested(UserId::new("ann").unwrap(), 1_000));
+    }
+    let Schedule { unaudited, .. } = serde_json::from_value(stored).unwrap();
+    let audited: Value = unaudited.iter().map(|it| it.detail["keep_s"].clone()).collect();
+    assert_eq!(audited, json!([20, 5, 30]));
 }
 
 #[test]

@@ -9,11 +9,13 @@ use service::{Body, ServiceContext};
 use wire::client::person::{ConversationSettingsPayload, MePayload, UserPayload};
 use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
+use wire::service::{CallHead, Caller};
 use wire::{ConversationId, UserId};
 
 use super::build::Build;
 use super::html::{Page, USER_INTRO};
 use super::zip::{Zip, failed};
+use crate::archive::{collect, found};
 use crate::history::{self, Erasing, History};
 
 const CONCURRENCY: usize = 4;
@@ -28,7 +30,11 @@ pub(super) async fn write(
     let (context, tenant) = (&build.shared.context, build.tenant);
     let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
     let stream = context.world.user_stream_id(tenant, user).ok_or_else(|| failed("no tenant"))?;
-    manifest["up_to_date"] = build.catch_up(history::INBOX_CONSUMER).await?.into();
+    // List these before the messages, so that a file that is posted in between is not missed.
+    let (unposted, has_all_regions) = Box::pin(unposted_files(context, &actor)).await?;
+    let has_caught_up = build.catch_up(history::INBOX_CONSUMER).await?;
+    manifest["up_to_date"] = (has_all_regions && has_caught_up).into();
+    manifest["unposted_files"] = json!(unposted);
     let ids = history::conversations_of(build.shared, stream).await?;
     let keys = gather(build, &actor, &ids).await?;
 
@@ -44,7 +50,7 @@ pub(super) async fn write(
     // A profile can name any media id, so the avatar is read with the user's own permissions.
     let avatar = about["profile"]["avatar_media_id"].as_str();
     let mut files = BTreeMap::from_iter(avatar.map(|id| (id.to_owned(), Some(actor))));
-    files.extend(attachments.into_iter().map(|id| (id, None)));
+    files.extend(attachments.into_iter().chain(unposted.into_keys()).map(|id| (id, None)));
     let mut missing = Vec::new();
     for (id, reader) in files {
         match history::read_file(context, tenant, &id, reader).await? {
@@ -54,6 +60,32 @@ pub(super) async fn write(
     }
     manifest["missing_files"] = missing.into();
     Ok(())
+}
+
+/// Returns the names of the user's avatars and other uploads that are in no message, by media id,
+/// and whether every region was reachable.
+async fn unposted_files(
+    context: &ServiceContext,
+    actor: &Actor,
+) -> Result<(BTreeMap<String, String>, bool), Refusal> {
+    let zone = context.world.zone_of(&actor.tenant).ok_or_else(|| failed("no tenant"))?;
+    let (mut regions, away) = (zone.regions.clone(), context.regions_away(zone.id));
+    regions.retain(|region| !away.contains(region));
+    let mut names = BTreeMap::new();
+    for region in regions {
+        let head = CallHead {
+            region: Some(region),
+            caller: Some(Caller { actor: actor.clone(), roles: Vec::new() }),
+            ..CallHead::new("media", "unposted", actor.tenant.clone())
+        };
+        let Some(reply) = found(context.call_long(head, service::body("")).await)? else {
+            context.require_disabled("media", &actor.tenant, Some(region)).await?;
+            continue;
+        };
+        let body = collect(reply.body).await?;
+        names.extend(serde_json::from_slice::<BTreeMap<String, String>>(&body).map_err(failed)?);
+    }
+    Ok((names, away.is_empty()))
 }
 
 /// Stores the user's records of each conversation, and returns their keys.

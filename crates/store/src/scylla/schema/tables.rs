@@ -16,6 +16,9 @@ const SPECULATIVE_RETRY: &str = "15ms";
 /// hint window instead of zero.
 const GC_GRACE_SECS: i32 = 3 * 60 * 60;
 
+/// Makes ScyllaDB follow `gc_grace_seconds`, whether or not the table has been repaired.
+const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
+
 pub(super) struct Table {
     pub(super) conditional: bool,
     pub(super) name: &'static str,
@@ -47,19 +50,27 @@ impl Table {
         );
         with.extend(self.only_expires().then(|| expiry_option(dialect)));
         with.extend(self.keeps_removals().then(|| removal_option(options, zone)));
+        with.extend(self.needs_gc_mode(dialect).then(|| GC_AFTER_GRACE.to_owned()));
         with.extend((!self.with.is_empty()).then(|| self.with.to_owned()));
         with.join(" AND ")
     }
 
-    /// Returns whether rows have a TTL. Every replica expires its own copy, so dropping the
-    /// tombstones early cannot bring a row back for longer than that.
+    /// Returns whether tombstones may be dropped early, because every replica expires its own copy
+    /// of a row.
     fn only_expires(&self) -> bool {
-        self.ttl_days.is_some() && !self.conditional
+        self.ttl_days.is_some() && !self.conditional && !self.keeps_removals()
     }
 
-    /// Returns whether only a tombstone keeps a removed row from being projected again for good.
+    /// Returns whether only a tombstone keeps a replay or a repair from restoring a removed row.
     fn keeps_removals(&self) -> bool {
-        self.name.starts_with(ROW_TABLES) && !self.only_expires()
+        self.name.starts_with(ROW_TABLES)
+    }
+
+    /// Returns whether ScyllaDB must both keep removals and drop expired rows without a repair.
+    fn needs_gc_mode(&self, dialect: Dialect) -> bool {
+        matches!(dialect, Dialect::Scylla { .. })
+            && self.keeps_removals()
+            && self.ttl_days.is_some()
     }
 
     /// Compares the options of the existing table with the expected ones.
@@ -96,6 +107,9 @@ impl Table {
         }
         if self.only_expires() && !actual.drops_expired_rows(dialect) {
             report("keeps expired rows on disk".to_owned(), expiry_option(dialect));
+        }
+        if self.needs_gc_mode(dialect) && actual.drops_expired_rows(dialect) {
+            report("drops removals immediately".to_owned(), GC_AFTER_GRACE.to_owned());
         }
         let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
         if self.keeps_removals() && grace <= log_secs(options, zone) {
@@ -162,9 +176,8 @@ pub(in crate::scylla) fn row_table_graces(
     options: &ScyllaOptions,
     zone: ZoneId,
 ) -> Vec<(&'static str, u64)> {
-    let (long, short) = (removal_secs(options, zone), GC_GRACE_SECS.unsigned_abs().into());
-    let tables = TABLES.iter().filter(|table| table.name.starts_with(ROW_TABLES));
-    tables.map(|table| (table.name, if table.keeps_removals() { long } else { short })).collect()
+    let tables = TABLES.iter().filter(|table| table.keeps_removals());
+    tables.map(|table| (table.name, removal_secs(options, zone))).collect()
 }
 
 const LOG: &str = "shard_log";
@@ -287,6 +300,31 @@ mod tests {
         };
         assert_eq!(check(14)[0].hint, "ALTER TABLE rows WITH gc_grace_seconds = 1296000");
         assert_eq!(check(15), []);
+    }
+
+    #[test]
+    fn a_dedupe_table_that_drops_removals_early_is_reported() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let table = TABLES.iter().find(|table| table.name == "row_by_sender").unwrap();
+        let actual = ExistingTable {
+            speculative_retry: Some("15ms".into()),
+            default_time_to_live: Some(30 * 86_400),
+            gc_grace_seconds: Some(GC_GRACE_SECS),
+            extensions: Some([("tombstone_gc".to_owned(), b"immediate".to_vec())].into()),
+            ..ExistingTable::default()
+        };
+        let grace = "gc_grace_seconds = 1296000";
+        for (dialect, expected) in [
+            (Dialect::Cassandra, vec![grace]),
+            (Dialect::Scylla { tablets_enforced: false }, vec![GC_AFTER_GRACE, grace]),
+        ] {
+            let issues = table.check("rows", &actual, &options, dialect, ZoneId(1));
+            assert_eq!(issues.len(), expected.len());
+            for (issue, option) in issues.iter().zip(expected) {
+                assert_eq!(issue.hint, format!("ALTER TABLE rows WITH {option}"));
+                assert!(table.options(&options, dialect, ZoneId(1)).contains(option));
+            }
+        }
     }
 
     #[test]
