@@ -102,7 +102,9 @@ impl Engine {
             .journal_compression(CompressionType::None)
             .max_journaling_size(JOURNAL_BYTES)
             .manual_journal_persist(true)
-            .worker_threads(2)
+            // fjall's first worker only flushes. It spins on a compaction request until another
+            // worker is free, so with two workers it would occupy a core during every compaction.
+            .worker_threads(3)
             .open()?;
         let table = |table: Table| db.keyspace(table.name(), || options(table, sizes));
         let tables = [
