@@ -11,11 +11,12 @@ use hearth_stories::socket::Socket;
 use hearth_stories::{HANG_TIMEOUT, eventually_within};
 use serde_json::{Value, json};
 
-use crate::senders::{Outcome, Senders};
+use crate::senders::{Senders, mean_rate};
 use crate::{cpu_s, median_of};
 
 const SENDERS: usize = 64;
-const CONTROL_ROUNDS: usize = 4;
+/// Long enough to include several compactions.
+const CONTROL_ROUNDS: usize = 10;
 
 pub(crate) fn run(args: &[String]) {
     let number = |index: usize, default| args.get(index).map_or(default, |it| it.parse().unwrap());
@@ -57,10 +58,6 @@ pub(crate) fn run(args: &[String]) {
     }
     let [from, to] = ["requested_ms", "hidden_ms"].map(|field| erasure[field].as_f64().unwrap());
     println!("  hidden after {:.1} s", (to - from) / 1_000.0);
-}
-
-fn mean_rate(rounds: &[Outcome]) -> f64 {
-    rounds.iter().map(|round| round.acks_per_s).sum::<f64>() / rounds.len() as f64
 }
 
 async fn fill(user: &User, conversations: usize, messages: usize) {

@@ -20,6 +20,11 @@ pub(crate) struct Outcome {
     pub(crate) cpu_ms_per_1000: f64,
 }
 
+/// Returns the mean acks per second. A median would leave out the rounds with compactions.
+pub(crate) fn mean_rate(rounds: &[Outcome]) -> f64 {
+    rounds.iter().map(|round| round.acks_per_s).sum::<f64>() / rounds.len() as f64
+}
+
 /// A set of sending sessions, by default each in its own group.
 pub(crate) struct Senders {
     sockets: Vec<WsClient>,
