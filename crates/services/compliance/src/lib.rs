@@ -44,7 +44,7 @@ config::section! {
         /// most 20 % of that disk.
         reserve_bytes: u64 = default("1073741824"),
         /// Limits the load of one node's erasures. Each erased message is rewritten twice.
-        erasure_rewrites_per_second: u32 = default("1500") in 1..=u32::MAX,
+        erasure_rewrites_per_second: u32 = default("750") in 1..=u32::MAX,
         buckets as "bucket": Vec<objects::BucketConfig> = nested(),
     }
     internal {

@@ -27,9 +27,9 @@ const REPLICATION_POLL: Duration = Duration::from_millis(250);
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cost of one request, measured in rewritten messages.
-const STEP_COST: u64 = 4;
+const STEP_COST: u64 = 2;
 /// The cost of each request after the first [`SHORT_WALK_STEPS`], which reads a full page.
-const PAGE_COST: u64 = 40;
+const PAGE_COST: u64 = 20;
 const SHORT_WALK_STEPS: u64 = 8;
 
 /// The time at which a node's erasures have used up their budget.
