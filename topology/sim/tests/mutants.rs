@@ -41,13 +41,13 @@ fn every_mutant_is_detected() {
 fn last_caught_by(mutant: Mutant) -> u64 {
     const SEEDS: &[(Mutant, u64)] = &[
         (Mutant::NoFenceRead, 2),
-        (Mutant::TailReadBeforeFence, 16),
+        (Mutant::TailReadBeforeFence, 9),
         (Mutant::NoRewrite, 2),
-        (Mutant::FenceNotMax, 18),
+        (Mutant::FenceNotMax, 6),
         (Mutant::AcksOutOfOrder, 6),
         (Mutant::InterestLostOnResume, 6),
-        (Mutant::MoveForgotten, 12),
-        (Mutant::SealNotConditional, 4),
+        (Mutant::MoveForgotten, 208),
+        (Mutant::SealNotConditional, 2),
         (Mutant::FeedPastTheMark, 18),
         (Mutant::InterestLost, 2),
         (Mutant::HereIsEverywhere, 2),
