@@ -171,38 +171,31 @@ async fn neither_a_pipelined_edit_nor_a_buffered_receipt_nor_a_zombie_restores_t
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_lacks_a_rewritten_message_does_not_serve_it() {
-    let (mut harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
-    let mut job = Job::new(&mut harness, "demo", id);
-    edge.request(&ann, id, UserCommand::Send(mention("m-4"))).await.unwrap();
-    settle().await;
-    harness.simulated().cut(HOME, AWAY);
-    assert!(job.run(100).await);
-    let as_of = head(&edge, &ann, id).await;
-    let rows = written(&harness, HOME, id).await.into_iter();
-    let (messages, others) = rows.partition(|row| row.id.kind == Kind::Message);
-    harness.store(AWAY).project(id.shard, others).await.unwrap();
-    let read = read_replica(&edge, &node("r2/core/1"), &ann, id, (newest(9), as_of)).await;
-    assert_eq!(read.unwrap_err().code, ErrorCode::HomeUnavailable);
-    harness.store(AWAY).project(id.shard, messages).await.unwrap();
-    assert_eq!(replica_history(&edge, &ann, id, as_of).await.len(), 4);
+    assert_replica_needs(Kind::Message, "ann", UserCommand::Send(mention("m-4")), 4).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_missed_a_withdrawal_does_not_serve_the_old_count() {
+    assert_replica_needs(Kind::Reaction, "bob", react("r", 1), 3).await;
+}
+
+/// Runs a command, and then a scrub while a replica is cut off. Asserts that the replica serves no
+/// history until it has received the rows of `kind`.
+async fn assert_replica_needs(kind: Kind, by: &str, command: UserCommand, messages: usize) {
     let (mut harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
     let mut job = Job::new(&mut harness, "demo", id);
-    edge.request(&actor("demo", "bob"), id, react("r", 1)).await.unwrap();
+    edge.request(&actor("demo", by), id, command).await.unwrap();
     settle().await;
     harness.simulated().cut(HOME, AWAY);
     assert!(job.run(100).await);
     let as_of = head(&edge, &ann, id).await;
     let rows = written(&harness, HOME, id).await.into_iter();
-    let (counts, others) = rows.partition(|row| row.id.kind == Kind::Reaction);
+    let (withheld, others) = rows.partition(|row| row.id.kind == kind);
     harness.store(AWAY).project(id.shard, others).await.unwrap();
     let read = read_replica(&edge, &node("r2/core/1"), &ann, id, (newest(9), as_of)).await;
     assert_eq!(read.unwrap_err().code, ErrorCode::HomeUnavailable);
-    harness.store(AWAY).project(id.shard, counts).await.unwrap();
-    assert_eq!(replica_history(&edge, &ann, id, as_of).await.len(), 3);
+    harness.store(AWAY).project(id.shard, withheld).await.unwrap();
+    assert_eq!(replica_history(&edge, &ann, id, as_of).await.len(), messages);
 }
 
 #[tokio::test(start_paused = true)]
