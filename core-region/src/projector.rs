@@ -246,8 +246,15 @@ mod tests {
         let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
         let frame = |epoch, slot| {
             let (user, device) = (UserId::new("annabel").unwrap(), None);
-            let receipts =
-                vec![Receipt { conversation, user, read: true, device, seq: 1, private: false }];
+            let receipts = vec![Receipt {
+                conversation,
+                user,
+                read: true,
+                device,
+                seq: 1,
+                private: false,
+                away: false,
+            }];
             LogFrame { epoch: Epoch(epoch), slot: Slot(slot), ts_ms: 0, changes: vec![], receipts }
         };
         let store = simulated.store(home);

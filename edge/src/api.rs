@@ -59,6 +59,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/groups", post(conversations::create_group))
         .route("/v1/groups/{id}", get(conversations::view).patch(groups::change_settings))
         .route("/v1/groups/{id}/leave", post(groups::leave))
+        .route("/v1/groups/{id}/permissions", get(bans::permissions))
         .route("/v1/groups/{id}/bans", get(bans::list))
         .route("/v1/groups/{id}/bans/{user}", put(bans::impose).delete(bans::lift))
         .route(

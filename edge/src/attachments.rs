@@ -4,7 +4,6 @@ use shard_client::calls;
 use wire::client::AttachmentPayload;
 use wire::command::{Actor, Draft, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
-use wire::message::Attachment;
 use wire::service::{CallHead, Caller};
 use wire::{ConversationId, MessageId};
 
@@ -33,13 +32,8 @@ pub(crate) async fn resolve(
     let mut reply = Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(""))).await?;
     let body = calls::read(&mut reply.body, HTTP_BODY_BYTES).await?;
     let payloads: Vec<AttachmentPayload> = serde_json::from_slice(&body).map_err(|_| internal())?;
-    let resolved: Option<_> = payloads.into_iter().map(to_attachment).collect();
+    let resolved: Option<_> =
+        payloads.into_iter().map(AttachmentPayload::into_attachment).collect();
     draft.attachments = resolved.ok_or_else(internal)?;
     Ok(())
-}
-
-fn to_attachment(payload: AttachmentPayload) -> Option<Attachment> {
-    let AttachmentPayload { media_id, name, content_type, bytes, width, height } = payload;
-    let (media_id, name, content_type) = (media_id.into(), name?.into(), content_type?.into());
-    Some(Attachment { media_id, name, content_type, bytes: bytes?, width, height })
 }

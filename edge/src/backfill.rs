@@ -12,6 +12,7 @@
 mod flights;
 mod gap;
 mod job;
+mod listing;
 mod page;
 mod runner;
 mod shared_pages;

@@ -50,6 +50,8 @@ pub(crate) struct Session {
     /// `None` before the session has begun and after it has ended.
     permit: Mutex<Option<SessionPermit>>,
     has_received_frame: AtomicBool,
+    /// Whether the device is unattended. Receipts read this without the lock of the presence state.
+    pub(crate) is_away: AtomicBool,
     pub(crate) outbox: Outbox,
     /// The weighted number of client requests that await a response.
     pending_requests: AtomicU32,
@@ -66,6 +68,8 @@ pub(crate) struct Session {
     /// The attached conversations, sorted. `None` after the session has ended, which prevents
     /// further attaches.
     attached: Mutex<Option<Vec<ConversationId>>>,
+    /// Whether every conversation in the user's own stream has been added to `attached`.
+    pub(crate) is_listed: AtomicBool,
     pub(crate) history_access: HistoryAccess,
     pub(crate) backfill: BackfillQueue,
     /// Sends that wait for the media service, or are queued behind one that does.
@@ -105,6 +109,7 @@ impl Session {
             renewal: Mutex::default(),
             ticket: rand::random(),
             permit: Mutex::default(),
+            is_away: AtomicBool::new(false),
             has_received_frame: AtomicBool::new(false),
             outbox: Outbox::new(account),
             pending_requests: AtomicU32::new(0),
@@ -114,6 +119,7 @@ impl Session {
             refused_until_ms: AtomicU64::new(0),
             has_refused_backlog: AtomicBool::new(false),
             attached: Mutex::new(Some(Vec::new())),
+            is_listed: AtomicBool::new(false),
             history_access: HistoryAccess::default(),
             backfill: BackfillQueue::default(),
             send_queues: SendQueues::default(),

@@ -219,6 +219,15 @@ impl<T> Json<T> {
 }
 
 pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>, Refused> {
+    let (body, is_truncated) = read_prefix(request, min_rate).await?;
+    if is_truncated { Err(body_too_large()) } else { Ok(body) }
+}
+
+/// Reads a body up to the size limit, and returns it with whether a remainder was discarded.
+pub(crate) async fn read_prefix(
+    request: Request,
+    min_rate: MinRate,
+) -> Result<(Vec<u8>, bool), Refused> {
     let permits = request.extensions().get::<Arc<RequestPermits>>().cloned();
     let mut chunks = request.into_body().into_data_stream();
     let (mut body, mut len) = (Vec::new(), 0);
@@ -230,20 +239,21 @@ pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>,
         let chunk = chunk.map_err(|_| Refused::bad_request("the request body was truncated"))?;
         progress.record(chunk.len());
         len += chunk.len();
-        if len <= limits::HTTP_BODY_BYTES {
-            body.extend_from_slice(&chunk);
+        let room = limits::HTTP_BODY_BYTES - body.len();
+        if room > 0 {
+            body.extend_from_slice(&chunk[..chunk.len().min(room)]);
             if let Some(permits) = &permits {
                 permits.hold_body(body.capacity())?;
             }
         } else if len > DRAIN_BYTES {
-            break;
+            return Err(body_too_large());
         }
     }
-    if len > limits::HTTP_BODY_BYTES {
-        let detail = format!("the body exceeds {} bytes", limits::HTTP_BODY_BYTES);
-        return Err(Refused::new(ErrorCode::TooLarge, detail));
-    }
-    Ok(body)
+    Ok((body, len > limits::HTTP_BODY_BYTES))
+}
+
+fn body_too_large() -> Refused {
+    Refused::new(ErrorCode::TooLarge, format!("the body exceeds {} bytes", limits::HTTP_BODY_BYTES))
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {

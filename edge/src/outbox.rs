@@ -46,7 +46,7 @@ struct State {
     settling: Settling,
     /// Whether any event has been sent.
     has_sent_event: bool,
-    /// Whether the client can send frames and has not synced yet.
+    /// Whether the client can send frames and its next `sync` lists its conversations.
     awaits_sync: bool,
     sent_early: SentEarly,
     /// Whether the session is [parked] between two long polls.

@@ -11,6 +11,7 @@
 
 mod forget;
 mod hub;
+mod idle;
 mod link;
 mod lookup;
 mod placement;
@@ -24,6 +25,7 @@ use std::time::{Duration, Instant};
 use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
+use lru::LruCache;
 use mesh::Channel;
 use parking_lot::Mutex;
 use tasks::clock::unix_ms;
@@ -31,7 +33,7 @@ use tokio::sync::{Notify, mpsc};
 use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
-use wire::{NodeId, RegionId, UserId};
+use wire::{NodeId, RegionId, Subject, UserId};
 
 use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
@@ -65,6 +67,8 @@ struct State {
     /// Whether all local users have been sent on the current stream.
     has_sent_snapshot: bool,
     ended: EndedSessions,
+    /// When each user last left an attended session, on the clock of [`Presences::now_ms`].
+    attended_ms: LruCache<Subject, u64>,
     /// Keyed by session number.
     resuming: HashMap<u64, resume::Resuming>,
 }
@@ -84,6 +88,7 @@ impl Presences {
             unsent: VecDeque::new(),
             has_sent_snapshot: false,
             ended: EndedSessions::default(),
+            attended_ms: LruCache::unbounded(),
             resuming: HashMap::new(),
         };
         let hub = HubService::start(node.clone(), world.clone(), mesh.clone(), tasks);
@@ -135,7 +140,9 @@ impl Presences {
         let Some(privacy_settings) = session.privacy_settings() else { return };
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.state.lock();
-        if state.devices.contains(&user) {
+        // A starting session applies them in `begin`. Doing so earlier would publish a user who is
+        // reconnecting, or between two polls, as offline.
+        if state.devices.state(&user, session.number).is_some() {
             state.devices.set_privacy(&user, privacy_settings.privacy.clone(), now_ms);
             self.wakeup.notify_one();
         }
@@ -156,6 +163,7 @@ impl Presences {
         if let Some(resuming) = state.resuming.get_mut(&session.number) {
             resuming.has_set_state = true;
         }
+        self.track_idle(&mut state, session, presence);
         state.devices.set(&user_key(&session.actor), session.number, presence, now);
         self.wakeup.notify_one();
     }
@@ -212,6 +220,7 @@ impl Presences {
             state.ended.insert(user.clone(), session.ticket, device, expires_ms);
         }
         state.resuming.remove(&session.number);
+        self.track_idle(&mut state, session, Presence::UNKNOWN);
         state.devices.disconnect(&user, session.number, now);
         for user in state.watchers.end(session) {
             state.subscription.unwatch(&user);

@@ -23,6 +23,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             Ok(
                 NodeRequest::EndSession { rid, .. }
                 | NodeRequest::RemoveDevice { rid, .. }
+                | NodeRequest::IdleTime { rid, .. }
                 | NodeRequest::PurgeCaches { rid, .. },
             ) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "a core has no sessions");

@@ -193,7 +193,7 @@ mod tests {
         let (lost, next) = (stream("r1/edge/1"), stream("r1/edge/1"));
         let mut backlog = backlog(99);
         (1..=3).for_each(|rid| backlog.push(send(&lost, "ann", rid)));
-        let signal = Signal::Receipt { read: true, seq: 1, private: false };
+        let signal = Signal::Receipt { read: true, seq: 1, private: false, away: false };
         let request =
             OwnerRequest::Signal { actor: actor("ann"), conversation: conversation(), signal };
         backlog.push(Input::new(lost.clone(), request, 20));

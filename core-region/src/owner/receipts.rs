@@ -42,12 +42,12 @@ impl Receipts {
         entry: &mut Entry,
         (actor, signal): (&Actor, &Signal),
     ) {
-        let Signal::Receipt { read, seq, private } = *signal else { return };
+        let Signal::Receipt { read, seq, private, away } = *signal else { return };
         if entry.conversation.check_served_by(shard).is_err() {
             // The conversation is in another shard, or is moving to one.
             return;
         }
-        let reported = ReportedReceipt { read, seq, private };
+        let reported = ReportedReceipt { read, seq, private, away };
         let receipt_update =
             entry.conversation.receive_receipt(actor, reported, entry.committed_seq);
         let Some(ReceiptUpdate { receipts, delivery, audience }) = receipt_update else { return };

@@ -18,7 +18,7 @@ pub(crate) async fn send_receipt(
     read: bool,
     seq: u64,
 ) {
-    let signal = Signal::Receipt { read, seq, private: false };
+    let signal = Signal::Receipt { read, seq, private: false, away: false };
     let frame = ToOwner::Signal { actor: actor.clone(), conversation: id, signal };
     stream.send_raw(frame.to_bytes()).await;
 }
@@ -70,7 +70,7 @@ async fn read_receipts_survive_a_takeover_and_a_move() {
             other => panic!("{other:?}"),
         })
         .collect();
-    let signal = |read, seq| Signal::Receipt { read, seq, private: false };
+    let signal = |read, seq| Signal::Receipt { read, seq, private: false, away: false };
     assert_eq!(
         announced,
         [("bob".to_owned(), signal(true, 3)), ("cem".to_owned(), signal(false, 5))]

@@ -96,7 +96,7 @@ impl Outage {
 
     /// Sends a read receipt and waits until it is stored.
     async fn read(&self, by: &Actor, seq: u64) {
-        let signal = Signal::Receipt { read: true, seq, private: false };
+        let signal = Signal::Receipt { read: true, seq, private: false, away: false };
         let frame = ToOwner::Signal { actor: by.clone(), conversation: self.group, signal };
         let mut stream = self.edge.open(self.shard).await;
         stream.send_raw(frame.to_bytes()).await;

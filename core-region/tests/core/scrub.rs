@@ -142,7 +142,7 @@ async fn neither_a_pipelined_edit_nor_a_buffered_receipt_nor_a_zombie_restores_t
         edge.request(&ann, id, command).await.unwrap();
     }
     let (mut signals, mut stream) = (edge.open(id.shard).await, job.worker.open(id.shard).await);
-    let signal = Signal::Receipt { read: true, seq: 4, private: false };
+    let signal = Signal::Receipt { read: true, seq: 4, private: false, away: false };
     let receipt = ToOwner::Signal { actor: actor("demo", "bob"), conversation: id, signal };
     signals.send_raw(receipt.to_bytes()).await;
     signals.query(Some(&ann), id, Query::Membership).await.unwrap().unwrap();

@@ -108,6 +108,19 @@ impl DevIssuer {
         ttl_s: u64,
         now_ms: u64,
     ) -> String {
+        self.issue_with(tenant, user, DevClaims { device, roles, email: None }, ttl_s, now_ms)
+    }
+
+    /// Like [`DevIssuer::issue`], with any of the optional claims.
+    #[must_use]
+    pub fn issue_with(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        optional: DevClaims<'_>,
+        ttl_s: u64,
+        now_ms: u64,
+    ) -> String {
         #[derive(Serialize)]
         struct Payload<'a> {
             iss: &'a str,
@@ -116,18 +129,27 @@ impl DevIssuer {
             tenant: &'a TenantId,
             iat: u64,
             exp: u64,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            device: Option<&'a DeviceId>,
-            #[serde(skip_serializing_if = "<[String]>::is_empty")]
-            roles: &'a [String],
+            #[serde(flatten)]
+            optional: DevClaims<'a>,
         }
         let iat = now_ms / 1000;
         let exp = iat.saturating_add(ttl_s);
         self.0.sign(
             "JWT",
-            &Payload { iss: DEV_ISSUER, aud: AUDIENCE, sub: user, tenant, iat, exp, device, roles },
+            &Payload { iss: DEV_ISSUER, aud: AUDIENCE, sub: user, tenant, iat, exp, optional },
         )
     }
+}
+
+/// The optional claims of a development token.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct DevClaims<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device: Option<&'a DeviceId>,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    pub roles: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub email: Option<&'a str>,
 }
 
 /// Signs stream tokens and bot tokens. All edges of a mesh share the same key.

@@ -38,7 +38,7 @@ pub mod verifier;
 
 pub use error::{AuthError, KeyError};
 pub use jwks::Jwks;
-pub use keys::{DevIssuer, Keys, PublicKey, StreamKey};
+pub use keys::{DevClaims, DevIssuer, Keys, PublicKey, StreamKey};
 pub use mapping::ClaimMapping;
 pub use resume::ResumeTicket;
 pub use verifier::{

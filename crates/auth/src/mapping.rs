@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wire::UserId;
-use wire::service::TENANT_ROLES;
+use wire::service::{EmailClaim, TENANT_ROLES};
 
 use crate::AUDIENCE;
 use crate::error::AuthError;
@@ -16,6 +16,8 @@ use crate::error::AuthError;
 const ID_TOKEN_CLAIMS: [&str; 4] = ["nonce", "at_hash", "c_hash", "events"];
 /// Claims whose value is a space-separated list (RFC 8693, section 4.2).
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+/// Maximum length of an email address (RFC 5321, section 4.5.3.1.3).
+const EMAIL_BYTES_MAX: usize = 254;
 
 /// Allowed values by claim name. A token must have one of the allowed values for each claim. A name
 /// that starts with `/` is a JSON pointer (RFC 6901).
@@ -106,6 +108,13 @@ impl ClaimMapping {
         !clients.any(|(_, clients)| has_one_of(claims, "aud", clients))
             && ID_TOKEN_CLAIMS.iter().all(|name| claims[name].is_null())
     }
+}
+
+/// Returns the `email` claim. An unverified address may belong to someone else, and is ignored.
+pub(crate) fn email_claim(claims: &Value, issued_ms: u64) -> Option<EmailClaim> {
+    let address = claims["email"].as_str().filter(|address| address.len() <= EMAIL_BYTES_MAX)?;
+    let is_unverified = has_one_of(claims, "email_verified", &["false".to_owned()]);
+    (!is_unverified).then(|| EmailClaim { address: address.to_owned(), issued_ms })
 }
 
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {

@@ -14,13 +14,14 @@ use jsonwebtoken::{Header, TokenData};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use wire::service::EmailClaim;
 use wire::{DeviceId, TenantId, UserId};
 
 use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::mapping::ClaimMapping;
+use crate::mapping::{ClaimMapping, email_claim};
 use crate::signatures::SignatureCache;
 use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
@@ -71,6 +72,8 @@ pub struct Claims {
     pub device: Option<DeviceId>,
     /// The user's roles in the tenant, such as `tenant_admin`. Bots and stream tokens have none.
     pub roles: Vec<String>,
+    /// The `email` claim, unless the provider marks it as unverified.
+    pub email: Option<EmailClaim>,
     /// Expiry of the token, in milliseconds since the Unix epoch.
     pub exp_ms: u64,
     /// Time at which a session opened with this token must end, in milliseconds since the Unix
@@ -392,7 +395,8 @@ impl Verifier {
     ) -> Result<Claims, AuthError> {
         let user = mapping.user(claims)?;
         let is_bot_issuer = claims["iss"] == BOT_ISSUER;
-        let is_reserved = user.is_hook() || user.as_str().starts_with(UserId::ERASED);
+        let is_reserved =
+            user.is_hook() || user.is_everyone() || user.as_str().starts_with(UserId::ERASED);
         if is_reserved || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
             return Err(AuthError::Claim("sub"));
         }
@@ -408,7 +412,8 @@ impl Verifier {
             payload.session_exp.map_or(Ok(exp_ms), |at| to_millis("session_exp", at))?;
         let latest = now_ms.saturating_add(SKEW_S * 1000);
         let nbf_ms = payload.nbf.map_or(Ok(0), |at| to_millis("nbf", at))?;
-        if to_millis("iat", payload.iat)? > latest || nbf_ms > latest {
+        let issued_ms = to_millis("iat", payload.iat)?;
+        if issued_ms > latest || nbf_ms > latest {
             return Err(AuthError::NotYetValid);
         }
         if exp_ms <= now_ms {
@@ -435,6 +440,7 @@ impl Verifier {
             user,
             device,
             roles,
+            email: email_claim(claims, issued_ms),
             exp_ms,
             session_exp_ms,
             signed_by,

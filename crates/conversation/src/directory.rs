@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use smol_str::SmolStr;
+use unicode_normalization::UnicodeNormalization;
 use wire::UserId;
 use wire::change::{Listed, StreamPosition};
 use wire::person::fold_case;
@@ -23,9 +24,17 @@ pub struct PeopleIndex {
     by_term: BTreeMap<SmolStr, BTreeSet<UserId>>,
 }
 
+/// Folds case and removes accents. The first letter keeps its accent, because it selects the
+/// directory.
+fn term_of(name: &str) -> SmolStr {
+    let folded = fold_case(name);
+    let rest = folded.chars().skip(1).nfd().filter(|c| !('\u{300}'..='\u{36f}').contains(c));
+    folded.chars().take(1).chain(rest).collect()
+}
+
 /// Returns a user's search terms that start with `letter`.
 fn terms(letter: char, user: &UserId, name: &str) -> impl Iterator<Item = SmolStr> {
-    let all = [fold_case(user.as_str()), fold_case(name)];
+    let all = [term_of(user.as_str()), term_of(name)];
     all.into_iter().filter(move |term| term.starts_with(letter))
 }
 
@@ -54,7 +63,7 @@ impl PeopleIndex {
 
     pub(crate) fn remove(&mut self, user: &UserId) {
         let Some((name, _)) = self.people.remove(user) else { return };
-        for term in [fold_case(user.as_str()), fold_case(&name)] {
+        for term in [term_of(user.as_str()), term_of(&name)] {
             if let Some(users) = self.by_term.get_mut(&term) {
                 users.remove(user);
                 if users.is_empty() {
@@ -81,6 +90,8 @@ impl PeopleIndex {
     /// matching term.
     #[must_use]
     pub fn find(&self, prefix: &str, limit: usize) -> Vec<UserId> {
+        let prefix = term_of(prefix);
+        let prefix = prefix.as_str();
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let found = self.by_term.range::<str, _>(from);
         let found = found.take_while(|(term, _)| term.starts_with(prefix));
@@ -121,7 +132,9 @@ mod tests {
         }
         let find = |prefix: &str, limit| directory.find(&fold_case(prefix), limit);
         assert_eq!(find("An", 9), ["ann", "u1", "anton"].map(user), "each once");
-        assert_eq!(find("ann s", 9), [user("u1")]);
+        for prefix in ["ann s", "ann strom", "ann ström"] {
+            assert_eq!(find(prefix, 9), [user("u1")], "{prefix}");
+        }
         assert_eq!(find("a", 2).len(), 2);
         assert_eq!(find("bo", 9), [], "under another letter");
         assert_eq!(find("ao", 9), []);

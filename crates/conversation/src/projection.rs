@@ -394,14 +394,17 @@ impl RowBuilder {
     }
 
     fn receipt(&mut self, receipt: &Receipt) {
-        let Receipt { conversation, user, read, device, seq, private } = receipt.clone();
+        let Receipt { conversation, user, read, device, seq, private, away } = receipt.clone();
         let (at, epoch) = (stamp_of_receipt(seq), CursorEpoch::from(self.position.epoch));
         if read {
             let visibility =
                 if private { ReceiptVisibility::Private } else { ReceiptVisibility::Shared };
             self.put(&ReadReceiptRow { conversation, user, seq, visibility, epoch }, at);
         } else {
-            self.put(&DeliveredRow { conversation, user, device, seq, epoch }, at);
+            self.put(
+                &DeliveredRow { conversation, user, device, seq, epoch, is_attended: !away },
+                at,
+            );
         }
     }
 

@@ -52,8 +52,8 @@ struct Cursors {
     read: (u64, bool),
     /// The highest seq delivered to any device.
     delivered: u64,
-    /// Delivery cursors by [`device_number`].
-    devices: BTreeMap<u8, u64>,
+    /// Delivery cursors by [`device_number`], each with whether the device was attended.
+    devices: BTreeMap<u8, (u64, bool)>,
 }
 
 /// The effects of a reported receipt.
@@ -74,6 +74,8 @@ pub struct ReportedReceipt {
     pub read: bool,
     pub seq: u64,
     pub private: bool,
+    /// See [`Receipt::away`].
+    pub away: bool,
 }
 
 impl KnownCursors {
@@ -100,20 +102,21 @@ impl KnownCursors {
         };
         let device_cursor = cursors.devices.entry(device_number(device)).or_insert_with(|| {
             self.devices += 1;
-            0
+            (0, false)
         });
-        let advance = |cursor: &mut u64| {
-            let is_higher = *cursor < reported.seq;
-            *cursor = reported.seq.max(*cursor);
-            is_higher
-        };
-        let position = (reported.seq, !reported.private);
-        let read = reported.read && cursors.read < position;
-        if read {
-            cursors.read = position;
-        }
-        [read, advance(device_cursor), advance(&mut cursors.delivered)]
+        [
+            reported.read && raise(&mut cursors.read, (reported.seq, !reported.private)),
+            raise(device_cursor, (reported.seq, !reported.away)),
+            raise(&mut cursors.delivered, reported.seq),
+        ]
     }
+}
+
+/// Raises a cursor to `position`, and returns whether it was lower.
+fn raise<T: Copy + Ord>(cursor: &mut T, position: T) -> bool {
+    let is_higher = *cursor < position;
+    *cursor = position.max(*cursor);
+    is_higher
 }
 
 /// Combines `receipts` into the read and delivery positions of `members`, ordered by user, as shown

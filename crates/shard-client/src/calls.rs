@@ -192,7 +192,8 @@ async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Re
 
 /// Returns the nodes to try: those with a healthy link first, then by distance. Returns `None` if
 /// every node in these regions has announced that it does not run the service.
-fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<NodeId>> {
+#[must_use]
+pub fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<NodeId>> {
     let peers = mesh.links().into_iter().map(|it| (it.peer, it.up, it.relayed_via.is_some()));
     let (mut nodes, mut may_run) = (Vec::new(), false);
     for (node, is_up, is_relayed) in peers.chain([(mesh.node().clone(), true, false)]) {

@@ -18,8 +18,8 @@ use flate2::read::GzEncoder;
 use http::{HeaderMap, HeaderName, Response, StatusCode, header};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-/// The Content Security Policy, except for `connect-src`. The Trusted Types policy `hearth` is only
-/// used for the service worker's script URL.
+/// The Content Security Policy, except for `media-src` and `connect-src`. The Trusted Types policy
+/// `hearth` is only used for the service worker's script URL.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' blob:; font-src 'self'; worker-src 'self'; manifest-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
@@ -125,7 +125,8 @@ fn content_type(path: &str) -> &'static str {
 fn policy(connect_src: &[String]) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
     let origins = connect_src.iter().filter(|origin| origin.chars().all(is_safe));
-    origins.fold(format!("{POLICY}; connect-src 'self'"), |policy, origin| policy + " " + origin)
+    let sources = origins.fold("'self'".to_owned(), |sources, origin| sources + " " + origin);
+    format!("{POLICY}; media-src blob: {sources}; connect-src {sources}")
 }
 
 /// Returns the elements of a list-valued header (RFC 9110, section 5.6.1).

@@ -239,7 +239,8 @@ fn tie_breaker(row: &StampedRow) -> Option<Vec<u8>> {
     if let Some(receipt) = row.read::<ReadReceiptRow>() {
         return Some([&[9, receipt.visibility as u8][..], &bytes(receipt.epoch)].concat());
     }
-    row.read::<DeliveredRow>().map(|receipt| [&[8][..], &bytes(receipt.epoch)].concat())
+    let receipt = row.read::<DeliveredRow>()?;
+    Some([&[9][..], &bytes(receipt.epoch), &[u8::from(receipt.is_attended)]].concat())
 }
 
 /// Sets a stored value's context and returns its encrypted part. Malformed ones fail to decrypt.

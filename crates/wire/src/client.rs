@@ -8,6 +8,7 @@
 //! documents, so write them for API users and avoid rustdoc links.
 
 pub mod close;
+mod config;
 pub mod content;
 mod edit;
 pub mod event;

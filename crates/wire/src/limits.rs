@@ -8,6 +8,8 @@ pub const BODY_BYTES: usize = 16 * 1024;
 pub const META_BYTES: usize = 4 * 1024;
 /// Maximum number of user ids in `mentions`.
 pub const MENTIONS: usize = 64;
+/// Maximum size of a group in which members other than admins may use `@all`.
+pub const MENTION_ALL_MEMBERS: usize = 200;
 /// Maximum number of attachments per message.
 pub const ATTACHMENTS: usize = 10;
 /// Maximum size of a file name or content type in UTF-8.

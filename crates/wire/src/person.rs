@@ -34,6 +34,9 @@ pub struct UserSettings {
     /// Who can see the user's presence and last-seen time.
     #[serde(default)]
     pub show_presence: ShowPresence,
+    /// Whether unread direct messages and mentions are mailed while the user is offline.
+    #[serde(default)]
+    pub email_digest: bool,
 }
 
 impl Default for UserSettings {
@@ -43,6 +46,7 @@ impl Default for UserSettings {
             show_last_seen: true,
             push_preview: PushPreview::Full,
             show_presence: ShowPresence::Shared,
+            email_digest: false,
         }
     }
 }
@@ -94,6 +98,9 @@ pub struct ProfileChange {
     /// See [`UserSettings::show_presence`].
     #[serde(default)]
     pub show_presence: Option<ShowPresence>,
+    /// See [`UserSettings::email_digest`].
+    #[serde(default)]
+    pub email_digest: Option<bool>,
 }
 
 /// A user's private settings for one conversation.
@@ -188,6 +195,7 @@ impl ProfileChange {
             show_last_seen: self.show_last_seen.filter(|_| keep("show_last_seen")),
             push_preview: self.push_preview.filter(|_| keep("push_preview")),
             show_presence: self.show_presence.filter(|_| keep("show_presence")),
+            email_digest: self.email_digest.filter(|_| keep("email_digest")),
         }
     }
 
@@ -206,6 +214,7 @@ impl ProfileChange {
             show_last_seen: self.show_last_seen.unwrap_or(settings.show_last_seen),
             push_preview: self.push_preview.unwrap_or(settings.push_preview),
             show_presence: self.show_presence.unwrap_or(settings.show_presence),
+            email_digest: self.email_digest.unwrap_or(settings.email_digest),
         };
         (profile, settings)
     }

@@ -95,6 +95,13 @@ impl Presence {
         matches!(self, Self::Offline { .. })
     }
 
+    /// Returns whether a user is known to be at a device in this state. An invisible device cannot
+    /// report that it is idle, so it does not count.
+    #[must_use]
+    pub fn is_attended(self) -> bool {
+        matches!(self, Self::Online | Self::Dnd)
+    }
+
     /// Returns the last-seen time if the user is offline and the time is known.
     #[must_use]
     pub fn last_seen_ms(self) -> Option<u64> {

@@ -21,6 +21,9 @@ pub struct Receipt {
     pub seq: u64,
     /// Whether the receipt is hidden from other members.
     pub private: bool,
+    /// Whether the device was unattended. Such a delivery receipt cancels no push notification.
+    #[serde(default)]
+    pub away: bool,
 }
 
 /// The read and delivery positions of one member.

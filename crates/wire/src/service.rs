@@ -16,6 +16,10 @@ pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
 
 /// The call header with which an edge marks the caller as an erased user.
 pub const ERASED_HEADER: &str = "hearth-erased";
+/// The call header with which an edge marks the body as only the beginning of the client's.
+pub const TRUNCATED_HEADER: &str = "hearth-truncated";
+/// The reply header with the number of messages that a webhook post was split into.
+pub const MESSAGES_HEADER: &str = "hearth-messages";
 
 /// The operation of the compliance service with which an edge outside a tenant's zone reports how
 /// many requests it has rejected. Its only path parameter is the edge's node id.
@@ -78,6 +82,20 @@ pub struct Caller {
 }
 
 crate::record!(CallHead, Caller);
+
+/// The `email` claim of an identity token, which edges report to the push service as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EmailClaim {
+    /// The address. Its syntax has not been checked.
+    pub address: String,
+    /// When the token was issued, in Unix milliseconds. The latest token's address applies.
+    pub issued_ms: u64,
+}
+
+impl EmailClaim {
+    /// The key in a user's table whose field `claim` holds the address for email digests.
+    pub const KEY: &str = "push/email";
+}
 
 /// A membership that was reported to the stream of an erased user. The inbox notifier queues it in
 /// a table, from which the compliance service removes the user again.

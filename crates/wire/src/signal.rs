@@ -22,6 +22,8 @@ pub enum Signal {
         seq: u64,
         /// If set, only the user's other sessions are notified.
         private: bool,
+        /// See [`Receipt::away`](crate::receipt::Receipt::away). Set only towards the owner.
+        away: bool,
     },
     /// A variant from a newer node.
     Unknown(Unknown),
@@ -30,7 +32,7 @@ pub enum Signal {
 kinds! {
     Signal:
     1 => Typing { active },
-    100 => Receipt { read, seq, private },
+    100 => Receipt { read, seq, private; away },
 }
 
 numbered!(Signal);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use http::StatusCode;
-use wire::UserId;
 use wire::change::RestrictionKind;
-use wire::client::rights::{BanEntry, BansResponse, PutBan};
+use wire::client::rights::{BanEntry, BansResponse, PermissionsResponse, PutBan};
 use wire::command::{Answer, Query, UserCommand};
+use wire::{ErrorCode, UserId};
 
 use crate::admission::rates::RequestKind;
 use crate::extract::{
@@ -33,6 +33,21 @@ pub(crate) async fn list(
     };
     let bans = restrictions.iter().filter_map(BanEntry::new).collect();
     Ok(JsonResponse(BansResponse { bans, next: next.map(|user| user.to_string()) }))
+}
+
+/// `GET /v1/groups/{id}/permissions`
+pub(crate) async fn permissions(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    path: PathParam,
+) -> Result<JsonResponse<PermissionsResponse>, Refused> {
+    let id = path.conversation(&shared, &user)?;
+    let may_post = match shared.route.query(id, Some(user.actor), Query::MayPost).await {
+        Ok(_) => true,
+        Err(refusal) if refusal.code == ErrorCode::Forbidden => false,
+        Err(refusal) => return Err(refusal.into()),
+    };
+    Ok(JsonResponse(PermissionsResponse { may_post }))
 }
 
 /// `PUT /v1/groups/{id}/bans/{user}`

@@ -59,10 +59,13 @@ pub(super) async fn config(
     let features =
         FEATURES.iter().filter(|(needs, _)| shared.env.mesh.node_without(*needs).is_none());
     let services = service::NAMES.iter().filter(|name| is_offered(&shared.env.mesh, name));
+    let dev_login = shared.auth.dev_login.is_some() && local.is_some() && is_direct(&uri, &headers);
+    let dev_tenants = shared.env.world.tenants.iter().filter(|_| dev_login);
     Ok(JsonResponse(ConfigResponse {
         region: shared.env.region_name.clone(),
         edges: edges.collect(),
-        dev_login: shared.auth.dev_login.is_some() && local.is_some() && is_direct(&uri, &headers),
+        dev_login,
+        dev_tenants: dev_tenants.map(|tenant| tenant.id.to_string()).collect(),
         issuers: issuers.collect(),
         features: features
             .flat_map(|(_, names)| *names)
@@ -95,7 +98,8 @@ pub(super) async fn dev_token(
         ));
     }
     Parameters::<NoParams>::from_uri(request.uri())?;
-    let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;
+    let DevTokenRequest { user, tenant, roles, email } =
+        Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
     if !roles.iter().all(|role| service::TENANT_ROLES.contains(&role.as_str())) {
         let known = service::TENANT_ROLES.join(", ");
@@ -108,7 +112,8 @@ pub(super) async fn dev_token(
     let tenant = tenant.filter(|tenant| shared.env.world.tenancy(tenant).is_some());
     let tenant = tenant.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such tenant"))?;
     let now = unix_ms();
-    let token = issuer.issue_with_roles(&tenant, &user, None, &roles, DEV_TOKEN_S, now);
+    let claims = auth::DevClaims { device: None, roles: &roles, email: email.as_deref() };
+    let token = issuer.issue_with(&tenant, &user, claims, DEV_TOKEN_S, now);
     Ok(JsonResponse(DevTokenResponse { token, expires_at_ms: now + DEV_TOKEN_S * 1_000 }))
 }
 

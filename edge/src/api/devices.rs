@@ -66,10 +66,11 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
     let known = state.devices(&user).await.map_err(|_: Unavailable| unavailable())?;
     // List registered devices even without a session in this region, so that the user can remove
     // them.
-    let mut devices: Vec<Device> = match call_push(shared, actor, "devices", Vec::new()).await? {
-        Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
-        None => Vec::new(),
-    };
+    let mut devices: Vec<Device> =
+        match call_push(shared, actor, "devices", Vec::new(), Bytes::new()).await? {
+            Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
+            None => Vec::new(),
+        };
     for known in known {
         let (device_id, region) = (known.device.to_string(), shared.env.region_name.clone());
         let view = DeviceView { device_id, last_seen_ms: known.last_seen_ms, region };
@@ -92,7 +93,8 @@ pub(crate) async fn remove(
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
     let user = UserKey { tenant: actor.tenant.clone(), user: actor.user.clone() };
     let removed = devices::remove(&shared.sessions, &user, &device);
-    let unregistered = call_push(&shared, &actor, "unregister", vec![device.to_string()]);
+    let unregistered =
+        call_push(&shared, &actor, "unregister", vec![device.to_string()], Bytes::new());
     let (removed, unregistered) = tokio::join!(removed, unregistered);
     unregistered?;
     removed?;
@@ -100,18 +102,25 @@ pub(crate) async fn remove(
 }
 
 /// Calls the push service and returns the response body, or `None` if no node runs the service.
-async fn call_push(
+pub(super) async fn call_push(
     shared: &Shared,
     actor: &Actor,
     operation: &str,
     path: Vec<String>,
+    body: Bytes,
 ) -> Result<Option<Bytes>, Refused> {
     if !calls::is_offered(&shared.env.mesh, "push") {
         return Ok(None);
     }
     let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
-    let head = CallHead { caller, path, ..CallHead::new("push", operation, actor.tenant.clone()) };
-    let call = calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(Bytes::new()));
+    let public_url = shared.env.public_url.clone();
+    let head = CallHead {
+        caller,
+        path,
+        public_url,
+        ..CallHead::new("push", operation, actor.tenant.clone())
+    };
+    let call = calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(body));
     let mut reply = match Box::pin(call).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(None),
         reply => reply?,

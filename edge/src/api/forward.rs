@@ -12,7 +12,9 @@ use http::StatusCode;
 use http::request::Parts;
 use shard_client::calls::{self, Body};
 use wire::command::Refusal;
-use wire::service::{CallHead, Caller, ERASED_HEADER, parse_locator};
+use wire::service::{
+    CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, TRUNCATED_HEADER, parse_locator,
+};
 use wire::{ErrorCode, TenantId};
 
 use crate::admission::Endpoint;
@@ -83,7 +85,8 @@ impl Forward {
         Self { is_streaming: true, ..self }
     }
 
-    /// Counts successful calls against the tenant's send rate.
+    /// Counts the posted messages against the tenant's send rate, and forwards the beginning of an
+    /// oversized body instead of rejecting it.
     pub(super) fn sending(self) -> Self {
         Self { is_send: true, ..self }
     }
@@ -114,6 +117,12 @@ impl Forward {
         let (tenant, min_rate) = (head.tenant.clone(), MinRate::for_body(&shared.env.limits));
         let body = if self.is_streaming {
             with_min_rate(body, min_rate)
+        } else if self.is_send {
+            let request = Request::from_parts(parts.clone(), body);
+            let (body, is_truncated) = extract::read_prefix(request, min_rate).await?;
+            head.headers
+                .extend(is_truncated.then(|| (TRUNCATED_HEADER.to_owned(), "1".to_owned())));
+            calls::body(body)
         } else {
             let body = extract::read(Request::from_parts(parts.clone(), body), min_rate).await?;
             if self.needs_devices {
@@ -132,7 +141,10 @@ impl Forward {
             shared.auth.erased.insert(&tenant, &user);
         }
         if post.is_some() {
-            rates.charge_post(&tenant);
+            let header = reply.headers.iter().find(|(name, _)| name == MESSAGES_HEADER);
+            for _ in 0..header.and_then(|(_, count)| count.parse::<u8>().ok()).unwrap_or(1) {
+                rates.charge_post(&tenant);
+            }
         }
         drop(post);
         mark_authenticated(&parts.extensions);

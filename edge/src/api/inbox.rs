@@ -114,7 +114,7 @@ impl FromStr for Cursor {
 fn entry(item: InboxItem) -> InboxEntry {
     let unread = item.unread();
     let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
-    let InboxPreview { last, mentions, counterpart, .. } = item.preview;
+    let InboxPreview { last, mentions, counterpart, avatar, .. } = item.preview;
     let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
         seq,
         sender: sender.to_string(),
@@ -132,6 +132,7 @@ fn entry(item: InboxItem) -> InboxEntry {
         mentions,
         last,
         counterpart: counterpart.map(|user| user.to_string()),
+        avatar_media_id: avatar.map(Into::into),
         settings: item.settings.into(),
     }
 }

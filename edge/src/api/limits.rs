@@ -34,6 +34,7 @@ pub(crate) async fn limits(
         bot_sends_burst: _,
         bot_requests_per_minute: _,
     } = if user.actor.user.is_bot() { tenant_limits.for_bots() } else { tenant_limits };
+    let custom_reactions = shared.env.world.custom_reactions(&user.actor.tenant);
     JsonResponse(LimitsResponse {
         sends_per_second: sends_per_second.into(),
         sends_burst: sends_burst.into(),
@@ -52,5 +53,6 @@ pub(crate) async fn limits(
         frame_bytes: limits::FRAME_BYTES as u64,
         body_bytes: limits::BODY_BYTES as u64,
         http_body_bytes: limits::HTTP_BODY_BYTES as u64,
+        custom_reactions: custom_reactions.unwrap_or_default().to_vec(),
     })
 }

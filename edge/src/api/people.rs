@@ -20,6 +20,7 @@ use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX};
 use wire::person::fold_case;
 use wire::{ConversationId, ErrorCode, UserId};
 
+use super::devices::call_push;
 use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -73,9 +74,10 @@ pub(crate) async fn me(
 /// `PATCH /v1/users/me`
 pub(crate) async fn change_me(
     State(shared): State<Arc<Shared>>,
-    User { actor, .. }: User,
+    User { actor, claims }: User,
     Json(patch): Json<PatchMe>,
 ) -> Result<JsonResponse<MePayload>, Refused> {
+    let sets_digest = patch.settings.as_ref().is_some_and(|it| it.email_digest.is_some());
     let (user_stream, user) = (own_stream(&shared, &actor)?, actor.user.clone());
     match shared
         .route
@@ -84,6 +86,10 @@ pub(crate) async fn change_me(
     {
         Answer::Person(person) => {
             update_presence_privacy(&shared, &actor, &person);
+            if sets_digest {
+                let body = serde_json::json!({"claim": claims.email}).to_string().into();
+                Box::pin(call_push(&shared, &actor, "update_email", Vec::new(), body)).await?;
+            }
             me_response(&user, &person)
         }
         _ => Err(internal().into()),

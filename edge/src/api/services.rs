@@ -20,6 +20,10 @@ fn push() -> Routes {
     Router::new()
         .route("/v1/devices/{device_id}/push", put(to("register")).delete(to("unregister")))
         .route("/v1/push/vapid", get(to("vapid")))
+        .route(
+            "/v1/unsubscribe/{ticket}",
+            get(to("unsubscribe_form").without_token()).post(to("unsubscribe").without_token()),
+        )
 }
 
 fn search() -> Routes {
@@ -52,6 +56,7 @@ fn hooks() -> Routes {
         .route("/v1/subscriptions/{id}", delete(to("unsubscribe")))
         .route("/v1/subscriptions/{id}/test", post(to("test").with_egress()))
         .route("/v1/subscriptions/{id}/dead-letters", get(to("dead_letters")))
+        .route("/v1/conversations/{id}/messages/{seq}/preview", get(to("preview").with_egress()))
         .route("/v1/bots", post(to("create_bot").rewritten(bots::with_token)).get(to("bots")))
         .route("/v1/bots/{user}", delete(to("delete_bot")))
 }

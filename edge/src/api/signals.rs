@@ -43,7 +43,8 @@ pub(crate) async fn receipt(
     if kind == ReceiptKind::Read {
         shared.dispatcher.own_writes.record(actor, id, Write::Read { seq });
     }
-    for signal in receipts::signals(kind, seq, is_shared) {
+    let is_away = shared.presences.is_away(actor);
+    for signal in receipts::signals(kind, seq, is_shared, is_away) {
         shared.route.receipt((None, actor), id, signal);
     }
     if private.is_some_and(|private| Marks(private.marked_unread).take(id)) {

@@ -1,4 +1,5 @@
-//! Serves the web client at `/`. Its files are public and contain no tenant data.
+//! Serves the web client at `/` and the TypeScript SDK at `/sdk/hearth.js`. These files are public
+//! and contain no tenant data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,8 +8,9 @@ use auth::discovery::origin;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use http::Method;
+use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use http::request::Parts;
+use http::{HeaderValue, Method};
 use wire::ErrorCode;
 
 use crate::problem::Refused;
@@ -22,7 +24,12 @@ pub(super) async fn file(
     let path =
         uri.path().strip_prefix('/').filter(|_| matches!(method, Method::GET | Method::HEAD));
     let file = path.and_then(|path| shared.web.respond(path, &headers, || connect_src(&shared)));
-    Ok(file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?.map(Body::from))
+    let mut file = file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
+    // Browsers fetch modules with CORS. The origin list still applies to the API calls of the SDK.
+    if uri.path().starts_with("/sdk/") {
+        file.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    }
+    Ok(file.map(Body::from))
 }
 
 /// Returns the `connect-src` origins of the content security policy: every edge and every sign-in

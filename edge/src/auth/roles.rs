@@ -1,4 +1,5 @@
-//! Reports to the `hooks` service whether users' tokens have the `tenant_admin` role.
+//! Reports to the `hooks` service whether users' tokens have the `tenant_admin` role, and to the
+//! `push` service their `email` claim.
 //!
 //! Roles exist only in tokens, so a new token without the role is the only evidence of a demotion.
 //! The service then pauses that user's tenant-wide subscriptions. Each token is reported once, in
@@ -12,9 +13,10 @@ use std::time::Duration;
 use auth::{Claims, TokenKind};
 use lru::LruCache;
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use shard_client::calls;
-use wire::service::CallHead;
-use wire::{Subject, TenantId, UserId};
+use wire::service::{CallHead, EmailClaim};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::env::Env;
 
@@ -22,6 +24,11 @@ const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in a tenant's batch. Others are reported with a later request.
 const BATCH_MAX: usize = 512;
 const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(8_192).expect("the value is non-zero");
+/// Keeps a report of the longest ids and addresses within the size limit of a call.
+const EMAILS_PER_CALL: usize = 100;
+
+/// Whether each user's token has the role, and its `email` claim.
+type Batch = BTreeMap<UserId, (bool, Option<EmailClaim>)>;
 
 pub(super) struct RoleReports(Mutex<State>);
 
@@ -29,7 +36,7 @@ struct State {
     /// Whether each user's last reported token had the role, and when that token expires.
     reported: LruCache<Subject, (bool, u64)>,
     /// Has an entry for each tenant whose sender task is running.
-    batches: HashMap<TenantId, BTreeMap<UserId, bool>>,
+    batches: HashMap<TenantId, Batch>,
 }
 
 impl RoleReports {
@@ -56,7 +63,7 @@ impl RoleReports {
         if batch.len() >= BATCH_MAX {
             return;
         }
-        batch.insert(claims.user.clone(), is_admin);
+        batch.insert(claims.user.clone(), (is_admin, claims.email.clone()));
         state.reported.put(key, token);
         drop(state);
         if !is_sending {
@@ -70,13 +77,16 @@ impl RoleReports {
         loop {
             tokio::time::sleep(BATCH_DELAY).await;
             let Some(batch) = self.take_batch(&tenant) else { return };
-            if !calls::is_offered(&env.mesh, "hooks") {
-                continue;
+            let roles: BTreeMap<_, _> = batch.iter().map(|(user, it)| (user, it.0)).collect();
+            let roles = json!(roles);
+            let mut is_sent = report(&env, &tenant, ("hooks", "note_roles"), &roles).await;
+            let emails: Vec<_> =
+                batch.iter().filter_map(|(user, it)| Some((user, it.1.as_ref()?))).collect();
+            for claims in emails.chunks(EMAILS_PER_CALL) {
+                let body = json!({"claims": claims});
+                is_sent = is_sent && report(&env, &tenant, ("push", "note_emails"), &body).await;
             }
-            let head = CallHead::new("hooks", "note_roles", tenant.clone());
-            let body = serde_json::to_vec(&batch).expect("plain data in memory always serializes");
-            if Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(body))).await.is_err()
-            {
+            if !is_sent {
                 // Each user's next request is reported again.
                 let mut state = self.0.lock();
                 for user in batch.into_keys() {
@@ -86,7 +96,7 @@ impl RoleReports {
         }
     }
 
-    fn take_batch(&self, tenant: &TenantId) -> Option<BTreeMap<UserId, bool>> {
+    fn take_batch(&self, tenant: &TenantId) -> Option<Batch> {
         let mut state = self.0.lock();
         let batch = std::mem::take(state.batches.get_mut(tenant)?);
         if batch.is_empty() {
@@ -95,4 +105,21 @@ impl RoleReports {
         }
         Some(batch)
     }
+}
+
+/// Returns `false` if the report must be repeated.
+async fn report(
+    env: &Env,
+    tenant: &TenantId,
+    (service, operation): (&str, &str),
+    body: &Value,
+) -> bool {
+    if !calls::is_offered(&env.mesh, service) {
+        return true;
+    }
+    let public_url = env.public_url.clone();
+    let head = CallHead { public_url, ..CallHead::new(service, operation, tenant.clone()) };
+    let body = body.to_string();
+    let reply = Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(body))).await;
+    reply.err().is_none_or(|refusal| refusal.code == ErrorCode::NotFound)
 }

@@ -16,7 +16,7 @@ pub(super) struct Sync {
     /// The number of conversations that are not finished.
     pub(super) remaining: usize,
     pub(super) weight: u32,
-    /// The conversations that the frame names, if it is the session's first.
+    /// The conversations that the frame names, if the response lists the others.
     pub(super) first_named: Option<BTreeSet<ConversationId>>,
 }
 

@@ -45,6 +45,11 @@ impl HistoryAccess {
         }
     }
 
+    /// Returns the first message since the user joined, unless that is the conversation's first.
+    pub(crate) fn joined_seq(&self, conversation: &ConversationId) -> Option<u64> {
+        self.0.lock().get(conversation).map(|known| known.joined_seq)
+    }
+
     /// Returns the first message that the change `ver` may reveal to the user. While the visibility
     /// is unknown, the changes since the join reveal no earlier message.
     pub(crate) fn first_seq(&self, conversation: &ConversationId, ver: u64) -> u64 {

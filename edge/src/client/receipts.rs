@@ -23,11 +23,13 @@ pub(crate) fn signals(
     kind: ReceiptKind,
     seq: u64,
     is_shared: bool,
+    is_away: bool,
 ) -> impl Iterator<Item = Signal> {
     let read = kind == ReceiptKind::Read;
     let private = read && !is_shared;
-    let delivered = private.then_some(Signal::Receipt { read: false, seq, private: false });
-    delivered.into_iter().chain([Signal::Receipt { read, seq, private }])
+    let delivered =
+        private.then_some(Signal::Receipt { read: false, seq, private: false, away: false });
+    delivered.into_iter().chain([Signal::Receipt { read, seq, private, away: is_away && !read }])
 }
 
 /// The part of a signal that a session receives.
@@ -47,7 +49,9 @@ pub(crate) fn visibility(session: &Session, delivery: &SignalDelivery) -> Visibi
         Signal::Receipt { read, seq, .. } if is_own => {
             !session.sent_receipts().covers(delivery.conversation, read, seq)
         }
-        Signal::Receipt { read: true, private: false, seq } if !shares_read_receipts(session) => {
+        Signal::Receipt { read: true, private: false, seq, .. }
+            if !shares_read_receipts(session) =>
+        {
             return Visibility::Delivered(seq);
         }
         Signal::Receipt { private, .. } => !private,

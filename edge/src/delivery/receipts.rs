@@ -1,6 +1,7 @@
 //! Sends the receipts of sessions to the home of their conversation.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use wire::ConversationId;
 use wire::client::event::ReceiptKind;
@@ -56,8 +57,9 @@ impl Dispatcher {
         session.sent_receipts().record(conversation, (kind, seq), head_seq.unwrap_or(0));
         let (actor, number) = (session.stable_actor(), session.number);
         let (route, is_shared) = (self.route.clone(), receipts::shares_read_receipts(session));
+        let is_away = session.is_away.load(Ordering::Relaxed);
         let send = move |route: &Arc<Route<Self>>, actor: &Actor, seq| {
-            for signal in receipts::signals(kind, seq, is_shared) {
+            for signal in receipts::signals(kind, seq, is_shared, is_away) {
                 route.receipt((Some(number), actor), conversation, signal);
             }
         };

@@ -69,11 +69,15 @@ impl Interest {
         entry.is_some_and(|entry| item.preview_ver < entry.last_revision_ver)
     }
 
-    /// Returns the seq of a conversation's last message, or 0 until the owner has confirmed that the
-    /// session's user is a member.
-    pub(crate) fn head_seq_for(&self, session: &Session, conversation: &ConversationId) -> u64 {
-        let entry = self.conversations.get(conversation);
-        entry.and_then(|it| Some(it.watched.seq_for(session.id())?.max(it.head_seq))).unwrap_or(0)
+    /// Returns the seq of a conversation's last message, or `None` until the owner has confirmed
+    /// that the session's user is a member.
+    pub(crate) fn head_seq_for(
+        &self,
+        session: &Session,
+        conversation: &ConversationId,
+    ) -> Option<u64> {
+        let entry = self.conversations.get(conversation)?;
+        Some(entry.watched.seq_for(session.id())?.max(entry.head_seq))
     }
 
     /// Returns the highest version that any client here has received in an event or response, or 0

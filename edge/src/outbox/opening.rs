@@ -31,12 +31,17 @@ impl Outbox {
         self.state.lock().sent_early = SentEarly::Off;
     }
 
-    /// Lets the events of the conversations that a `sync` or `resume` names pass. Returns whether it
-    /// is the first such frame of the client.
+    /// Lets the events of the conversations that a `sync` or `resume` names pass. Returns whether the
+    /// response must list the other conversations.
     pub(crate) fn admit_named(&self, named: impl Iterator<Item = ConversationId>) -> bool {
         let mut state = self.state.lock();
         state.events.admit(named);
         std::mem::take(&mut state.awaits_sync)
+    }
+
+    /// Makes the response to the next `sync` list the conversations again.
+    pub(crate) fn list_again(&self) {
+        self.state.lock().awaits_sync = true;
     }
 
     /// Makes the further events of a named conversation wait for the response to an announced

@@ -41,9 +41,11 @@ impl State {
 impl Presences {
     /// Returns how long the state of a tenant's ended session is kept.
     pub(super) fn retention_ms(&self, tenant: &TenantId) -> u64 {
-        let zone = self.world.zone_of(tenant);
-        let is_in_zone = zone.is_some_and(|zone| zone.regions.contains(&self.region));
-        if is_in_zone { RESUME_TTL_S * 1_000 } else { OUT_OF_ZONE_RETENTION_MS }
+        if self.is_in_zone(tenant, self.region) {
+            RESUME_TTL_S * 1_000
+        } else {
+            OUT_OF_ZONE_RETENTION_MS
+        }
     }
 
     /// Returns the device state for a ticket that this edge issued, whether or not its session is
@@ -77,6 +79,7 @@ impl Presences {
             // status.
             let due_ms =
                 now_ms + if device == DevicePresence::default() { ARRIVAL_DELAY_MS } else { 0 };
+            self.track_idle(&mut state, session, device.state);
             state.devices.set(&user, session.number, device.state, (due_ms, unix_ms()));
         }
         let watched = state.watchers.requested_by(session.number);

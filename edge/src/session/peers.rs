@@ -75,6 +75,10 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                 let result = Box::pin(erasure::purge(&sessions, &peer, zone)).await;
                 NodeReply::Done { rid, result }
             }
+            Ok(NodeRequest::IdleTime { rid, tenant, user }) => {
+                let idle_ms = sessions.presences.idle_ms(&peer, &(tenant, user));
+                NodeReply::IdleTime { rid, idle_ms }
+            }
             Ok(NodeRequest::Handover { rid, .. }) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "an edge does not own shards");
                 NodeReply::Done { rid, result: Err(refusal) }

@@ -5,6 +5,7 @@
 //! responds.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conversation::delivery::{Settling, StartAt};
@@ -83,6 +84,7 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
                     );
                 }
                 if next.is_none() {
+                    session.is_listed.store(true, Ordering::Release);
                     guard.report(AttachProgress::Complete { stream: user_stream, ver: head_ver });
                     return;
                 }

@@ -21,8 +21,10 @@ use conversation::delivery::Settling;
 use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Tracker};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tasks::clock::unix_ms;
 use wire::client::close;
+use wire::client::event::SyncDonePayload;
 use wire::client::request::PresenceChoice;
 use wire::command::Refusal;
 use wire::{ConversationId, DeviceId, Epoch, ErrorCode, UserId};
@@ -103,6 +105,7 @@ struct Payload {
     epoch: Option<u64>,
     ts_ms: Option<u64>,
     code: Option<ErrorCode>,
+    listing: Option<IgnoredAny>,
 }
 
 /// The version at which the user joined a conversation, and the conversation's head if its home has
@@ -114,12 +117,14 @@ struct Membership {
 }
 
 impl Reader {
-    /// Opens a session that continues from the cursor, or from now if there is none.
+    /// Opens a session that continues from the cursor, or from now if there is none. If `list` is
+    /// set, a `sync.done` that lists all conversations follows `hello`.
     async fn begin(
         shared: Arc<Shared>,
         claims: auth::Claims,
         (device, presence): (Option<String>, Option<PresenceChoice>),
         from: Option<Cursor>,
+        list: bool,
     ) -> Result<Self, Refused> {
         let claims = bind_device(claims, device)?;
         let starting = shared.sessions.admit(&actor_of(&claims)).await?;
@@ -172,11 +177,23 @@ impl Reader {
                 None => drop(reader.excluded.insert(id)),
             }
         }
+        if list {
+            reader.list(&memberships);
+        }
         reader.catch_up(&memberships, from).await?;
         if !reader.excluded.is_empty() {
             reader.close_soon();
         }
         Ok(reader)
+    }
+
+    /// Queues the listing. Its versions spare the client a request for each unchanged conversation.
+    fn list(&self, memberships: &BTreeMap<ConversationId, Membership>) {
+        let OpenSession { shared, session, .. } = &self.open;
+        let vers = memberships.iter().filter_map(|(id, it)| Some((*id, it.head?.ver))).collect();
+        let mut done = SyncDonePayload { vers, ..SyncDonePayload::default() };
+        shared.sessions.backfills.list(session, &BTreeSet::new(), &mut done);
+        session.outbox.respond(frame::notice("sync.done", None, done));
     }
 
     /// Subscribes the session to the presence of users, as `presence.watch` does.
@@ -263,7 +280,7 @@ impl Reader {
                 return None;
             }
         };
-        let Payload { ver, epoch, ts_ms, code } = payload;
+        let Payload { ver, epoch, ts_ms, code, listing } = payload;
         if let Some(conversation) = conversation_id {
             if self.excluded.contains(&conversation) {
                 return None;
@@ -284,7 +301,7 @@ impl Reader {
                 }
             }
         }
-        if kind == "sync.done" {
+        if kind == "sync.done" && listing.is_none() {
             self.is_behind = false;
             // The client sent no `sync`, so it does not get this frame.
             if self.excluded.is_empty() {

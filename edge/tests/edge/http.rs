@@ -300,6 +300,7 @@ async fn the_config_endpoint_lists_the_edges_without_authentication() {
     let remote_edge = json!({"region": "there", "url": "http://there"});
     assert_eq!((config.status, &config.body["edges"][0]), (200, &remote_edge));
     assert_eq!((&config.body["region"], &config.body["dev_login"]), (&json!("here"), &json!(true)));
+    assert!(config.body["dev_tenants"][0].is_string());
     let config = http(harness.edge.local_addr(), "GET", "/v1/config?all=1", None, "").await;
     assert_eq!(config.status, 400);
 }

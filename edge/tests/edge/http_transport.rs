@@ -185,3 +185,15 @@ async fn an_invalid_poll_returns_an_error_code() {
     let anonymous = http(harness.edge.local_addr(), "GET", "/v1/events", None, "").await;
     assert_eq!(anonymous.status, 401);
 }
+
+#[tokio::test]
+async fn a_poll_lists_the_conversations_on_request() {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "m1", "hi");
+    let response = poll(&harness.edge, &harness.token("bob"), "list=true").await;
+    let events = &response.body["events"];
+    assert_eq!([&events[0]["type"], &events[1]["type"]], ["hello", "sync.done"]);
+    assert_eq!(events[1]["payload"]["unknown"], json!({group.to_string(): 1}));
+    assert_eq!(events[1]["payload"]["vers"], json!({group.to_string(): 2}));
+}

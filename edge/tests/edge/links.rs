@@ -211,3 +211,28 @@ async fn hello_is_sent_after_a_timeout_and_slow_conversations_attach_later() {
         |(_, command): &(u64, Command)| matches!(command, Command::User(UserCommand::Send(_)));
     assert!(!harness.owner.homes().commands.iter().any(is_send));
 }
+
+#[tokio::test]
+async fn a_listing_is_repeated_until_every_home_has_responded() {
+    let hello_wait = Duration::from_millis(300);
+    let harness = Harness::with_limits(Limits { hello_wait, ..Limits::default() }).await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "m1", "hi");
+    harness.owner.homes().redirect_to = Some("r1/core/9".parse().unwrap());
+    harness.owner.homes().end_streams();
+    let mut bob = harness.session("bob").await;
+    let mut list = async || {
+        bob.send(json!({"type": "sync", "payload": {"after": {}}})).await;
+        bob.next_of("sync.done").await["payload"].take()
+    };
+    let mut done = list().await;
+    assert_eq!(done["listing"]["partial"], true);
+    harness.owner.homes().redirect_to = None;
+    wait_until("the conversation is watched", || harness.owner.homes().watchers(group) == 1).await;
+    while done["listing"]["partial"] == true || done["listing"]["pending"] == json!([group]) {
+        tokio::time::sleep(hello_wait).await;
+        done = list().await;
+    }
+    assert_eq!(done["unknown"], json!({group.to_string(): 1}));
+    assert!(list().await["listing"].is_null());
+}

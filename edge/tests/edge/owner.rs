@@ -294,9 +294,10 @@ impl Homes {
     }
 
     fn signal(&mut self, actor: &Actor, id: ConversationId, signal: Signal) {
-        let Signal::Receipt { read, seq, private } = signal else { return };
+        let Signal::Receipt { read, seq, private, away } = signal else { return };
         let home = self.home(id);
-        let (reported, head_seq) = (ReportedReceipt { read, seq, private }, home.state.head_seq());
+        let (reported, head_seq) =
+            (ReportedReceipt { read, seq, private, away }, home.state.head_seq());
         let Some(update) = home.state.receive_receipt(actor, reported, head_seq) else { return };
         home.receipts.extend(update.receipts);
         let watchers = home.watchers.clone();

@@ -186,8 +186,8 @@ section! {
         /// Public OAuth client that the web client signs in with. If set, `GET /v1/config` lists
         /// the provider and the tenant without authentication.
         client_id: Option<Text> = optional(r#""hearth-web""#),
-        /// Scopes that the web client requests. Defaults to `openid`.
-        scopes: Option<Text> = optional(r#""openid offline_access""#),
+        /// Scopes that the web client requests. Defaults to `openid profile`.
+        scopes: Option<Text> = optional(r#""openid profile offline_access""#),
         /// Resource indicator that the web client sends (RFC 8707).
         resource: Option<Text> = optional(r#""https://chat.example.org""#),
         /// Page at which new users register. The sign-in page links to it.

@@ -168,7 +168,7 @@ mod tests {
         let client = PublicClient {
             name: "demo".into(),
             client_id: "web".into(),
-            scopes: vec!["openid".into()],
+            scopes: vec!["openid".into(), "profile".into()],
             resource: None,
             signup_url: None,
         };

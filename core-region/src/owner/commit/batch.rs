@@ -422,8 +422,15 @@ mod tests {
     fn receipts_join_the_next_frame_or_form_a_frame_of_their_own() {
         let mut pending = Pending::new(Epoch(1), Slot(3), 0);
         let (conversation, user) = (change(1, 1).conversation, UserId::new("ann").unwrap());
-        let receipt =
-            Receipt { conversation, user, read: true, device: None, seq: 1, private: false };
+        let receipt = Receipt {
+            conversation,
+            user,
+            read: true,
+            device: None,
+            seq: 1,
+            private: false,
+            away: false,
+        };
         put(&mut pending, change(1, 10));
         let both = pending.launch(1, |_| vec![receipt.clone()]).unwrap();
         assert_eq!((both.changes.len(), both.receipts.len()), (1, 1));

@@ -17,7 +17,7 @@ fn only_the_development_key_grants_roles_without_configuration() {
 #[test]
 fn only_the_mesh_issues_tokens_for_bots_and_only_for_bots() {
     let (mesh, refused) = (mesh(), Err(AuthError::Claim("sub")));
-    for name in ["bot:1", "hook:1", "erased:", "erased:1"] {
+    for name in ["bot:1", "hook:1", "erased:", "erased:1", "all:"] {
         assert_eq!(mesh.check(&acme(&claims_with("sub", json!(name)))), refused);
     }
     let issue = |name| mesh.verifier.issue_bot(&tenant("acme"), &user(name), NOW_MS);

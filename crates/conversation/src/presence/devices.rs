@@ -41,6 +41,8 @@ struct User {
     reported_since: StreamPosition,
     reported_ms: Option<u64>,
     due_ms: Option<u64>,
+    /// The earliest time at which the end of the last session may be published.
+    departs_ms: u64,
 }
 
 impl User {
@@ -63,12 +65,6 @@ impl Devices {
         self.update(user, now_ms + ARRIVAL_DELAY_MS, 0, |entry| {
             entry.sessions.push((session, Presence::Online));
         });
-    }
-
-    /// Returns whether the user has a session at this edge, or had one very recently.
-    #[must_use]
-    pub fn contains(&self, user: &TenantUser) -> bool {
-        self.users.contains_key(user)
     }
 
     /// Returns the number of users published as online, away and do-not-disturb.
@@ -121,6 +117,13 @@ impl Devices {
         sessions.find(|(id, _)| *id == session).map(|(_, state)| *state)
     }
 
+    /// Returns whether any of the user's sessions is [attended](Presence::is_attended), or `None`
+    /// if they have no session at this edge.
+    #[must_use]
+    pub fn is_attended(&self, user: &TenantUser) -> Option<bool> {
+        self.users.get(user)?.sessions.iter().map(|(_, state)| state.is_attended()).max()
+    }
+
     /// Hides a session until the next [`Devices::set`], because it resumes a session that may have
     /// been invisible. The user is published as offline only if that takes longer than
     /// [`DEPARTURE_DELAY_MS`].
@@ -132,6 +135,9 @@ impl Devices {
     /// Records the end of a session.
     pub fn disconnect(&mut self, user: &TenantUser, session: u64, (now_ms, unix_ms): (u64, u64)) {
         self.update(user, now_ms + DEPARTURE_DELAY_MS, unix_ms, |user| {
+            if !user.presence().is_offline() {
+                user.departs_ms = now_ms + DEPARTURE_DELAY_MS;
+            }
             user.sessions.retain(|(id, _)| *id != session);
         });
     }
@@ -178,6 +184,17 @@ impl Devices {
         while self.next_due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             let Some((_, user)) = self.due.pop_first() else { break };
             let Some(entry) = self.users.get_mut(&user) else { continue };
+            // Another change is due, which must not publish the departure before its delay.
+            let is_departing = entry.sessions.is_empty() && !entry.reported.is_offline();
+            if is_departing && now_ms < entry.departs_ms {
+                if let Some(privacy) = entry.privacy_after(entry.reported_since) {
+                    (entry.reported_since, entry.reported_ms) = (privacy.since, Some(now_ms));
+                    reported.push((user.clone(), entry.reported, Some(privacy)));
+                }
+                entry.due_ms = Some(entry.departs_ms);
+                self.due.insert((entry.departs_ms, user));
+                continue;
+            }
             // The hub may lack the settings of an invisible user: it evicts offline users, and the
             // snapshot for a new hub omits them.
             if entry.reported.is_offline() {
@@ -260,6 +277,25 @@ mod tests {
         fn disconnect(&mut self, session: u64, now_ms: u64) {
             self.0.disconnect(&ann(), session, (now_ms, DAY + now_ms));
         }
+    }
+
+    #[test]
+    fn new_privacy_settings_do_not_shorten_the_departure_delay() {
+        let mut edge = Edge::new();
+        let since = StreamPosition { ver: 9, ..StreamPosition::default() };
+        edge.0.set_privacy(&ann(), Arc::new(Privacy { since, ..Privacy::default() }), 1_100);
+        edge.disconnect(1, 1_200);
+        assert_eq!(edge.reported(2_000), Some(Presence::Online));
+        assert_eq!(edge.reported(1_200 + DEPARTURE_DELAY_MS), Some(offline(DAY + 1_200)));
+    }
+
+    #[test]
+    fn a_pending_change_does_not_shorten_the_departure_delay() {
+        let mut edge = Edge::new();
+        edge.0.set(&ann(), 1, Presence::Dnd, (1_100, DAY));
+        edge.0.disconnect(&ann(), 1, (1_200, DAY));
+        assert_eq!(edge.reported(1_199 + DEPARTURE_DELAY_MS), None);
+        assert_eq!(edge.reported(1_200 + DEPARTURE_DELAY_MS), Some(offline(DAY)));
     }
 
     #[test]

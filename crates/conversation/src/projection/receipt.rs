@@ -57,6 +57,9 @@ pub struct DeliveredRow {
     pub seq: u64,
     #[serde(default)]
     pub epoch: CursorEpoch,
+    /// The opposite of [`Receipt::away`], because the greater bytes win between equal stamps.
+    #[serde(default)]
+    pub is_attended: bool,
 }
 
 impl DeliveredRow {
@@ -84,13 +87,13 @@ impl From<ReadReceiptRow> for Receipt {
     fn from(row: ReadReceiptRow) -> Self {
         let ReadReceiptRow { conversation, user, seq, visibility, .. } = row;
         let private = visibility == ReceiptVisibility::Private;
-        Self { conversation, user, read: true, device: None, seq, private }
+        Self { conversation, user, read: true, device: None, seq, private, away: false }
     }
 }
 
 impl From<DeliveredRow> for Receipt {
     fn from(row: DeliveredRow) -> Self {
-        let DeliveredRow { conversation, user, device, seq, .. } = row;
-        Self { conversation, user, read: false, device, seq, private: false }
+        let DeliveredRow { conversation, user, device, seq, is_attended, .. } = row;
+        Self { conversation, user, read: false, device, seq, private: false, away: !is_attended }
     }
 }

@@ -87,6 +87,9 @@ pub fn preview_of(message: &Message, ts_ms: u64) -> LastMessage {
 
 /// The highest seq that has ever mentioned a user. Its stamp is that seq, as for a receipt. A user
 /// who has read this far has no unread mentions.
+///
+/// The row of [`UserId::everyone`] is in the conversation's partition even in a channel, so that
+/// reading it costs no further request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastMentionRow {
     pub conversation: ConversationId,
@@ -98,10 +101,16 @@ impl WholeRow for LastMentionRow {
     const KIND: Kind = Kind::LastMention;
 
     fn partition(&self) -> Partition {
+        if self.user.is_everyone() {
+            return Partition::Conversation(self.conversation);
+        }
         Partition::of_member(self.conversation, &self.user)
     }
 
     fn key(&self) -> ClusteringKey {
+        if self.user.is_everyone() {
+            return ClusteringKey::User(UserId::everyone());
+        }
         ClusteringKey::of_member(self.conversation, &self.user)
     }
 }

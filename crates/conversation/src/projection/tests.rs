@@ -187,6 +187,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         device: device.map(|name| DeviceId::new(name).unwrap()),
         seq: 8,
         private: false,
+        away: false,
     };
     let receipts = vec![receipt(None), receipt(Some("phone"))];
     vec![

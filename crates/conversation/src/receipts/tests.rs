@@ -19,7 +19,7 @@ fn device(name: &str) -> Option<DeviceId> {
 
 fn read(n: u8, name: &str, seq: u64) -> Receipt {
     let (conversation, user) = (conversation(n), user(name));
-    Receipt { conversation, user, read: true, device: None, seq, private: false }
+    Receipt { conversation, user, read: true, device: None, seq, private: false, away: false }
 }
 
 fn delivered(name: &str, device_name: &str, seq: u64) -> Receipt {
@@ -75,7 +75,7 @@ fn pending_receipts_are_bounded_and_pending_cursors_still_advance() {
 }
 
 fn read_signal(name: &str, seq: u64) -> SignalDelivery {
-    let signal = Signal::Receipt { read: true, seq, private: false };
+    let signal = Signal::Receipt { read: true, seq, private: false, away: false };
     SignalDelivery { conversation: conversation(1), user: user(name), signal }
 }
 

@@ -31,7 +31,7 @@ impl Uncommitted {
         let is_channel = receipt.conversation.kind == ConversationKind::Channel;
         let limit = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
         let has_room = self.buffered.len() + self.released.len() < limit;
-        let rank = |receipt: &Receipt| (receipt.seq, !receipt.private);
+        let rank = |receipt: &Receipt| (receipt.seq, !receipt.private, !receipt.away);
         match self.buffered.get_mut(&key) {
             Some(existing) if rank(existing) < rank(&receipt) => *existing = receipt,
             Some(_) => {}

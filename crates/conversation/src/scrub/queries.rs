@@ -138,7 +138,8 @@ impl Scrub {
             (Layout::Member | Layout::Device, None) if !is_everything => Vec::new(),
             (Layout::Member, None) if id.kind == ConversationKind::Channel => {
                 let segment = |n| with_prefix(kind, Partition::segment(id, n), &[n]);
-                (0..CHANNEL_SEGMENTS).map(segment).collect()
+                let everyone = (kind == Kind::LastMention).then_some(RowQuery::State(id, kind));
+                (0..CHANNEL_SEGMENTS).map(segment).chain(everyone).collect()
             }
             (Layout::Member, None) => vec![RowQuery::State(id, kind)],
             (Layout::Device, _) => vec![self.by_user(kind, DeliveredRow::partition_of(id))],

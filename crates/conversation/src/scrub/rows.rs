@@ -166,8 +166,8 @@ impl Plan<'_> {
             return;
         }
         self.remove(row.id.clone());
-        // A member's row also covers their earlier mentions.
-        if !self.state.members().contains_key(&user) {
+        // The row of a member, or of `@all`, also covers earlier mentions.
+        if !user.is_everyone() && !self.state.members().contains_key(&user) {
             let partition = Partition::of_member(conversation, &user);
             let key = ClusteringKey::of_member(conversation, &user);
             self.write(RowId { partition, kind: Kind::LastMention, key }, None, Some(seq));

@@ -171,6 +171,7 @@ impl Conversation {
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(edit) => {
+                self.may_mention(role, &edit.draft.mentions)?;
                 let by = (&actor.user, client_msg_id, fingerprint);
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }

@@ -101,10 +101,13 @@ impl Conversation {
     }
 }
 
-/// Checks that `erased:` is not among the users whom a request makes members.
+/// Checks that no reserved id is among the users whom a request makes members.
 pub(super) fn check_not_reserved(users: &[UserId]) -> Result<(), Refusal> {
-    if users.iter().any(UserId::is_erased) {
-        return Err(Refusal::new(ErrorCode::BadRequest, "the user id \"erased:\" is reserved"));
+    if let Some(user) = users.iter().find(|user| user.is_erased() || user.is_everyone()) {
+        return Err(Refusal::new(
+            ErrorCode::BadRequest,
+            format!("the user id \"{user}\" is reserved"),
+        ));
     }
     Ok(())
 }

@@ -256,6 +256,7 @@ impl Conversation {
         }
         let role = role.ok_or_else(roles::not_a_member)?;
         self.may_post(role)?;
+        self.may_mention(role, &draft.mentions)?;
         self.check_not_muted(&actor.user, context.now_ms)?;
         self.check_not_blocked(&actor.user)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {

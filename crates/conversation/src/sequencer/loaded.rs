@@ -70,6 +70,15 @@ impl LoadedConversation {
         })
     }
 
+    /// Returns the media id of the group's avatar, if one is set.
+    #[must_use]
+    pub fn avatar(&self) -> Option<&SmolStr> {
+        self.settings.iter().find_map(|row| {
+            let Setting::AvatarMediaId(id) = &row.setting else { return None };
+            (!id.is_empty()).then_some(id)
+        })
+    }
+
     /// Returns the conversation's location, assuming that these rows are valid.
     #[must_use]
     pub fn location(&self, id: ConversationId) -> Location {

@@ -41,6 +41,7 @@ impl Conversation {
             device: actor.device.clone().filter(|_| !read),
             seq: reported.seq,
             private: read && reported.private,
+            away: !read && reported.away,
         };
         let receipts: Vec<Receipt> = [(read, true), (device_advanced && keeps_delivered, false)]
             .into_iter()
@@ -53,8 +54,12 @@ impl Conversation {
         let members = self.members().len();
         let private = !self.shares_signals() || (reported.read && reported.private);
         // Reading implies delivery, so a single signal covers both.
-        let signal =
-            (read || delivered).then(|| Signal::Receipt { read, seq: reported.seq, private });
+        let signal = (read || delivered).then(|| Signal::Receipt {
+            read,
+            seq: reported.seq,
+            private,
+            away: false,
+        });
         let delivery =
             signal.map(|signal| SignalDelivery { conversation, user: user.clone(), signal });
         Some(ReceiptUpdate { receipts, delivery, audience: if private { 1 } else { members } })

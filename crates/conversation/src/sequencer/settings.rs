@@ -10,8 +10,8 @@ use wire::change::{
 };
 use wire::command::{Actor, Refusal};
 use wire::ids::is_unprintable;
-use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, TOPIC_BYTES};
-use wire::{ConversationKind, Epoch, ErrorCode};
+use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, MENTION_ALL_MEMBERS, TOPIC_BYTES};
+use wire::{ConversationKind, Epoch, ErrorCode, UserId};
 
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
@@ -173,6 +173,17 @@ impl Conversation {
             }
             PostPolicy::All | PostPolicy::Admins => Ok(()),
         }
+    }
+
+    /// Checks that only admins and owners use `@all` in a channel or a large group.
+    pub(super) fn may_mention(&self, role: Role, mentions: &[UserId]) -> Result<(), Refusal> {
+        let is_large =
+            self.id.kind == ConversationKind::Channel || self.members.len() > MENTION_ALL_MEMBERS;
+        if is_large && role < Role::Admin && mentions.iter().any(UserId::is_everyone) {
+            let message = "only admins and owners can mention everyone here";
+            return Err(Refusal::new(ErrorCode::Forbidden, message));
+        }
+        Ok(())
     }
 
     /// Returns the actor's role. Fails if the actor is not a member or the conversation has no

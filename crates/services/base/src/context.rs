@@ -152,6 +152,12 @@ impl ServiceContext {
         calls::is_offered(&self.mesh, service)
     }
 
+    /// Returns whether this node has a link to a node of the region that may run the service.
+    #[must_use]
+    pub fn can_call(&self, service: &str, region: RegionId) -> bool {
+        calls::candidates(&self.mesh, &[region], service).is_some_and(|nodes| !nodes.is_empty())
+    }
+
     /// Like [`ServiceContext::call`], for maintenance work that may take hours.
     pub async fn call_long(&self, head: CallHead, body: Body) -> Result<Reply, Refusal> {
         let Response { status, headers, body } =
@@ -182,6 +188,13 @@ impl ServiceContext {
     pub fn table(&self, tenant: &TenantId, name: &str) -> Table {
         let actor = Actor { tenant: tenant.clone(), ..shard_client::system_actor() };
         Table::new(self.owners.clone(), self.world.table_id(tenant, name), actor, name)
+    }
+
+    /// Returns the table of the reports that the media service has not recorded yet, keyed by
+    /// `MEDIA_ID/REPORT_ID`. It does not remove a file that is listed here.
+    #[must_use]
+    pub fn pending_evidence(&self, tenant: &TenantId) -> Table {
+        self.table(tenant, "pending-evidence")
     }
 
     /// Returns the table in a user's own stream. All services share it, each with its own key

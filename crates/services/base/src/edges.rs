@@ -1,15 +1,18 @@
-//! Requests from a service to the edges of its region.
+//! Requests from a service to edges.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use topology::ServeDecision;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
-use wire::{ErrorCode, NodeId, NodeRole, ZoneId};
+use wire::{ErrorCode, NodeId, NodeRole, TenantId, UserId, ZoneId};
 
 use crate::context::ServiceContext;
 
 /// Allows for Redis to rewrite its files.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(360);
+const IDLE_TIME_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ServiceContext {
     /// Removes a zone's erased users and cached history from the edges of this region and from
@@ -36,14 +39,37 @@ impl ServiceContext {
         Ok(())
     }
 
+    /// Returns the time since the user last had an attended session, or `None` if no reachable
+    /// edge remembers one. Sends a request to every edge that serves the tenant.
+    pub async fn idle_ms(&self, tenant: &TenantId, user: &UserId) -> Option<u64> {
+        let zone = self.world.zone_of(tenant)?.id;
+        let mut edges: Vec<_> = self.mesh.membership().borrow().nodes.keys().cloned().collect();
+        edges.retain(|node| {
+            node.role == NodeRole::Edge
+                && self.world.edge_serves(node.region, zone) == ServeDecision::Yes
+        });
+        let ask = |edge: NodeId| async move {
+            let request =
+                NodeRequest::IdleTime { rid: 1, tenant: tenant.clone(), user: user.clone() };
+            let reply = Box::pin(self.request_edge(&edge, request));
+            let reply = tokio::time::timeout(IDLE_TIME_TIMEOUT, reply).await.ok()??;
+            if let NodeReply::IdleTime { idle_ms, .. } = reply { idle_ms } else { None }
+        };
+        join_all(edges.into_iter().map(ask)).await.into_iter().flatten().min()
+    }
+
     async fn request_cache_purge(
         &self,
         edge: &NodeId,
         zone: ZoneId,
     ) -> Option<Result<(), Refusal>> {
-        let (mut sender, mut receiver) = self.mesh.open(edge, Purpose::Control).await.ok()?.split();
-        sender.send(NodeRequest::PurgeCaches { rid: 1, zone }.to_bytes()).await.ok()?;
-        let reply = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
+        let reply = self.request_edge(edge, NodeRequest::PurgeCaches { rid: 1, zone }).await?;
         if let NodeReply::Done { result, .. } = reply { Some(result) } else { None }
+    }
+
+    async fn request_edge(&self, edge: &NodeId, request: NodeRequest) -> Option<NodeReply> {
+        let (mut sender, mut receiver) = self.mesh.open(edge, Purpose::Control).await.ok()?.split();
+        sender.send(request.to_bytes()).await.ok()?;
+        NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()
     }
 }

@@ -46,6 +46,9 @@ config::section! {
         /// Private networks that user-supplied URLs may reach, even without TLS. In `hearth up`,
         /// the default is loopback.
         allow: Option<Vec<IpNet>> = optional(r#"["10.8.0.0/16"]"#),
+        /// Like `allow`, for link previews, which show users what a server responds. In
+        /// `hearth up`, the default is the value of `allow`.
+        allow_previews: Option<Vec<IpNet>> = optional(r#"["10.8.4.0/24"]"#),
         /// CA certificates (PEM) to trust in addition to the system's.
         ca_files: Vec<PathBuf> = default("[]"),
         /// For each zone, the only hosts that may receive its data, as `host`, `*.domain`, or `*`
@@ -84,6 +87,8 @@ struct ZoneHosts {
 pub enum UrlSource {
     /// Supplied by a user, such as a webhook or a push endpoint.
     User,
+    /// Linked in a message. Parts of the response are shown to users.
+    Preview,
     /// Taken from the configuration. May point to a private address.
     Operator,
 }
@@ -105,11 +110,12 @@ pub struct Egress(Arc<Shared>);
 struct Shared {
     net: Arc<dyn Net>,
     allow: Arc<[IpNet]>,
+    allow_previews: Arc<[IpNet]>,
     zones: BTreeMap<ZoneId, ZoneHosts>,
     authorities: Vec<CertificateDer<'static>>,
     /// One client per [`UrlSource`] variant, so that a request to a user-supplied URL never reuses
     /// a connection opened for a configured URL.
-    clients: [OnceLock<Client>; 2],
+    clients: [OnceLock<Client>; 3],
 }
 
 impl Egress {
@@ -137,8 +143,17 @@ impl Egress {
             authorities
                 .extend(certs.map_err(|error| StartError(format!("{}: {error}", file.display())))?);
         }
+        let local = config.allow.clone().filter(|_| config.is_local_mesh);
+        let allow_previews = config.allow_previews.or(local).unwrap_or_default().into();
         let allow = config.allow.unwrap_or_default().into();
-        Ok(Self(Arc::new(Shared { net, allow, zones, authorities, clients: Default::default() })))
+        Ok(Self(Arc::new(Shared {
+            net,
+            allow,
+            allow_previews,
+            zones,
+            authorities,
+            clients: Default::default(),
+        })))
     }
 
     /// Sends a request and reads the response, with a timeout of 15 s. An oversized body from a
@@ -155,7 +170,7 @@ impl Egress {
         let exchange = async {
             let (head, body) = self.stream(zone, source, request).await?.into_parts();
             let body = match source {
-                UrlSource::User => {
+                UrlSource::User | UrlSource::Preview => {
                     Limited::new(body, USER_BODY_BYTES_MAX).collect().await.unwrap_or_default()
                 }
                 UrlSource::Operator => {
@@ -214,6 +229,19 @@ impl Egress {
         Err(Refusal::new(ErrorCode::ResidencyDenied, message))
     }
 
+    /// Returns whether the zone's list of hosts covers this one. Unlike [`Egress::check_host`], it
+    /// makes no exception for a local mesh and logs nothing, so the host may come from a message.
+    #[must_use]
+    pub fn lists_host(&self, zone: ZoneId, host: &str) -> bool {
+        self.0.zones.get(&zone).is_some_and(|hosts| rules::matches_any(&hosts.patterns, host))
+    }
+
+    /// Returns the certificates in `ca_files`, for a client that cannot use [`Egress::tls`].
+    #[must_use]
+    pub fn authorities(&self) -> &[CertificateDer<'static>] {
+        &self.0.authorities
+    }
+
     /// Returns a TLS configuration that trusts the system's CAs and those in `ca_files`.
     #[must_use]
     pub fn tls(&self) -> ClientConfig {
@@ -228,19 +256,25 @@ impl Egress {
     }
 
     fn connector(&self, source: UrlSource) -> Connector {
-        let allow = (source == UrlSource::User).then(|| self.0.allow.clone());
+        let allow = match source {
+            UrlSource::User => Some(self.0.allow.clone()),
+            UrlSource::Preview => Some(self.0.allow_previews.clone()),
+            UrlSource::Operator => None,
+        };
         Connector { net: self.0.net.clone(), allow }
     }
 
     fn client(&self, source: UrlSource) -> &Client {
         self.0.clients[source as usize].get_or_init(|| {
+            // Previews visit an unbounded number of hosts, so their connections are not kept.
+            let idle = if source == UrlSource::Preview { 0 } else { IDLE_CONNECTIONS_PER_HOST };
             let https = HttpsConnectorBuilder::new().with_tls_config(self.tls()).https_or_http();
             hyper_util::client::legacy::Client::builder(TokioExecutor::new())
                 .timer(TokioTimer::new())
                 .http2_keep_alive_interval(TIMEOUT / 3)
                 .http2_keep_alive_timeout(TIMEOUT / 3)
                 .pool_timer(TokioTimer::new())
-                .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST)
+                .pool_max_idle_per_host(idle)
                 .build(https.enable_all_versions().wrap_connector(self.connector(source)))
         })
     }
@@ -270,6 +304,21 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_network_that_is_open_to_webhooks_is_closed_to_previews() {
+        let world = World::default_world();
+        let network = |text: &str| Some(vec![text.parse::<IpNet>().unwrap()]);
+        for (allow_previews, is_open) in [(None, false), (network("10.1.0.0/16"), true)] {
+            let config =
+                Config { allow: network("10.0.0.0/8"), allow_previews, ..Config::default() };
+            let egress = Egress::new(config, Path::new(""), &world, Arc::new(net::OsNet)).unwrap();
+            let (zone, url) =
+                (world.zone_by_name("global").unwrap().id, Uri::from_static("https://10.1.2.3/"));
+            egress.check(zone, UrlSource::User, &url).await.unwrap();
+            assert_eq!(egress.check(zone, UrlSource::Preview, &url).await.is_ok(), is_open);
+        }
+    }
 
     #[test]
     fn a_zone_that_lacks_a_region_reaches_only_its_listed_hosts() {

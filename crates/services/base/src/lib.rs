@@ -17,6 +17,7 @@
 //! | [`known_urls`] | separates calls to valid secret URLs from possible guesses |
 //! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
+//! | [`folding`] | compares words regardless of case, accents and spelling variants |
 //! | `worker` | runs consumers outside the cores, with one lease per shard |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -27,6 +28,7 @@ pub mod call;
 pub mod context;
 mod edges;
 pub mod egress;
+pub mod folding;
 pub mod forget;
 pub mod journal;
 pub mod known_urls;

@@ -341,6 +341,7 @@ async fn a_cursor_never_moves_back_in_any_write_order(fixture: &Fixture<'_>) {
             device: device.map(|device| DeviceId::new(device).expect("valid device id")),
             seq,
             private: false,
+            away: false,
         };
         // The later frames and higher epochs carry lower cursors.
         for (epoch, slot, seq) in [(1, 5, 9), (2, 7, 4), (1, 6, 10), (3, 8, 2)] {

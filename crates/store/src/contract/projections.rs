@@ -44,6 +44,8 @@ pub struct InboxLine {
     pub is_closed: bool,
     /// The name of a group that was never renamed.
     pub created_name: Option<SmolStr>,
+    /// The media id of the group's avatar.
+    pub avatar: Option<SmolStr>,
     /// The first message that the user can see.
     pub first_seq: u64,
     /// The preview of the last message, or `None` if the message itself must be read.
@@ -52,6 +54,8 @@ pub struct InboxLine {
     pub preview_ver: u64,
     /// No message after this seq mentions the user.
     pub last_mention_seq: u64,
+    /// No message after this seq mentions everyone.
+    pub last_mention_all_seq: u64,
     /// No message after this seq is deleted, or is the user's own reply or recovered message.
     pub last_uncounted_seq: u64,
     /// The other user of a direct conversation, or `None` if its members must be read.

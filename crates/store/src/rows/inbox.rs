@@ -40,10 +40,15 @@ async fn line_rows(
     user: &UserId,
     id: ConversationId,
 ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-    let settings = [Setting::Name("".into()), Setting::HistoryVisibility(HistoryVisibility::All)];
+    let settings = [
+        Setting::Name("".into()),
+        Setting::AvatarMediaId("".into()),
+        Setting::HistoryVisibility(HistoryVisibility::All),
+    ];
     let key = |setting: Setting| (Kind::Setting, ClusteringKey::Number(setting.kind().into()));
     let mut keys = Vec::from(settings.map(key));
     keys.extend(SHARED_KINDS.map(|kind| (kind, ClusteringKey::Only)));
+    keys.push((Kind::LastMention, ClusteringKey::User(UserId::everyone())));
     let own = MEMBER_KINDS.map(|kind| (kind, ClusteringKey::of_member(id, user)));
     let (shared, of_member) = (Partition::Conversation(id), Partition::of_member(id, user));
     if shared == of_member {
@@ -62,7 +67,8 @@ pub(super) async fn line(
     id: ConversationId,
 ) -> Result<InboxLine, StoreError> {
     let mut loaded = LoadedConversation::default();
-    let (mut cursors, mut member, mut last_mention_seq) = (Vec::new(), None, 0);
+    let (mut cursors, mut member) = (Vec::new(), None);
+    let (mut last_mention_seq, mut last_mention_all_seq) = (0, 0);
     let (mut summary, mut last, mut deleted_seq, mut reply_seq) = (None, None, 0, 0);
     for (kind, value) in line_rows(rows, user, id).await? {
         match kind {
@@ -75,7 +81,10 @@ pub(super) async fn line(
                 let row = decode::<ReadReceiptRow>(rows, &value)?;
                 cursors.push((row.seq, row.epoch.known()));
             }
-            Kind::LastMention => last_mention_seq = decode::<LastMentionRow>(rows, &value)?.seq,
+            Kind::LastMention => match decode::<LastMentionRow>(rows, &value)? {
+                row if row.user.is_everyone() => last_mention_all_seq = row.seq,
+                row => last_mention_seq = row.seq,
+            },
             Kind::LastDeleted => deleted_seq = decode::<LastDeletedRow>(rows, &value)?.seq,
             Kind::LastReply => reply_seq = decode::<LastReplyRow>(rows, &value)?.seq,
             Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
@@ -102,10 +111,12 @@ pub(super) async fn line(
         has_left: loaded.closed.is_some() || member.is_some_and(|member| member.gone),
         is_closed: loaded.closed.is_some(),
         created_name: loaded.facts.as_ref().and_then(|facts| facts.name.clone()),
+        avatar: loaded.avatar().cloned(),
         first_seq: visibility.unwrap_or_default().first_seq(joined_seq).max(loaded.first_seq()),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
         last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
+        last_mention_all_seq,
         last_uncounted_seq: deleted_seq.max(reply_seq),
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
     })
@@ -137,7 +148,7 @@ pub(super) async fn inbox_preview(
         other(rows, user, line),
     )
     .await?;
-    Ok(InboxPreview { last, mentions, counterpart, uncounted })
+    Ok(InboxPreview { last, mentions, counterpart, uncounted, avatar: line.avatar.clone() })
 }
 
 async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>, StoreError> {

@@ -44,7 +44,10 @@ pub(super) async fn reads(
 
 fn from_send(row: ReadCursorRow) -> Cursor {
     let ReadCursorRow { conversation, user, read_seq: seq, epoch } = row;
-    (epoch, Receipt { conversation, user, read: true, device: None, seq, private: false })
+    (
+        epoch,
+        Receipt { conversation, user, read: true, device: None, seq, private: false, away: false },
+    )
 }
 
 fn from_receipt(row: ReadReceiptRow) -> Cursor {

@@ -47,7 +47,7 @@ impl Reader<'_> {
     }
 
     fn is_mentioned(&self, message: &Message) -> bool {
-        self.counts(message) && message.draft.mentions.contains(self.user)
+        self.counts(message) && self.user.is_mentioned_in(&message.draft.mentions)
     }
 
     fn counts(&self, message: &Message) -> bool {
@@ -103,7 +103,7 @@ async fn count_mentions(
     uncounted: &HashSet<u64>,
 ) -> Result<usize, StoreError> {
     let (id, after_seq) = (line.conversation, line.read_seq);
-    let mut to = line.head_seq().min(line.last_mention_seq);
+    let mut to = line.head_seq().min(line.last_mention_seq.max(line.last_mention_all_seq));
     let (mut count, mut reads, mut bytes) = (0, 0, 0);
     for _ in 0..BUCKETS_MAX {
         if to <= after_seq {
@@ -111,6 +111,11 @@ async fn count_mentions(
         }
         let from = Partition::first_of_bucket(to).max(after_seq + 1);
         let mut seqs = mentioning_seqs(rows, id, reader.user, (from, to)).await?;
+        if line.last_mention_all_seq >= from {
+            seqs.extend(mentioning_seqs(rows, id, &UserId::everyone(), (from, to)).await?);
+            seqs.sort_unstable();
+            seqs.dedup();
+        }
         seqs.retain(|seq| !uncounted.contains(seq));
         for batch in seqs.rchunks(MENTIONS_COUNTED) {
             let runs = batch.chunk_by(|seq, next| seq + 1 == *next);

@@ -86,7 +86,10 @@ async fn receipts_with_equal_stamps_merge_as_without_encryption() {
         };
         let delivered = |epoch| {
             let (user, epoch) = (UserId::new("ann").unwrap(), Epoch(epoch).into());
-            StampedRow::new(&DeliveredRow { conversation, user, device: None, seq, epoch }, stamp)
+            StampedRow::new(
+                &DeliveredRow { conversation, user, device: None, seq, epoch, is_attended: true },
+                stamp,
+            )
         };
         for mut rows in [
             [read("ann", Private, 2), read("ann", Shared, 1)],

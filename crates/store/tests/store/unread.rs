@@ -24,6 +24,8 @@ const SHARD: ShardId =
 const ID: ConversationId =
     ConversationId { kind: ConversationKind::Group, shard: SHARD, unique: [7; 16] };
 const USERS: usize = 3;
+/// The bit of `mentions` for `@all`.
+const EVERYONE: u8 = 1 << USERS;
 
 fn user(n: usize) -> UserId {
     UserId::new(format!("u{n}")).unwrap()
@@ -55,10 +57,10 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let count = || prop_oneof![9 => Just(1_usize), 1 => 40..70_usize];
-    let send = (0..USERS, 0..8_u8, any::<Option<Index>>(), count());
+    let send = (0..USERS, 0..11_u8, any::<Option<Index>>(), count());
     prop_oneof![
         5 => send.prop_map(|(by, mentions, thread, count)| Step::Send { by, mentions, thread, count }),
-        1 => (any::<Index>(), 0..8_u8).prop_map(|(message, mentions)| Step::Edit { message, mentions }),
+        1 => (any::<Index>(), 0..11_u8).prop_map(|(message, mentions)| Step::Edit { message, mentions }),
         3 => (any::<Index>(), count()).prop_map(|(from, count)| Step::Delete { from, count }),
         1 => (0..USERS, any::<Index>()).prop_map(|(by, up_to)| Step::Read { by, up_to }),
     ]
@@ -117,7 +119,8 @@ impl History {
     }
 
     fn draft(&self, mentions: u8) -> Draft {
-        let mentions = (0..USERS).filter(|n| mentions & (1 << n) != 0).map(user).collect();
+        let users = (0..USERS).filter(|n| mentions & (1 << n) != 0).map(user);
+        let mentions = users.chain((mentions & EVERYONE != 0).then(UserId::everyone)).collect();
         Draft { mentions, ..Draft::text(self.request_id(), "hi") }
     }
 
@@ -169,6 +172,7 @@ impl History {
                     device: None,
                     seq,
                     private: false,
+                    away: false,
                 };
                 self.commit(Vec::new(), vec![receipt]).await;
             }
@@ -178,7 +182,8 @@ impl History {
     async fn check_inbox(&self, reader: usize, blocked: Option<usize>) {
         let counts = |it: &&Sent| !it.is_deleted && it.by != reader && Some(it.by) != blocked;
         let unread: Vec<_> = self.messages[self.read[reader]..].iter().filter(counts).collect();
-        let mentions = unread.iter().filter(|it| it.mentions & (1 << reader) != 0).count();
+        let bits = EVERYONE | (1 << reader);
+        let mentions = unread.iter().filter(|it| it.mentions & bits != 0).count();
         let expected = (self.read[reader], unread.len(), mentions.min(MENTIONS_COUNTED));
 
         let (name, blocked) = (user(reader), Vec::from_iter(blocked.map(user)));

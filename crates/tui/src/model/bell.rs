@@ -25,8 +25,9 @@ impl Model {
 
     /// Schedules the bell if a live message from another user calls for it.
     pub(in super::super) fn ring_for(&mut self, id: ConversationId, message: &MessagePayload) {
+        let names = [self.me.as_str(), wire::UserId::EVERYONE];
         let is_addressed = id.kind == ConversationKind::Direct
-            || message.content.mentions.iter().any(|user| user == self.me.as_str());
+            || message.content.mentions.iter().any(|user| names.contains(&user.as_str()));
         let muted_until_ms = self.room_mut(id).map_or(0, |room| room.muted_until_ms);
         let bell = &mut self.bell;
         let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);

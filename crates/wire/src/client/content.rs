@@ -28,7 +28,7 @@ pub struct MessageContent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub thread: Option<u64>,
-    /// Ids of the mentioned users.
+    /// Ids of the mentioned users. The reserved id `all:` mentions every member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::UserId>"))]
     #[cfg_attr(feature = "schema", schemars(length(max = limits::MENTIONS)))]
@@ -59,12 +59,15 @@ pub struct AttachmentPayload {
     /// The download size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Image width in pixels.
+    /// The displayed width of an image or video in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub width: Option<u32>,
-    /// Image height in pixels.
+    /// The displayed height of an image or video in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<u32>,
+    /// The duration of audio or video in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
 }
 
 impl AttachmentPayload {
@@ -74,10 +77,19 @@ impl AttachmentPayload {
         Self { media_id: media_id.into(), ..Self::default() }
     }
 
+    /// Converts a description to a stored attachment. Returns `None` if it is incomplete.
+    #[must_use]
+    pub fn into_attachment(self) -> Option<Attachment> {
+        let Self { media_id, name, content_type, bytes, width, height, duration_ms } = self;
+        let (media_id, name, content_type) = (media_id.into(), name?.into(), content_type?.into());
+        Some(Attachment { media_id, name, content_type, bytes: bytes?, width, height, duration_ms })
+    }
+
     /// Converts a stored attachment to its client representation.
     #[must_use]
     pub fn from_attachment(attachment: &Attachment) -> Self {
-        let Attachment { media_id, name, content_type, bytes, width, height } = attachment;
+        let Attachment { media_id, name, content_type, bytes, width, height, duration_ms } =
+            attachment;
         let is_resolved = !content_type.is_empty();
         Self {
             media_id: media_id.to_string(),
@@ -86,6 +98,7 @@ impl AttachmentPayload {
             bytes: is_resolved.then_some(*bytes),
             width: *width,
             height: *height,
+            duration_ms: *duration_ms,
         }
     }
 }

@@ -185,10 +185,35 @@ pub struct SyncDonePayload {
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub vers: BTreeMap<ConversationId, u64>,
     /// The latest `seq` of each conversation of the user that the request did not name, or 0 while
-    /// its home has not responded. Filled only for the first `sync` or `resume` of a session.
+    /// its home has not responded. Filled only if `listing` is present.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub unknown: BTreeMap<ConversationId, u64>,
+    /// Present for the first `sync` or `resume` of a session, and for the next `sync` after a
+    /// listing that was partial or had pending conversations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listing: Option<Listing>,
+}
+
+/// Describes the conversations in the `unknown` field of `sync.done`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Listing {
+    /// Whether conversations may be missing, because the user's home has not responded yet.
+    pub partial: bool,
+    /// The conversations whose latest `seq` is not known, because their home has not responded yet.
+    pub pending: Vec<ConversationId>,
+    /// The user's `joined_seq` in each conversation in which it is greater than 1.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub joined_seqs: BTreeMap<ConversationId, u64>,
+}
+
+impl Listing {
+    /// Returns whether every conversation is listed with its latest `seq`.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        !self.partial && self.pending.is_empty()
+    }
 }
 
 /// Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+pub use super::config::{ConfigResponse, EdgeEntry, IssuerEntry};
 use super::content::{MessageContent, with_content};
 pub use super::edit::EditMessage;
 use super::event::MessagePayload;
@@ -298,6 +299,9 @@ pub struct InboxEntry {
     /// The other user in a direct conversation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counterpart: Option<String>,
+    /// The media id of the group's avatar. Absent if none is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub avatar_media_id: Option<String>,
     /// The user's settings for the conversation.
     pub settings: ConversationSettingsPayload,
 }
@@ -355,54 +359,9 @@ pub struct LimitsResponse {
     pub body_bytes: u64,
     /// Maximum size of an HTTP request body, in bytes.
     pub http_body_bytes: u64,
-}
-
-/// Response to `GET /v1/config`: the information that a client needs before it has a token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct ConfigResponse {
-    /// The region of the responding edge.
-    pub region: String,
-    /// The edges that currently accept clients. An edge that cannot serve a tenant responds with
-    /// `wrong_zone`.
-    pub edges: Vec<EdgeEntry>,
-    /// Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client.
-    pub dev_login: bool,
-    /// The identity providers at which users can sign in.
-    #[serde(default)]
-    pub issuers: Vec<IssuerEntry>,
-    /// The optional features that the mesh currently supports, such as `receipts`.
-    #[serde(default)]
-    pub features: Vec<String>,
-}
-
-/// An identity provider that supports the authorization code flow with PKCE.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct IssuerEntry {
-    /// The name of the provider's tenant.
-    pub name: String,
-    /// The `iss` claim of its tokens.
-    pub issuer: String,
-    /// The id of a public OAuth client.
-    pub client_id: String,
-    /// The scopes to request.
-    pub scopes: Vec<String>,
-    /// The resource indicator (RFC 8707), or null if none should be sent.
-    pub resource: Option<String>,
-    /// The page at which new users register, if the provider has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signup_url: Option<String>,
-}
-
-/// An edge that accepts clients.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct EdgeEntry {
-    /// The name of the edge's region.
-    pub region: String,
-    /// The base URL without a trailing slash, such as `https://edge.example.org`.
-    pub url: String,
+    /// The reactions that the tenant allows in addition to emoji, each as `:name:`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub custom_reactions: Vec<String>,
 }
 
 /// Request body of `POST /v1/dev/token`.
@@ -423,6 +382,9 @@ pub struct DevTokenRequest {
     )]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<String>,
+    /// The `email` claim of the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
 }
 
 /// Response to `POST /v1/dev/token`.

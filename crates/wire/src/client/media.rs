@@ -105,16 +105,19 @@ pub struct MediaPayload {
     /// The SHA-256 of the download, in hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// Image width in pixels.
+    /// The displayed width of an image or video in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub width: Option<u32>,
-    /// Image height in pixels.
+    /// The displayed height of an image or video in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<u32>,
+    /// The duration of audio or video in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
     /// A signed URL that needs no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// For an image, the URL of a thumbnail of at most 480 pixels per side.
+    /// For a decoded image, the URL of a thumbnail of at most 480 pixels per side.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub thumbnail_url: Option<String>,
     /// When the URLs expire, in Unix milliseconds.

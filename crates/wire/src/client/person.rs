@@ -64,6 +64,9 @@ pub struct UserSettingsPayload {
     /// Who can see the user's presence and last-seen time.
     #[serde(default)]
     pub show_presence: ShowPresence,
+    /// Whether unread direct messages and mentions are mailed while the user is offline.
+    #[serde(default)]
+    pub email_digest: bool,
 }
 
 /// Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string
@@ -109,6 +112,9 @@ pub struct PatchUserSettings {
     /// Who can see the user's presence and last-seen time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub show_presence: Option<ShowPresence>,
+    /// Whether unread direct messages and mentions are mailed while the user is offline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email_digest: Option<bool>,
 }
 
 /// Response to `GET /v1/users`.
@@ -214,9 +220,20 @@ impl MePayload {
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
         let UserPayload { user_id, display_name, avatar_media_id, status_text, bot } =
             UserPayload::new(user, profile);
-        let UserSettings { read_receipts, show_last_seen, push_preview, show_presence } = *settings;
-        let settings =
-            UserSettingsPayload { read_receipts, show_last_seen, push_preview, show_presence };
+        let UserSettings {
+            read_receipts,
+            show_last_seen,
+            push_preview,
+            show_presence,
+            email_digest,
+        } = *settings;
+        let settings = UserSettingsPayload {
+            read_receipts,
+            show_last_seen,
+            push_preview,
+            show_presence,
+            email_digest,
+        };
         Self { user_id, display_name, avatar_media_id, status_text, bot, settings }
     }
 
@@ -234,8 +251,13 @@ impl From<PatchMe> for ProfileChange {
         let PatchMe { display_name, avatar_media_id, status_text, settings } = patch;
         let text = |text: Option<Option<String>>| text.map(|text| text.unwrap_or_default().into());
         let settings = settings.unwrap_or_default();
-        let PatchUserSettings { read_receipts, show_last_seen, push_preview, show_presence } =
-            settings;
+        let PatchUserSettings {
+            read_receipts,
+            show_last_seen,
+            push_preview,
+            show_presence,
+            email_digest,
+        } = settings;
         Self {
             display_name: text(display_name),
             avatar_media_id: text(avatar_media_id),
@@ -244,6 +266,7 @@ impl From<PatchMe> for ProfileChange {
             show_last_seen,
             push_preview,
             show_presence,
+            email_digest,
         }
     }
 }

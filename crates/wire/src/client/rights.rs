@@ -57,6 +57,14 @@ impl BanEntry {
     }
 }
 
+/// Response to `GET /v1/groups/{id}/permissions`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PermissionsResponse {
+    /// False if the caller is muted, or if `post_policy` excludes their role.
+    pub may_post: bool,
+}
+
 /// Response to `GET /v1/groups/{id}/invites`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -139,6 +139,9 @@ pub struct InboxPreview {
     /// of blocked users, and the user's own replies in threads.
     #[serde(default)]
     pub uncounted: u32,
+    /// The media id of the group's avatar.
+    #[serde(default)]
+    pub avatar: Option<SmolStr>,
 }
 
 /// A preview of a conversation's latest message.

@@ -41,6 +41,26 @@ impl UserId {
     pub const HOOK_PREFIX: &str = "hook:";
     /// The id that replaces every erased user. No token may use it as a prefix.
     pub const ERASED: &str = "erased:";
+    /// The id in `mentions` that addresses every member (`@all`). No token may use it.
+    pub const EVERYONE: &str = "all:";
+
+    /// Returns the id that mentions every member.
+    #[must_use]
+    pub fn everyone() -> Self {
+        Self(smol_str::SmolStr::new_static(Self::EVERYONE))
+    }
+
+    /// Returns whether this is [`UserId::everyone`].
+    #[must_use]
+    pub fn is_everyone(&self) -> bool {
+        self.0 == Self::EVERYONE
+    }
+
+    /// Returns whether a message's `mentions` address this user, directly or with `@all`.
+    #[must_use]
+    pub fn is_mentioned_in(&self, mentions: &[Self]) -> bool {
+        mentions.iter().any(|user| user == self || user.is_everyone())
+    }
 
     /// Returns the id that replaces every erased user.
     #[must_use]

@@ -19,10 +19,14 @@ pub struct Attachment {
     pub content_type: SmolStr,
     /// The download size in bytes.
     pub bytes: u64,
-    /// Image width in pixels.
+    /// The displayed width of an image or video in pixels.
     pub width: Option<u32>,
-    /// Image height in pixels.
+    /// The displayed height of an image or video in pixels.
     pub height: Option<u32>,
+    /// The duration of audio or video in milliseconds. It can be omitted from the encoding only
+    /// while it is the last field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
 }
 
 crate::record!(Attachment);

@@ -55,6 +55,15 @@ pub enum NodeRequest {
         /// The zone.
         zone: ZoneId,
     },
+    /// From a core or worker to an edge: asks when a user last had an attended session there.
+    IdleTime {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// The user's tenant.
+        tenant: TenantId,
+        /// The user.
+        user: UserId,
+    },
     /// A request from a newer node.
     Unknown(Unknown),
 }
@@ -76,6 +85,13 @@ pub enum NodeReply {
         /// The presence state of the ended session.
         device: DevicePresence,
     },
+    /// Response to [`NodeRequest::IdleTime`].
+    IdleTime {
+        /// The id of the request.
+        rid: u64,
+        /// 0 during an attended session, and `None` if the edge remembers none.
+        idle_ms: Option<u64>,
+    },
     /// This node does not recognize the kind of the request.
     Unsupported {
         /// The unrecognized kind.
@@ -94,11 +110,13 @@ kinds! {
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
     132 => RemoveDevice { rid, tenant, user, device; age_ms },
     133 => PurgeCaches { rid, zone },
+    134 => IdleTime { rid, tenant, user },
 }
 
 kinds! {
     NodeReply:
     33 => Done { rid, result },
     131 => SessionEnded { rid, device },
+    135 => IdleTime { rid, idle_ms },
     UNSUPPORTED => Unsupported { kind },
 }

@@ -90,6 +90,9 @@ fn records_with_an_optional_last_field_tolerate_fields_from_newer_versions() {
     assert_record_compat(&settings);
     assert_record_compat(&change);
     assert_record_compat(&preview);
+    let mut attachment = samples::full_draft().attachments.remove(0);
+    attachment.duration_ms = Some(1_500);
+    assert_record_compat(&attachment);
 }
 
 #[test]
@@ -99,7 +102,6 @@ fn records_tolerate_fields_from_newer_versions() {
     }
     assert_record_compat(&samples::actor());
     assert_record_compat(&samples::full_draft());
-    assert_record_compat(&samples::full_draft().attachments[0]);
     assert_record_compat(&samples::message());
     assert_record_compat(&samples::created());
     assert_record_compat(&samples::members_changed());

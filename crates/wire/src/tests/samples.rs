@@ -130,6 +130,7 @@ pub(super) fn full_draft() -> Draft {
         bytes: 100,
         width: Some(4),
         height: Some(3),
+        duration_ms: None,
     };
     Draft { attachments: vec![attachment], ..draft() }
 }
@@ -476,7 +477,8 @@ pub(super) fn inbox_item() -> InboxItem {
 
 pub(super) fn inbox_preview() -> InboxPreview {
     let last = LastMessage { seq: 12, sender: user("bob"), preview: "hi".into(), ts_ms: 300 };
-    InboxPreview { last: Some(last), mentions: 1, counterpart: Some(user("bob")), uncounted: 0 }
+    let counterpart = Some(user("bob"));
+    InboxPreview { last: Some(last), mentions: 1, counterpart, uncounted: 0, avatar: None }
 }
 
 pub(super) fn inbox_cursor() -> InboxCursor {
@@ -506,7 +508,7 @@ pub(super) fn annotations() -> MessageAnnotations {
 pub(super) fn receipt() -> Receipt {
     let (conversation, user) = (conversation(), user("ann"));
     let device = Some(DeviceId::new("phone").unwrap());
-    Receipt { conversation, user, read: false, device, seq: 8, private: true }
+    Receipt { conversation, user, read: false, device, seq: 8, private: true, away: false }
 }
 
 pub(super) fn member_receipts() -> MemberReceipts {
@@ -593,7 +595,7 @@ fn typing() -> Signal {
 }
 
 fn read() -> Signal {
-    Signal::Receipt { read: true, seq: 8, private: false }
+    Signal::Receipt { read: true, seq: 8, private: false, away: false }
 }
 
 pub(super) fn signal_delivery() -> SignalDelivery {

@@ -140,6 +140,8 @@ impl NodeRequest {
             Self::Handover { .. } | Self::Unknown(_) => None,
             // Only sent to the edge that issued the ticket.
             Self::EndSession { .. } => None,
+            // An older edge rejects it, and its users count as offline.
+            Self::IdleTime { .. } => None,
             Self::RemoveDevice { .. } => Some(Feature::Safety),
             Self::PurgeCaches { .. } => Some(Feature::Compliance),
         }

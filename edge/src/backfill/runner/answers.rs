@@ -1,11 +1,9 @@
 //! Ends backfills and `sync` frames with `sync.done`, `sync.reset` or an error.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use conversation::delivery::{ChangePosition, Progress};
 use wire::client::event::SyncResetPayload;
 use wire::command::Refusal;
-use wire::{ConversationId, ConversationKind, ErrorCode};
+use wire::{ConversationId, ErrorCode};
 
 use super::Runner;
 use crate::backfill::job::Step;
@@ -108,7 +106,10 @@ impl Runner {
         {
             let (weight, first_named) = (sync.weight, sync.first_named.take());
             if let Some(named) = &first_named {
-                sync.done.unknown = self.heads_except(named);
+                self.backfills.list(&self.session, named, &mut sync.done);
+            }
+            if sync.done.listing.as_ref().is_some_and(|listing| !listing.is_complete()) {
+                self.session.outbox.list_again();
             }
             self.session.outbox.push_always(sync.into_frame());
             if first_named.is_some() {
@@ -116,17 +117,6 @@ impl Runner {
             }
             self.session.end_requests(weight);
         }
-    }
-
-    /// Returns the last seq of each of the user's conversations that is not in `named`.
-    fn heads_except(&self, named: &BTreeSet<ConversationId>) -> BTreeMap<ConversationId, u64> {
-        let is_unknown =
-            |id: &ConversationId| id.kind != ConversationKind::User && !named.contains(id);
-        let route = &self.backfills.route;
-        let head = |id: ConversationId| {
-            (id, route.interest(&id, |interest| interest.head_seq_for(&self.session, &id)))
-        };
-        self.session.attached().into_iter().filter(is_unknown).map(head).collect()
     }
 
     /// Sends the events that were waiting for the response to an announced `sync`.

@@ -40,8 +40,8 @@ struct Cursors {
     _permit: PoolPermit<TenantId, UserId>,
 }
 
-/// A reported `seq`, and whether it is hidden from other members.
-type Report = (u64, bool);
+/// A reported `seq`, whether it is hidden from other members, and whether the device was unattended.
+type Report = (u64, bool, bool);
 
 /// A report is never compared with one that was already sent. That one may have been beyond the
 /// head, in which case the owner has lowered it.
@@ -72,7 +72,7 @@ impl Receipts {
         conversation: ConversationId,
         signal: Signal,
     ) -> bool {
-        let Signal::Receipt { read, seq, private } = signal else { return false };
+        let Signal::Receipt { read, seq, private, away } = signal else { return false };
         let cursors = match self.cursors.entry((conversation, session, actor.clone())) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -83,8 +83,8 @@ impl Receipts {
             }
         };
         let cursor = if read { &mut cursors.read } else { &mut cursors.delivered };
-        if cursor.unsent.is_none_or(|(unsent, _)| unsent <= seq) {
-            cursor.unsent = Some((seq, private));
+        if cursor.unsent.is_none_or(|(unsent, ..)| unsent <= seq) {
+            cursor.unsent = Some((seq, private, away));
         }
         true
     }
@@ -100,15 +100,15 @@ impl Receipts {
             // A read receipt implies delivery, so it goes first and makes the other redundant. A
             // hidden read receipt goes last, so that the delivery is still announced.
             let mut updates = [(true, cursors.read.take()), (false, cursors.delivered.take())];
-            if matches!(updates[0], (_, Some((_, true)))) {
+            if matches!(updates[0], (_, Some((_, true, _)))) {
                 updates.reverse();
             }
             let updates = updates.into_iter().filter_map(|(read, report)| Some((read, report?)));
             let before = frames.len();
-            frames.extend(updates.map(|(read, (seq, private))| ToOwner::Signal {
+            frames.extend(updates.map(|(read, (seq, private, away))| ToOwner::Signal {
                 actor: actor.clone(),
                 conversation: *conversation,
-                signal: Signal::Receipt { read, seq, private },
+                signal: Signal::Receipt { read, seq, private, away },
             }));
             if frames.len() > before {
                 cursors.sent_at = Some(now);
@@ -159,7 +159,7 @@ mod tests {
     fn push(receipts: &mut Receipts, session: u64, n: u8, read: bool, seq: u64) {
         let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("ann").unwrap());
         let actor = Actor { tenant, user, device: None };
-        let signal = Signal::Receipt { read, seq, private: false };
+        let signal = Signal::Receipt { read, seq, private: false, away: false };
         assert!(receipts.push(Some(session), &actor, conversation(n), signal));
     }
 
@@ -183,7 +183,7 @@ mod tests {
         let mut receipts = Receipts::default();
         let mut push = |user: &str, session| {
             let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new(user).unwrap());
-            let signal = Signal::Receipt { read: true, seq: 1, private: false };
+            let signal = Signal::Receipt { read: true, seq: 1, private: false, away: false };
             receipts.push(
                 Some(session),
                 &Actor { tenant, user, device: None },

@@ -32,11 +32,13 @@ pub(crate) struct EventsParams {
     device_id: Option<String>,
     presence: Option<PresenceChoice>,
     watch: Option<String>,
+    #[serde(default)]
+    list: bool,
 }
 
 pub(crate) async fn events(
     State(shared): State<Arc<Shared>>,
-    UserQuery(user, EventsParams { device_id, presence, watch }): UserQuery<EventsParams>,
+    UserQuery(user, EventsParams { device_id, presence, watch, list }): UserQuery<EventsParams>,
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
     let watch = watch_list(watch.as_deref())?;
@@ -44,7 +46,7 @@ pub(crate) async fn events(
     let from =
         last.map(|last| cursor::decode(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
     let from = from.transpose()?.map(|(cursor, _)| cursor);
-    let reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
+    let reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
     reader.watch(watch)?;
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
     let events = stream::unfold(reader, move |mut reader| {

@@ -43,6 +43,8 @@ pub(crate) struct PollParams {
     device_id: Option<String>,
     presence: Option<PresenceChoice>,
     watch: Option<String>,
+    #[serde(default)]
+    list: bool,
 }
 
 /// The presence of the users in `watch`.
@@ -84,7 +86,7 @@ impl WatchedStates {
 
 pub(crate) async fn poll(
     State(shared): State<Arc<Shared>>,
-    UserQuery(user, PollParams { cursor, wait_ms, device_id, presence, watch }): UserQuery<
+    UserQuery(user, PollParams { cursor, wait_ms, device_id, presence, watch, list }): UserQuery<
         PollParams,
     >,
 ) -> Result<([(http::HeaderName, HeaderValue); 1], JsonResponse<PollResponse>), Refused> {
@@ -96,12 +98,12 @@ pub(crate) async fn poll(
     let from = cursor.map(|cursor| cursor::decode(&user.actor, &cursor, unix_ms())).transpose()?;
     let (from, previous) = from.unzip();
     let PollState { mut parked, presence: previous } = previous.unwrap_or_default();
-    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
+    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
     let states = watch.iter().map(|user| (user.to_string(), None)).collect();
     let mut states = WatchedStates { actor: user.actor, states, previous };
     reader.watch(watch)?;
     let wait = Duration::from_millis(wait_ms);
-    let events = collect_events(&mut reader, &mut states, &mut parked, wait).await;
+    let events = collect_events(&mut reader, &mut states, &mut parked, wait, list).await;
     // Until a poll has caught up, the earlier parked session keeps collecting.
     if parked.is_none() && !reader.is_behind && !reader.is_removal_reported {
         reader.open.is_parked = true;
@@ -117,6 +119,7 @@ async fn collect_events(
     states: &mut WatchedStates,
     parked: &mut Option<u64>,
     wait: Duration,
+    with_hello: bool,
 ) -> Vec<Box<RawValue>> {
     let (mut events, mut missed, mut bytes) = (Vec::<String>::new(), Vec::new(), 0);
     let (mut presence_events, mut deadline) = (Vec::new(), Instant::now() + wait);
@@ -141,7 +144,9 @@ async fn collect_events(
                 }
                 presence_events.push(json);
             }
-            Ok(Some(Next::Event { kind, json })) if kind != "hello" && !missed.contains(&json) => {
+            Ok(Some(Next::Event { kind, json }))
+                if (with_hello || kind != "hello") && !missed.contains(&json) =>
+            {
                 bytes += json.len();
                 events.push(json);
                 deadline = Instant::now() + BATCH_WINDOW;

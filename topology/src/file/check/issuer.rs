@@ -204,7 +204,7 @@ fn public_client(
         errors.add(line, "incomplete sign-in settings", "set both issuer and client_id");
         return None;
     };
-    let scopes = scopes.as_ref().map_or("openid", |scopes| &scopes.value);
+    let scopes = scopes.as_ref().map_or("openid profile", |scopes| &scopes.value);
     Some(PublicClient {
         name: name.to_owned(),
         client_id: client_id.value,

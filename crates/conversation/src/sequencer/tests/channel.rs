@@ -45,14 +45,18 @@ fn a_channel_reader_cannot_discover_other_readers() {
 fn read_cursors_in_a_channel_are_private() {
     let mut channel = channel();
     let mut report = |read| {
-        channel.receive_receipt(&actor("bob"), ReportedReceipt { read, seq: 1, private: false }, 1)
+        channel.receive_receipt(
+            &actor("bob"),
+            ReportedReceipt { read, seq: 1, private: false, away: false },
+            1,
+        )
     };
     assert_eq!(report(false), None);
     let update = report(true).unwrap();
     assert_eq!(update.receipts.iter().map(|it| it.read).collect::<Vec<_>>(), [true]);
     assert_eq!(
         update.delivery.unwrap().signal,
-        Signal::Receipt { read: true, seq: 1, private: true }
+        Signal::Receipt { read: true, seq: 1, private: true, away: false }
     );
 }
 

@@ -19,7 +19,7 @@ fn on_device(name: &str, device: &str) -> Actor {
 }
 
 fn report(group: &mut Conversation, by: &Actor, read: bool, seq: u64) -> Option<ReceiptUpdate> {
-    group.receive_receipt(by, ReportedReceipt { read, seq, private: false }, 4)
+    group.receive_receipt(by, ReportedReceipt { read, seq, private: false, away: false }, 4)
 }
 
 fn signal_of(update: Option<ReceiptUpdate>) -> Option<Signal> {
@@ -30,7 +30,7 @@ fn signal_of(update: Option<ReceiptUpdate>) -> Option<Signal> {
 fn a_cursor_only_advances_and_never_past_the_committed_seq() {
     let mut group = with_members(3);
     let (phone, desk) = (on_device("u1", "phone"), on_device("u1", "desk"));
-    let receipt = |read, seq| Some(Signal::Receipt { read, seq, private: false });
+    let receipt = |read, seq| Some(Signal::Receipt { read, seq, private: false, away: false });
     assert_eq!(signal_of(report(&mut group, &phone, false, 2)), receipt(false, 2));
     let late = report(&mut group, &desk, false, 1).unwrap();
     assert_eq!(
@@ -56,7 +56,7 @@ fn only_members_have_cursors_and_receipts_in_a_large_group_are_private() {
     assert_eq!(update.audience, 1);
     assert_eq!(
         signal_of(Some(update)),
-        Some(Signal::Receipt { read: true, seq: 2, private: true })
+        Some(Signal::Receipt { read: true, seq: 2, private: true, away: false })
     );
     let mut own = Conversation::empty(id(ConversationKind::User, [1; 16]));
     assert_eq!(report(&mut own, &actor("ann"), true, 1), None);
@@ -75,4 +75,14 @@ fn a_block_hides_receipts_in_both_directions() {
         let update = report(&mut direct, &actor(name), true, 1).unwrap();
         assert!(update.audience == 1 && update.receipts.iter().all(|receipt| receipt.private));
     }
+}
+
+#[test]
+fn an_unattended_delivery_is_marked_in_the_log_and_an_attended_one_supersedes_it() {
+    let mut group = with_members(2);
+    let logged = [true, true, false, true].map(|away| {
+        let reported = ReportedReceipt { read: false, seq: 2, private: false, away };
+        group.receive_receipt(&actor("u1"), reported, 4).map(|update| update.receipts[0].away)
+    });
+    assert_eq!(logged, [Some(true), None, Some(false), None]);
 }

@@ -165,3 +165,29 @@ fn leaving_removes_the_member_and_the_group_keeps_an_owner() {
     run(&mut direct, "ann", UserCommand::OpenDirect { with: user("bob") });
     assert_eq!(code(run(&mut direct, "ann", UserCommand::Leave)), ErrorCode::BadRequest);
 }
+
+#[test]
+fn only_admins_mention_everyone_in_a_large_group() {
+    let to_all = |name: &str| Draft { mentions: vec![UserId::everyone()], ..draft(name, "@all") };
+    assert_eq!(ack(&run(&mut group(), "bob", UserCommand::Send(to_all("a")))).seq, 1);
+
+    let mut large = Conversation::empty(id(ConversationKind::Group, [8; 16]));
+    let others = (1..wire::limits::MENTION_ALL_MEMBERS).map(|n| user(&format!("u{n}")));
+    // Ann is the author of every message that `run` loads.
+    let members = others.chain([user("ann")]).collect();
+    run(&mut large, "bob", UserCommand::CreateGroup { name: "hall".into(), members });
+    assert_eq!(code(run(&mut large, "ann", UserCommand::Send(to_all("a")))), ErrorCode::Forbidden);
+    run(&mut large, "ann", send("b", "hello"));
+    let amendment = Amendment::Edit(to_all("c").into());
+    let edit = UserCommand::Amend { client_msg_id: to_all("c").client_msg_id, seq: 1, amendment };
+    let decision = run(&mut large, "ann", edit);
+    assert!(matches!(decision, Decision::Reject(refusal) if refusal.message.contains("everyone")));
+    assert_eq!(ack(&run(&mut large, "bob", UserCommand::Send(to_all("d")))).seq, 2);
+}
+
+#[test]
+fn the_id_that_mentions_everyone_cannot_be_a_member() {
+    let mut group = Conversation::empty(id(ConversationKind::Group, [8; 16]));
+    let create = UserCommand::CreateGroup { name: "tea".into(), members: vec![UserId::everyone()] };
+    assert_eq!(code(run(&mut group, "ann", create)), ErrorCode::BadRequest);
+}

@@ -68,7 +68,7 @@ fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
             return drop(shard.try_run(by, expire));
         }
         _ => {
-            let reported = ReportedReceipt { read: true, seq, private: false };
+            let reported = ReportedReceipt { read: true, seq, private: false, away: false };
             let update = shard.owner.receive_receipt(&actor(by), reported, head_seq);
             return shard.commit(vec![], update.map(|it| it.receipts).unwrap_or_default());
         }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow, project};
-use wire::change::{Change, Created, Event, Message, Role};
+use wire::change::{Change, Created, Event, Message, Role, Setting, SettingsChanged};
 use wire::command::Draft;
 use wire::{
     ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, Slot,
@@ -102,6 +102,10 @@ impl Rows for Counted {
 /// Reads Bob's line of a conversation in which Ann has sent one message, without the rows of the
 /// `missing` kinds. Returns the number of requests.
 async fn requests(kind: ConversationKind, missing: &[Kind]) -> usize {
+    requests_with(kind, missing, Vec::new()).await
+}
+
+async fn requests_with(kind: ConversationKind, missing: &[Kind], mentions: Vec<UserId>) -> usize {
     let [ann, bob] = ["ann", "bob"].map(|name| UserId::new(name).unwrap());
     let shard =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
@@ -112,14 +116,18 @@ async fn requests(kind: ConversationKind, missing: &[Kind]) -> usize {
         seq: 1,
         sender: ann.clone(),
         device: None,
-        draft: Draft::text(ClientMsgId::new("m").unwrap(), "hello"),
+        draft: Draft { mentions, ..Draft::text(ClientMsgId::new("m").unwrap(), "hello") },
         recovered: false,
         reply_no: None,
         revision: None,
         unknown: Default::default(),
     };
-    let events =
-        [Event::Created(Created { tenant, name: None, by, members }), Event::Message(message)];
+    let settings = vec![Setting::AvatarMediaId("picture".into())];
+    let events = [
+        Event::Created(Created { tenant, name: None, by, members }),
+        Event::Message(message),
+        Event::SettingsChanged(SettingsChanged { by: ann.clone(), settings, recovered_from: None }),
+    ];
     let changes = (1..)
         .zip(events)
         .map(|(ver, event)| Change { conversation, ver, epoch, ts_ms: 5, event }.into());
@@ -130,6 +138,7 @@ async fn requests(kind: ConversationKind, missing: &[Kind]) -> usize {
     let store = Counted { rows, requests: AtomicUsize::new(0) };
     let lines = store.inbox_lines(&bob, &[conversation]).await.unwrap();
     let preview = store.inbox_previews(&bob, &[], &lines).await.unwrap().remove(0);
+    assert_eq!(preview.avatar.as_deref(), Some("picture"));
     assert_eq!(preview.last.unwrap().preview, "hello");
     assert_eq!(preview.counterpart, (kind == ConversationKind::Direct).then_some(ann));
     store.requests.into_inner()
@@ -145,4 +154,9 @@ async fn a_line_costs_one_request_or_two_for_a_channel() {
 #[tokio::test]
 async fn a_line_written_by_an_older_version_reads_its_message_and_mentions() {
     assert!(requests(ConversationKind::Group, &[Kind::Summary, Kind::Preview]).await >= 3);
+}
+
+#[tokio::test]
+async fn an_unread_mention_of_everyone_in_a_channel_triggers_the_search_for_mentions() {
+    assert_eq!(requests_with(ConversationKind::Channel, &[], vec![UserId::everyone()]).await, 4);
 }

@@ -1,0 +1,52 @@
+//! Tracks whether users are at their devices, which decides about pushes and digests. Privacy
+//! settings do not apply, because no other user sees this.
+
+use std::sync::atomic::Ordering;
+
+use conversation::presence::{Presence, TenantUser};
+use wire::command::Actor;
+use wire::{NodeId, NodeRole, RegionId, Subject, TenantId};
+
+use super::{Presences, State, user_key};
+use crate::client::Session;
+
+/// Maximum number of users whose last activity is remembered. The oldest is evicted, after which
+/// that user's digest waits only for its messages to reach their age.
+const USERS_MAX: usize = 65_536;
+
+impl Presences {
+    /// Records that a session has changed its state or ended.
+    pub(super) fn track_idle(&self, state: &mut State, session: &Session, presence: Presence) {
+        let Actor { tenant, user, .. } = &session.actor;
+        let was_away = session.is_away.swap(!presence.is_attended(), Ordering::Relaxed);
+        if !was_away && self.is_in_zone(tenant, self.region) {
+            state.attended_ms.put(Subject::of(tenant, user), self.now_ms());
+            if state.attended_ms.len() > USERS_MAX {
+                state.attended_ms.pop_lru();
+            }
+        }
+    }
+
+    /// Returns whether the user has sessions at this edge, all of which are unattended.
+    pub(crate) fn is_away(&self, actor: &Actor) -> bool {
+        self.state.lock().devices.is_attended(&user_key(actor)) == Some(false)
+    }
+
+    /// Returns the time since the user's last attended session at this edge. Only the cores and
+    /// workers of the tenant's zone get an answer.
+    pub(crate) fn idle_ms(&self, peer: &NodeId, user: &TenantUser) -> Option<u64> {
+        if peer.role == NodeRole::Edge || !self.is_in_zone(&user.0, peer.region) {
+            return None;
+        }
+        let state = self.state.lock();
+        if state.devices.is_attended(user) == Some(true) {
+            return Some(0);
+        }
+        let attended_ms = *state.attended_ms.peek(&Subject::of(&user.0, &user.1))?;
+        Some(self.now_ms().saturating_sub(attended_ms))
+    }
+
+    pub(super) fn is_in_zone(&self, tenant: &TenantId, region: RegionId) -> bool {
+        self.world.zone_of(tenant).is_some_and(|zone| zone.regions.contains(&region))
+    }
+}
