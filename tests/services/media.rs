@@ -7,6 +7,8 @@ mod bucket;
 mod crash;
 #[path = "media/folder.rs"]
 mod folder;
+#[path = "media/replicas.rs"]
+mod replicas;
 
 use std::fs;
 use std::path::Path;

@@ -96,6 +96,7 @@ async fn invalid_requests_are_rejected(mesh: &Mesh, scenario: &Scenario, officer
         (admin, json!({}), "bad_request"),
         (admin, json!({"user_id": ""}), "bad_request"),
         (admin, json!({"user_id": "erased:"}), "bad_request"),
+        (admin, json!({"user_id": "all:"}), "bad_request"),
         (admin, json!({"user_id": USER, "conversation_id": conversations[0]}), "bad_request"),
         (admin, json!({"conversation_id": conversations[4]}), "bad_request"),
         (&foreign, json!({"conversation_id": conversations[0]}), "not_found"),

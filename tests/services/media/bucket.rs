@@ -88,7 +88,8 @@ async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann:
     let open_id = User::new(mesh, EU, "demo", "ann").upload(open).await;
     let dirs = [s3.bucket_dir("pinned"), s3.bucket_dir("open"), mesh.dir().to_owned()];
     assert_eq!(dirs.each_ref().map(|dir| dir_contains(dir, secret)), [true, false, false]);
-    assert_eq!(dirs.each_ref().map(|dir| dir_contains(dir, open)), [false, true, false]);
+    // The replica is in the directory of the third region, which has no bucket.
+    assert_eq!(dirs.each_ref().map(|dir| dir_contains(dir, open)), [false, true, true]);
     let remote = User::new(mesh, US, "demo", "ann");
     assert_eq!(remote.download(&open_id).await.body(), &open[..]);
     // The host of this region's bucket is not on the zone's egress allowlist.

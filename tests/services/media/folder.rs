@@ -15,6 +15,7 @@ async fn a_file_is_accessible_only_to_users_who_can_see_its_message() {
     let pinned = User::new(&mesh, EU, "demo-eu", "ann");
     tokio::join!(
         Box::pin(a_picture_arrives_in_order(&ann, &bob, [&eve, &pinned])),
+        Box::pin(a_video_is_described_and_loses_its_location(&ann, &bob)),
         Box::pin(a_failed_send_grants_nothing(&ann, &bob, &eve)),
         Box::pin(the_last_deletion_removes_the_file(&mesh, &ann, &eve)),
         Box::pin(a_url_allows_only_one_operation(&pinned)),
@@ -65,6 +66,22 @@ async fn a_picture_arrives_in_order(ann: &User, bob: &User, outsiders: [&User; 2
     assert_eq!((&edited["body"], &edited["attachments"]), (&json!("a lamp"), &attachments));
     bob.request_ok("POST", &format!("/v1/groups/{album}/leave"), Value::Null).await;
     assert_eq!(bob.metadata(&id).await.status, 404);
+}
+
+async fn a_video_is_described_and_loses_its_location(ann: &User, bob: &User) {
+    let video = include_bytes!("../../../crates/services/media/fixtures/rotated.mp4");
+    // The trailer spans several chunks.
+    let video = [video.to_vec(), b"52.52".repeat(120_000)].concat();
+    let (album, id) = (group(ann, &["bob"]).await, ann.upload(&video).await);
+    send_file(ann, &album, &id).await;
+    assert!(!contains(bob.download(&id).await.body(), b"52.52"));
+    let history =
+        bob.request_ok("GET", &format!("/v1/conversations/{album}/messages"), Value::Null).await;
+    for media in [&history["messages"][0]["attachments"][0], &bob.metadata(&id).await.body] {
+        let fields =
+            ["content_type", "bytes", "width", "height", "duration_ms"].map(|it| &media[it]);
+        assert_eq!(json!(fields), json!(["video/mp4", video.len(), 48, 64, 1500]));
+    }
 }
 
 async fn a_put_that_is_overtaken_by_complete_is_a_conflict(mesh: &Mesh, ann: &User) {

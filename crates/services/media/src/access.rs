@@ -23,7 +23,7 @@ const PAGES_MAX: usize = 10;
 pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record, Refusal> {
     let record = file.record().await?.ok_or_else(not_found)?;
     if record.owner == reader.user {
-        return check_not_replaced(file, &record).await.map(|()| record);
+        return check_not_hidden(file, &record).await.map(|()| record);
     }
     record.content().ok_or_else(not_found)?;
     let references: Vec<Reference> = record.references.values().copied().collect();
@@ -41,9 +41,12 @@ pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record
     if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }
 }
 
-/// Returns `not_found` for a former avatar, which is stored until the next sweep or purge.
-pub(crate) async fn check_not_replaced(file: &File, record: &Record) -> Result<(), Refusal> {
-    if record.was_avatar && Box::pin(is_unused(file, record.clone())).await? {
+/// Returns `not_found` for a former avatar or a deleted attachment that is still stored, either as
+/// evidence or until the next sweep or purge.
+pub(crate) async fn check_not_hidden(file: &File, record: &Record) -> Result<(), Refusal> {
+    if (record.was_avatar || record.was_detached)
+        && Box::pin(is_unused(file, record.clone())).await?
+    {
         return Err(not_found());
     }
     Ok(())

@@ -3,6 +3,7 @@
 
 mod attach;
 mod blobs;
+mod evidence;
 mod links;
 mod unposted;
 mod uploads;
@@ -15,9 +16,10 @@ use wire::command::Refusal;
 use wire::service::Caller;
 use wire::{ErrorCode, ZoneId};
 
+use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
 use crate::ticket::Variant;
-use crate::{access, sweeper};
+use crate::{access, removal, repair, replicas};
 use links::Links;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
@@ -29,24 +31,28 @@ impl Handler for Api {
         320
     }
 
-    async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         let shared = &self.0;
         let file = |call: &Call| shared.file(&call.head.tenant, call.path(0)?);
         match call.operation() {
             "create" => uploads::create(shared, call).await,
-            "resume" | "complete" if !file(&call)?.is_reachable() => {
-                call.head.region = Some(file(&call)?.id.region());
-                shared.context.call(call.head, call.body).await
-            }
-            "resume" => uploads::resume(file(&call)?, call).await,
-            "complete" => uploads::complete(file(&call)?, call).await,
-            "show" => show(file(&call)?, call).await,
+            "resume" | "complete" => Box::pin(continue_upload(file(&call)?, call)).await,
+            "show" => Box::pin(show(file(&call)?, call)).await,
             "read" => read(shared, call).await,
             "unposted" => Box::pin(unposted::list(shared, call)).await,
             "upload" => blobs::put(shared, call).await,
             "download" => blobs::get(shared, call).await,
             "attach" => attach::attach(shared, call).await,
-            "review" => sweeper::review(&file(&call)?).await.map(|()| Reply::empty()),
+            "keep.admin" => evidence::keep(shared, call).await,
+            "repost.admin" => evidence::repost(shared, call).await,
+            "release.admin" => evidence::release(shared, call).await,
+            replicas::PUT => replicas::put(file(&call)?, call).await,
+            replicas::GET => replicas::get(file(&call)?, call).await,
+            repair::LIST => repair::list(shared, call).await,
+            removal::MARK => removal::mark(&file(&call)?).await.map(|()| Reply::empty()),
+            removal::REVIEW => {
+                Box::pin(removal::review(&file(&call)?)).await.map(|()| Reply::empty())
+            }
             _ => Err(call.unsupported()),
         }
     }
@@ -60,21 +66,37 @@ impl Handler for Api {
     }
 }
 
+/// Only an unfinished upload needs the region that accepted it.
+async fn continue_upload(file: File, mut call: Call) -> Result<Reply, Refusal> {
+    let region = file.id.region();
+    if !file.can_access(region) && file.record().await?.is_some_and(|it| it.content().is_none()) {
+        call.head.region = Some(region);
+        return file.shared.context.call(call.head, call.body).await;
+    }
+    match call.operation() {
+        "resume" => uploads::resume(file, call).await,
+        _ => uploads::complete(file, call).await,
+    }
+}
+
 /// `GET /v1/media/{id}`
 async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     let links = Links::new(&file, &call)?;
-    let record = access::authorize_read(&file, &call.actor()?).await?;
+    let record = if call.require(&["moderator", "tenant_admin"]).is_ok()
+        && let Some(kept) = file.record().await?
+        && let Some(key) = kept.evidence_key()
+    {
+        Record { key, ..kept }
+    } else {
+        access::authorize_read(&file, &call.actor()?).await?
+    };
     Ok(Reply::json(200, &links.describe(&record).await?))
 }
 
 /// Streams a file to another service, with the caller's permissions if the call has one. A missing
 /// file yields 204, because `not_found` also means that no known node runs this service.
-async fn read(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+async fn read(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
-    if !file.is_reachable() && file.record().await?.is_some() {
-        call.head.region = Some(file.id.region());
-        return shared.context.call(call.head, call.body).await;
-    }
     match Box::pin(open(&file, call.head.caller)).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(Reply::empty()),
         body => Ok(Reply::stream(200, body?)),
@@ -86,6 +108,6 @@ async fn open(file: &File, caller: Option<Caller>) -> Result<Body, Refusal> {
         Some(caller) => access::authorize_read(file, &caller.actor).await?,
         None => file.record().await?.ok_or_else(not_found)?,
     };
-    let key = file.keys.object(&record.content().ok_or_else(not_found)?.attempt, Variant::Full);
-    file.storage().await?.read_range(&key, None).await
+    let content = record.content().ok_or_else(not_found)?;
+    Ok(replicas::download(file, content, Variant::Full, None).await?.body)
 }

@@ -16,10 +16,11 @@ config::section! {
         /// Maximum size of an image file. Images are held in memory while they are checked.
         image_bytes_max: u64 = default("67108864"),
         /// Maximum width times height of an image.
-        image_pixels_max: u64 = default("64000000"),
+        image_pixels_max: u64 = default("210000000"),
         /// Maximum width, and maximum height, of an image.
         image_side_max: u32 = default("32768"),
-        /// Maximum estimated memory for decoding one image. A node decodes two at a time.
+        /// Maximum estimated memory for decoding one image. A node decodes two at a time. A JPEG
+        /// that needs more gets no thumbnail, and any other image is rejected.
         image_memory_bytes: u64 = default("335544320"),
         /// Rejects a file if its detected media type starts with one of these strings.
         denied_types: Vec<String> = default("[]"),

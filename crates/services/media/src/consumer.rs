@@ -16,8 +16,8 @@ use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::id::MediaId;
 use crate::record::{Record, Reference};
+use crate::removal;
 use crate::shared::{File, Shared};
-use crate::sweeper;
 
 pub(crate) const NAME: &str = "media";
 
@@ -123,7 +123,7 @@ async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
     };
     match file.update(change).await {
         Ok(Some(record)) if record.was_detached && !record.is_posted() => {
-            sweeper::request_review(&file).await
+            removal::request_reviews(&file, &record).await
         }
         Err(error) if error.code == ErrorCode::QuotaExceeded => {
             tracing::warn!(%error, media = %file.id, "no room for another media reference, skipping it");

@@ -10,20 +10,19 @@ use service::{Forget, legal_holds};
 use wire::ZoneId;
 use wire::command::Refusal;
 
-use crate::consumer;
 use crate::record::Record;
 use crate::shared::{File, Shared};
 use crate::storage::{COPIES, DUE_MARKERS, record_tables};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
+use crate::{consumer, removal};
 
 const PAGE_RECORDS: u16 = 500;
 
 pub(crate) async fn forget(shared: &Arc<Shared>, request: &Forget) -> Result<(), Refusal> {
     let Some(storage) = shared.existing_storage(request.zone).await? else { return Ok(()) };
-    let region = shared.context.node.region;
     // A file loses its marker only after it has a copy, so this order misses none.
-    let mut tables = record_tables(storage, DUE_MARKERS, &request.tenant, region).await?;
-    tables.extend(record_tables(storage, COPIES, &request.tenant, region).await?);
+    let mut tables = record_tables(storage, DUE_MARKERS, &request.tenant).await?;
+    tables.extend(record_tables(storage, COPIES, &request.tenant).await?);
     if tables.is_empty() {
         return Ok(());
     }
@@ -39,12 +38,13 @@ pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
     wait_for_references(shared, zone).await?;
     for tenant in shared.context.world.current_tenants() {
         if tenant.zone == zone {
-            Box::pin(sweeper::review_deferred(shared, &tenant.id)).await?;
+            Box::pin(removal::review_deferred(shared, &tenant.id)).await?;
             sweeper::marked_files(shared, storage, &tenant.id, DUE_MARKERS, u64::MAX)
                 .try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, |file| Box::pin(purge_file(file)))
                 .await?;
         }
     }
+    shared.repair_requested.notify_one();
     Ok(())
 }
 
@@ -67,7 +67,7 @@ async fn forget_in(shared: &Arc<Shared>, request: &Forget, table: String) -> Res
             if record.forget(&request.target) || (record.was_detached && !record.is_posted()) {
                 let file = shared.file(&request.tenant, &id)?;
                 file.update(forget).await?;
-                Box::pin(sweeper::review(&file)).await?;
+                Box::pin(removal::review(&file)).await?;
             }
         }
         if after.is_none() {
@@ -79,10 +79,10 @@ async fn forget_in(shared: &Arc<Shared>, request: &Forget, table: String) -> Res
 async fn purge_file(file: File) -> Result<(), Refusal> {
     match file.record().await? {
         Some(record) if record.is_posted() => Ok(()),
-        Some(_) => sweeper::review(&file).await,
+        Some(_) => removal::review(&file).await,
         // Keep the marker, because an upload may have just written it.
         None => {
-            let storage = file.storage().await?;
+            let storage = file.own_storage().await?;
             storage.delete_under(&file.keys.incoming).await?;
             storage.delete_under(&file.keys.attempts).await
         }

@@ -22,6 +22,14 @@ impl MediaId {
         (id.to_string() == text).then_some(id)
     }
 
+    pub(crate) fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(u128::from_be_bytes(bytes))
+    }
+
+    pub(crate) fn to_bytes(self) -> [u8; 16] {
+        self.0.to_be_bytes()
+    }
+
     /// Returns the region that accepted the upload.
     pub(crate) fn region(self) -> RegionId {
         RegionId((self.0 >> 112) as u16)

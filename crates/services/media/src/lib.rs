@@ -1,5 +1,5 @@
 //! The media service: uploads, checks, downloads and removal of files. Calls come from the edge.
-//! File data is stored in a bucket or folder inside the tenant's zone, and records are stored in
+//! File data is stored in buckets or folders inside the tenant's zone, and records are stored in
 //! tables in the shard log.
 //!
 //! A client can write only under `in/`. The service copies the file from there, checks its own
@@ -19,6 +19,9 @@ mod inspect;
 mod pipeline;
 mod quota;
 mod record;
+mod removal;
+mod repair;
+mod replicas;
 mod scanner;
 mod shared;
 mod storage;
@@ -39,6 +42,7 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let shared = shared::Shared::new(context, config);
     let shared = Arc::new(shared.map_err(StartError)?);
     shared.context.tasks.spawn_until_stop("media sweeper", sweeper::run(shared.clone()));
+    shared.context.tasks.spawn_until_stop("media repair", repair::run(shared.clone()));
     let api = api::Api(shared.clone());
     Ok(Service::new().consumer(move || consumer::References(shared.clone())).handler(api))
 }

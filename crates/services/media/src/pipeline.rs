@@ -1,9 +1,11 @@
 //! Takes a file from `scanning` to `ready` or `rejected`: copies and hashes it, detects its type,
-//! scans it and strips its metadata.
+//! scans it, strips its metadata and replicates it.
 //!
 //! The client can still overwrite the upload through its URL. The upload is therefore read only
 //! once, and every check runs on that copy. Runs may overlap or crash; the first result written to
 //! the record wins.
+
+mod ranges;
 
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use image::ImageFormat;
 use objects::{Storage, Writer};
-use ring::digest::{Context, SHA256, digest};
+use ring::digest::{Context, SHA256};
 use service::Body;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -20,12 +22,13 @@ use wire::client::media::CreateMedia;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId};
 
-use crate::inspect::image::{Bounds, PrepareError, Prepared};
+use crate::inspect::container::{Container, Plan};
+use crate::inspect::image::{Bounds, Prepared, TooLarge};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
-use crate::record::{Content, Reason, Record, State};
+use crate::record::{Content, ImageInfo, Reason, Record, State};
 use crate::shared::{File, random_hex};
 use crate::ticket::Variant;
-use crate::{quota, scanner};
+use crate::{quota, removal, replicas, scanner};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -91,6 +94,12 @@ impl Attempt<'_> {
         let prefix = file.keys.attempt(&self.name);
         let timed_out = |_| Err(Refusal::new(ErrorCode::Overloaded, "the check timed out").into());
         let result = timeout(CHECK_TIMEOUT, Box::pin(self.check())).await.unwrap_or_else(timed_out);
+        // Replication has no overall timeout, because its duration depends on the distance.
+        let result = match result {
+            Ok(content) => Box::pin(self.replicate(content)).await,
+            Err(error) => Err(error),
+        };
+        let replica = result.as_ref().ok().and_then(|content| content.replicas.first().copied());
         if result.is_err() {
             storage.delete_under(&prefix).await?;
         }
@@ -113,7 +122,11 @@ impl Attempt<'_> {
         // sweeper.
         match file.update(decide).await {
             Ok(Some(_)) => {}
-            Ok(None) => return storage.delete_under(&prefix).await,
+            Ok(None) => {
+                storage.delete_under(&prefix).await?;
+                let Some(region) = replica else { return Ok(()) };
+                return Box::pin(removal::request(file, removal::REVIEW, region)).await;
+            }
             Err(refusal) if refusal.code == ErrorCode::Conflict => return Ok(()),
             Err(refusal) => return Err(refusal),
         }
@@ -131,15 +144,27 @@ impl Attempt<'_> {
         let upload = storage.read(parts.into_iter().map(|part| file.keys.part(part)).collect());
         let (head, upload) = peek(limited(upload, record.declared.bytes + 1)).await?;
         let content_type = inspect::content_type(&head, &record.declared.content_type);
-        self.check_type(content_type)?;
+        let container = Container::detect(&head, content_type);
+        // Only its tracks show whether a container is audio or video.
+        if container.is_none() {
+            self.check_type(content_type)?;
+        }
         let copy = self.copy(upload, content_type).await?;
         if !scanner::is_clean(file, self.read_copy()).await? {
             return Err(CheckError::Rejected(Reason::Scanner));
         }
-        match inspect::image::format(content_type) {
-            Some(format) => self.rewrite_image(copy, format).await,
-            None => Ok(copy),
+        match (inspect::image::format(content_type), container) {
+            (Some(format), _) => Box::pin(self.rewrite_image(copy, format)).await,
+            (None, Some(container)) => Box::pin(self.rewrite_container(copy, container)).await,
+            (None, None) => Ok(copy),
         }
+    }
+
+    async fn replicate(&self, mut content: Content) -> Result<Content, CheckError> {
+        let (file, name) = (self.file, &self.record.declared.name);
+        let replica = replicas::replicate(file, file.id.region(), name, &content).await?;
+        content.replicas.extend(replica);
+        Ok(content)
     }
 
     fn check_type(&self, content_type: &str) -> Result<(), CheckError> {
@@ -151,25 +176,49 @@ impl Attempt<'_> {
     }
 
     async fn copy(&self, upload: Body, content_type: &str) -> Result<Content, CheckError> {
+        let copy = self.write(upload, content_type).await?;
+        let CreateMedia { bytes, sha256, .. } = &self.record.declared;
+        if copy.bytes != *bytes {
+            return Err(CheckError::Rejected(Reason::SizeMismatch));
+        }
+        if sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&copy.sha256)) {
+            return Err(CheckError::Rejected(Reason::Sha256Mismatch));
+        }
+        Ok(copy)
+    }
+
+    /// Writes or replaces the full object.
+    async fn write(&self, body: Body, content_type: &str) -> Result<Content, Refusal> {
         let (mut hash, mut bytes) = (Context::new(&SHA256), 0);
-        let mut measured = upload
+        let mut measured = body
             .inspect_ok(|chunk| {
                 hash.update(chunk);
                 bytes += chunk.len() as u64;
             })
             .boxed();
-        self.writer(Variant::Full, content_type, false).put_stream(&mut measured).await?;
+        self.writer(Variant::Full, content_type).put_stream(&mut measured).await?;
         drop(measured);
         let sha256 = HEXLOWER.encode(hash.finish().as_ref());
-        let CreateMedia { bytes: expected_bytes, sha256: expected, .. } = &self.record.declared;
-        if bytes != *expected_bytes {
-            return Err(CheckError::Rejected(Reason::SizeMismatch));
-        }
-        if expected.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&sha256)) {
-            return Err(CheckError::Rejected(Reason::Sha256Mismatch));
-        }
         let (attempt, content_type) = (self.name.clone(), content_type.to_owned());
-        Ok(Content { attempt, content_type, bytes, sha256, image: None })
+        Ok(Content { attempt, content_type, bytes, sha256, ..Content::default() })
+    }
+
+    async fn rewrite_container(
+        &self,
+        mut copy: Content,
+        container: Container,
+    ) -> Result<Content, CheckError> {
+        let key = self.file.keys.object(&self.name, Variant::Full);
+        let plan = ranges::plan(self.storage, &key, copy.bytes, container).await?;
+        let Plan { content_type, size, duration_ms, edits } =
+            plan.ok_or(CheckError::Rejected(Reason::ImageTooLarge))?;
+        let content_type = content_type.map_or_else(|| copy.content_type.clone(), str::to_owned);
+        self.check_type(&content_type)?;
+        // A bucket stores the type with the object.
+        if !edits.is_empty() || content_type != copy.content_type {
+            copy = self.write(ranges::edited(self.read_copy(), edits), &content_type).await?;
+        }
+        Ok(Content { size, duration_ms, ..copy })
     }
 
     async fn rewrite_image(
@@ -177,41 +226,54 @@ impl Attempt<'_> {
         copy: Content,
         format: ImageFormat,
     ) -> Result<Content, CheckError> {
-        let shared = &self.file.shared;
-        if copy.bytes > shared.config.image_bytes_max {
+        let config = &self.file.shared.config;
+        if copy.bytes > config.image_bytes_max {
             return Err(CheckError::Rejected(Reason::ImageTooLarge));
         }
-        let permit =
-            shared.images.acquire(self.file.tenant.clone(), self.record.owner.clone()).await;
-        let original = object_store::collect_bytes(self.read_copy(), Some(copy.bytes)).await?;
-        let bounds = Bounds::new(&shared.config);
+        let bounds = Bounds::new(config);
+        let mut prepared = self.prepare(copy.bytes, format, bounds).await?;
+        if prepared.is_none() && format == ImageFormat::Jpeg {
+            // A photo is not rejected merely because this node is slow.
+            prepared = self.prepare(copy.bytes, format, bounds.without_decoding()).await?;
+        }
+        let Prepared { full, size, thumbnail } =
+            prepared.ok_or(CheckError::Rejected(Reason::ImageTooLarge))?;
+        let content_type = if size.is_some() { copy.content_type.as_str() } else { OPAQUE };
+        self.check_type(content_type)?;
+        let mut content = self.write(ranges::in_chunks(full.into()), content_type).await?;
+        if let Some(((width, height), (thumbnail, thumbnail_type))) = size.zip(thumbnail) {
+            self.writer(Variant::Thumbnail, thumbnail_type).put(thumbnail.into()).await?;
+            content.image =
+                Some(ImageInfo { width, height, thumbnail_type: thumbnail_type.into() });
+        }
+        Ok(Content { size, ..content })
+    }
+
+    /// Returns `None` if the decoder times out or panics.
+    async fn prepare(
+        &self,
+        bytes: u64,
+        format: ImageFormat,
+        bounds: Bounds,
+    ) -> Result<Option<Prepared>, CheckError> {
+        let images = &self.file.shared.images;
+        let permit = images.acquire(self.file.tenant.clone(), self.record.owner.clone()).await;
+        let original = object_store::collect_bytes(self.read_copy(), Some(bytes)).await?;
         let decoding = tokio::task::spawn_blocking(move || {
             // A blocking thread cannot be cancelled, so it keeps the permit after the timeout.
             let _permit = permit;
             inspect::image::prepare(&original, format, bounds)
         });
-        let Prepared { full, thumbnail, info } = match timeout(DECODE_TIMEOUT, decoding).await {
-            Ok(Ok(Ok(prepared))) => prepared,
-            Ok(Ok(Err(PrepareError::TooLarge))) | Err(_) => {
-                return Err(CheckError::Rejected(Reason::ImageTooLarge));
-            }
-            Ok(Ok(Err(PrepareError::Damaged)) | Err(_)) => {
-                self.check_type(OPAQUE)?;
-                return Ok(Content { content_type: OPAQUE.into(), ..copy });
-            }
-        };
-        let (bytes, sha256) = (full.len() as u64, HEXLOWER.encode(digest(&SHA256, &full).as_ref()));
-        self.writer(Variant::Full, &copy.content_type, true).put(full.into()).await?;
-        self.writer(Variant::Thumbnail, &info.thumbnail_type, true).put(thumbnail.into()).await?;
-        Ok(Content { bytes, sha256, image: Some(info), ..copy })
+        let prepared = timeout(DECODE_TIMEOUT, decoding).await.ok().and_then(Result::ok);
+        prepared.transpose().map_err(|TooLarge| CheckError::Rejected(Reason::ImageTooLarge))
     }
 
     fn read_copy(&self) -> Body {
         self.storage.read(vec![self.file.keys.object(&self.name, Variant::Full)])
     }
 
-    fn writer(&self, variant: Variant, content_type: &str, is_image: bool) -> Writer {
-        let disposition = inspect::disposition(&self.record.declared.name, is_image);
+    fn writer(&self, variant: Variant, content_type: &str) -> Writer {
+        let disposition = inspect::disposition(&self.record.declared.name, content_type);
         self.storage.writer(self.file.keys.object(&self.name, variant), content_type, &disposition)
     }
 }

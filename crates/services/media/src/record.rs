@@ -1,6 +1,6 @@
 //! The stored record of a file, and the rules for its parts and references.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,9 @@ use wire::client::media::CreateMedia;
 use wire::command::Refusal;
 use wire::ids::is_unprintable;
 use wire::limits::MEDIA_NAME_BYTES;
-use wire::{ConversationId, ErrorCode, UserId};
+use wire::{ConversationId, ErrorCode, RegionId, UserId};
+
+use crate::ticket::Variant;
 
 /// A file larger than this is always split into parts.
 const MULTIPART_BYTES: u64 = 64 << 20;
@@ -25,6 +27,8 @@ const REFERENCES_MAX: usize = 200;
 /// oldest. If the replaced send was committed, the consumer adds its reference again, and the newer
 /// references keep the file until then.
 const PENDING_MAX: usize = 32;
+/// Maximum number of open reports that keep one file.
+const REPORTS_MAX: usize = 500;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -44,6 +48,9 @@ pub(crate) struct Record {
     /// Whether the file has been an avatar. If so, it has no grace period once it is replaced.
     #[serde(default)]
     pub(crate) was_avatar: bool,
+    /// The reports that keep the file as evidence. They give access to moderators only.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) reports: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,7 +63,7 @@ pub(crate) enum State {
 }
 
 /// The service's checked copy of a file.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Content {
     /// Name of the pipeline run. Each run writes its own objects, so that it cannot overwrite a
     /// checked copy.
@@ -64,7 +71,30 @@ pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: u64,
     pub(crate) sha256: String,
+    /// Present if the file has a thumbnail.
     pub(crate) image: Option<ImageInfo>,
+    /// The displayed width and height. Older records have them only in `image`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) size: Option<(u32, u32)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) duration_ms: Option<u64>,
+    /// The regions that store the file, other than the one that accepted the upload.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) replicas: BTreeSet<RegionId>,
+}
+
+impl Content {
+    pub(crate) fn dimensions(&self) -> Option<(u32, u32)> {
+        self.image.as_ref().map(|image| (image.width, image.height)).or(self.size)
+    }
+
+    /// Returns the media type of an object, or `None` if the file has no such object.
+    pub(crate) fn type_of(&self, variant: Variant) -> Option<&str> {
+        match variant {
+            Variant::Full => Some(&self.content_type),
+            Variant::Thumbnail => self.image.as_ref().map(|image| image.thumbnail_type.as_str()),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -128,6 +158,7 @@ impl Record {
             references,
             was_detached: false,
             was_avatar: false,
+            reports: BTreeSet::new(),
         }
     }
 
@@ -185,6 +216,21 @@ impl Record {
         }
         self.references.insert(name.to_owned(), new);
         Ok(())
+    }
+
+    pub(crate) fn add_report(&mut self, id: &str) -> Result<(), Refusal> {
+        if self.reports.len() >= REPORTS_MAX && !self.reports.contains(id) {
+            let message = format!("a file can be kept for at most {REPORTS_MAX} reports");
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+        }
+        self.reports.insert(id.to_owned());
+        Ok(())
+    }
+
+    /// Returns the key that signs moderators' tickets, while the file is evidence. Unlike other
+    /// tickets, these still work when the file is hidden.
+    pub(crate) fn evidence_key(&self) -> Option<String> {
+        (!self.reports.is_empty()).then(|| format!("{}/evidence", self.key))
     }
 
     fn make_room_for_pending(&mut self) {
@@ -294,6 +340,14 @@ mod tests {
                 .try_fold(0, |offset, part| (part.start == offset).then_some(part.end));
             assert_eq!((parts.len(), end), (count, Some(bytes)));
         }
+    }
+
+    #[test]
+    fn content_from_before_replication_keeps_its_dimensions() {
+        let old = r#"{"attempt":"a","content_type":"image/png","bytes":1,"sha256":"",
+            "image":{"width":4,"height":3,"thumbnail_type":"image/jpeg"}}"#;
+        let content: Content = serde_json::from_str(old).unwrap();
+        assert_eq!((content.dimensions(), content.replicas.len()), (Some((4, 3)), 0));
     }
 
     #[test]

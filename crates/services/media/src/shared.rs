@@ -8,16 +8,18 @@ use objects::{Storage, open_buckets};
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool};
 use service::{ServiceContext, Table};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 use wire::command::Refusal;
+use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
 use crate::allowance::Allowances;
 use crate::config::Config;
 use crate::id::MediaId;
-use crate::record::Record;
+use crate::record::{Content, Record};
 use crate::storage::Keys;
 
+pub(crate) const SERVICE: &str = "media";
 /// Maximum number of concurrent checks per tenant on one node.
 const CHECKS_PER_TENANT: usize = 4;
 /// Maximum number of images that a node holds in memory at the same time.
@@ -42,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) transfers: Pool<TenantId, u32>,
     /// The bytes of those transfers.
     pub(crate) bandwidth: Pacer<(TenantId, u32)>,
+    pub(crate) repair_requested: Notify,
 }
 
 /// The limits on one tenant's checks and uploads on this node.
@@ -78,6 +81,7 @@ impl Shared {
             checks: Pool::reserving(CHECKS),
             transfers: Pool::evicting(TRANSFERS),
             bandwidth: Pacer::new(Duration::ZERO),
+            repair_requested: Notify::new(),
         })
     }
 
@@ -145,27 +149,48 @@ impl File {
         self.table().update(&self.id.to_string(), apply).await
     }
 
-    pub(crate) fn bucket(&self) -> Option<&Storage> {
-        self.shared.buckets.get(&(self.zone, self.id.region()))
+    /// Returns the regions that store the file: reachable ones first, then by distance.
+    pub(crate) fn regions(&self, content: Option<&Content>) -> Vec<RegionId> {
+        let (context, mut regions) = (&self.shared.context, vec![self.id.region()]);
+        regions.extend(content.into_iter().flat_map(|content| &content.replicas));
+        let mut regions = context.world.nearest_first(context.node.region, &regions);
+        regions.sort_by_cached_key(|region| !context.can_call(SERVICE, *region));
+        regions
     }
 
-    /// Returns the only region that can access the file's data, or `None` if the data is in a
-    /// bucket.
-    pub(crate) fn storage_region(&self) -> Option<RegionId> {
-        self.bucket().is_none().then(|| self.id.region())
+    /// Returns a call to a region's media service. The file's id precedes `path`.
+    pub(crate) fn call_head(&self, operation: &str, region: RegionId, path: &[&str]) -> CallHead {
+        let mut head = CallHead::new(SERVICE, operation, self.tenant.clone());
+        head.path.push(self.id.to_string());
+        head.path.extend(path.iter().map(|part| (*part).to_owned()));
+        CallHead { region: Some(region), ..head }
     }
 
-    /// Returns whether this node can access the file's data.
-    pub(crate) fn is_reachable(&self) -> bool {
-        self.storage_region().is_none_or(|region| region == self.shared.context.node.region)
+    pub(crate) fn bucket(&self, region: RegionId) -> Option<&Storage> {
+        self.shared.buckets.get(&(self.zone, region))
     }
 
-    pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
-        match self.bucket() {
+    /// Returns whether this node can access a region's storage directly.
+    pub(crate) fn can_access(&self, region: RegionId) -> bool {
+        region == self.shared.context.node.region || self.bucket(region).is_some()
+    }
+
+    pub(crate) async fn storage_in(&self, region: RegionId) -> Result<&Storage, Refusal> {
+        match self.bucket(region) {
             Some(bucket) => Ok(bucket),
-            None if self.is_reachable() => self.shared.local_storage(self.zone).await,
+            None if self.can_access(region) => self.shared.local_storage(self.zone).await,
             None => Err(not_found()),
         }
+    }
+
+    /// Returns the storage of the region that accepted the upload.
+    pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
+        self.storage_in(self.id.region()).await
+    }
+
+    /// Returns the storage of this node's region.
+    pub(crate) async fn own_storage(&self) -> Result<&Storage, Refusal> {
+        self.storage_in(self.shared.context.node.region).await
     }
 }
 
@@ -173,6 +198,10 @@ impl File {
 /// read.
 pub(crate) fn not_found() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such media")
+}
+
+pub(crate) fn unavailable() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "no region that stores the file responds; try again")
 }
 
 pub(crate) fn random_hex() -> String {

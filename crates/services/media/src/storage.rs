@@ -3,7 +3,7 @@
 //! | key | content |
 //! |---|---|
 //! | `in/TENANT/ID/PART` | data uploaded by the client; never served |
-//! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; immutable once ready |
+//! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy or a replica; immutable once ready |
 //! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers that list the sweeper's pending work |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,8 @@ use futures_util::TryStreamExt as _;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use objects::{Storage, failed};
+use wire::TenantId;
 use wire::command::Refusal;
-use wire::{RegionId, TenantId};
 
 use crate::id::MediaId;
 use crate::ticket::Variant;
@@ -53,10 +53,7 @@ impl Keys {
     }
 
     pub(crate) fn object(&self, attempt: &str, variant: Variant) -> Path {
-        self.attempt(attempt).join(match variant {
-            Variant::Full => "full",
-            Variant::Thumbnail => "thumbnail",
-        })
+        self.attempt(attempt).join(variant.name())
     }
 
     /// Returns the sizes of the uploaded parts, by part number.
@@ -81,18 +78,20 @@ impl Keys {
     }
 }
 
-/// Returns the tables that hold the records of a region's files that have an object in `area`.
+/// Returns the tables that hold the records of the files that have an object in `area`.
 pub(crate) async fn record_tables(
     storage: &Storage,
     area: &str,
     tenant: &TenantId,
-    region: RegionId,
 ) -> Result<BTreeSet<String>, Refusal> {
     let mut tables = BTreeSet::new();
     let mut objects = storage.objects.list(Some(&Path::from_iter([area, tenant.as_str()])));
     while let Some(object) = objects.try_next().await.map_err(failed)? {
-        let id = object.location.parts().nth(2).and_then(|id| MediaId::parse(id.as_ref()));
-        tables.extend(id.filter(|id| id.region() == region).map(MediaId::table));
+        tables.extend(id_in_key(&object.location).map(MediaId::table));
     }
     Ok(tables)
+}
+
+pub(crate) fn id_in_key(key: &Path) -> Option<MediaId> {
+    MediaId::parse(key.parts().nth(2)?.as_ref())
 }

@@ -21,6 +21,19 @@ pub(crate) enum Variant {
     Thumbnail,
 }
 
+impl Variant {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Thumbnail => "thumbnail",
+        }
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        [Self::Full, Self::Thumbnail].into_iter().find(|variant| variant.name() == name)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Ticket {
     pub(crate) id: MediaId,
@@ -49,10 +62,10 @@ impl Ticket {
     pub(crate) fn parse(text: &str) -> Option<(Self, Vec<u8>)> {
         let mut fields = text.splitn(5, '-');
         let id = MediaId::parse(fields.next()?)?;
-        let action = match fields.next()? {
-            "full" => Action::Read(Variant::Full),
-            "thumbnail" => Action::Read(Variant::Thumbnail),
-            part => Action::Write(part.parse().ok()?),
+        let action = fields.next()?;
+        let action = match Variant::parse(action) {
+            Some(variant) => Action::Read(variant),
+            None => Action::Write(action.parse().ok()?),
         };
         let expires_at_ms = fields.next()?.parse().ok()?;
         let holder = fields.next()?.parse().ok()?;
@@ -68,8 +81,7 @@ impl Ticket {
     fn claims(&self) -> String {
         let action = match self.action {
             Action::Write(part) => part.to_string(),
-            Action::Read(Variant::Full) => "full".into(),
-            Action::Read(Variant::Thumbnail) => "thumbnail".into(),
+            Action::Read(variant) => variant.name().into(),
         };
         format!("{}-{action}-{}-{}", self.id, self.expires_at_ms, self.holder)
     }

@@ -21,7 +21,7 @@ impl Storage {
             let reply = Reply::stream(416, service::body(""));
             return Ok(reply.header("content-range", format!("bytes */{size}")));
         }
-        let body = self.read_range(key, Some(span.clone())).await?;
+        let body = self.read_range(key, (span != (0..size)).then(|| span.clone())).await?;
         let reply = match range.and_then(parse_range) {
             Some(_) => Reply::stream(206, body)
                 .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),

@@ -148,7 +148,7 @@ impl Api<'_> {
     }
 
     fn user_job(&self, user: UserId) -> Result<Job, Refusal> {
-        if user.as_str().starts_with(UserId::ERASED) {
+        if user.is_everyone() || user.as_str().starts_with(UserId::ERASED) {
             return Err(bad_request("user_id: this id is reserved"));
         }
         let world = &self.shared.context.world;

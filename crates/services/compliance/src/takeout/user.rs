@@ -132,7 +132,10 @@ async fn person(
     let Answer::Person(person) = context.query(stream, Some(actor.clone()), query).await? else {
         return Err(failed("unexpected response"));
     };
+    let table = context.user_table(&actor.tenant, &actor.user);
+    let email: Value = table.get(wire::service::EmailClaim::KEY).await?.unwrap_or_default();
     Ok(json!({
+        "email": email["claim"]["address"],
         "profile": UserPayload::new(&actor.user, &person.profile),
         "settings": MePayload::from_view(&actor.user, &person).map(|me| me.settings),
         "blocks": person.private.map(|private| private.blocked).unwrap_or_default(),

@@ -40,13 +40,15 @@ async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refu
     let record = access::authorize_read(file, sender).await?;
     let not_ready = || Refusal::new(ErrorCode::BadRequest, "attachments: a file is not ready");
     let content = record.content().ok_or_else(not_ready)?;
+    let (width, height) = content.dimensions().unzip();
     Ok(AttachmentPayload {
         media_id: file.id.to_string(),
         name: Some(record.declared.name.clone()),
         content_type: Some(content.content_type.clone()),
         bytes: Some(content.bytes),
-        width: content.image.as_ref().map(|image| image.width),
-        height: content.image.as_ref().map(|image| image.height),
+        width,
+        height,
+        duration_ms: content.duration_ms,
     })
 }
 

@@ -14,11 +14,11 @@ use wire::service::{CallHead, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use super::uploads::check_open;
-use crate::access;
 use crate::inspect::{OPAQUE, disposition};
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
-use crate::ticket::{Action, Ticket, Variant};
+use crate::ticket::{Action, Ticket};
+use crate::{access, replicas};
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (file, record, ticket) = authorize(shared, &call.head).await?;
@@ -40,31 +40,20 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     let range = call.header("range");
     let (file, record, ticket) = authorize(shared, &call.head).await?;
     let Action::Read(variant) = ticket.action else { return Err(invalid()) };
-    access::check_not_replaced(&file, &record).await?;
     let content = record.content().ok_or_else(not_found)?;
-    let (storage, key) = (file.storage().await?, file.keys.object(&content.attempt, variant));
-    let (content_type, size) = match variant {
-        Variant::Full => (&content.content_type, content.bytes),
-        Variant::Thumbnail => {
-            let image = content.image.as_ref().ok_or_else(not_found)?;
-            (&image.thumbnail_type, storage.size(&key).await?)
-        }
-    };
-    let span = objects::requested_span(size, range);
+    let content_type = content.type_of(variant).ok_or_else(not_found)?;
+    let mut reply = replicas::download(&file, content, variant, range).await?;
+    let length = reply.headers.iter().find(|(name, _)| name == "content-length");
+    // A range that cannot be satisfied has no content.
+    let Some(bytes) = length.and_then(|(_, it)| it.parse::<u64>().ok()) else { return Ok(reply) };
     // A single-chunk download needs no permit: it never waits for the client, and a page loads many
     // thumbnails concurrently.
-    let is_long = span.end - span.start > service::CHUNK_BYTES as u64;
-    let transfer = is_long.then(|| Transfer::begin(&file, ticket)).transpose()?;
-    let mut reply = storage.download(&key, size, range).await?;
-    if span.is_empty() {
-        return Ok(reply);
-    }
-    if let Some(transfer) = transfer {
-        reply.body = transfer.limit(reply.body);
+    if bytes > service::CHUNK_BYTES as u64 {
+        reply.body = Transfer::begin(&file, ticket)?.limit(reply.body);
     }
     Ok(reply
-        .header("content-type", content_type.as_str())
-        .header("content-disposition", disposition(&record.declared.name, content.image.is_some()))
+        .header("content-type", content_type)
+        .header("content-disposition", disposition(&record.declared.name, content_type))
         .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s)))
 }
 
@@ -76,7 +65,10 @@ async fn authorize(
     let (ticket, signature) = text.and_then(Ticket::parse).ok_or_else(invalid)?;
     let file = shared.file(&head.tenant, &ticket.id.to_string())?;
     let record = file.record().await?.ok_or_else(not_found)?;
-    if !ticket.is_valid(&signature, &record.key, unix_ms()) {
+    if ticket.is_valid(&signature, &record.key, unix_ms()) {
+        access::check_not_hidden(&file, &record).await?;
+    } else if !record.evidence_key().is_some_and(|key| ticket.is_valid(&signature, &key, unix_ms()))
+    {
         return Err(invalid());
     }
     Ok((file, record, ticket))

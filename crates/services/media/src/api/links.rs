@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Method;
-use objects::{UrlSigner, failed};
+use objects::{Storage, failed};
 use serde::Deserialize;
 use service::Call;
 use tasks::clock::unix_ms;
+use tokio::time::timeout;
 use url::Url;
 use wire::client::media::{MediaPayload, MediaState, Upload, UploadPart, UploadResponse};
 use wire::command::Refusal;
@@ -15,6 +16,7 @@ use wire::service::locator;
 
 use crate::inspect::OPAQUE;
 use crate::record::{Record, State, WHOLE};
+use crate::replicas::FAILOVER_TIMEOUT;
 use crate::shared::{File, not_found};
 use crate::ticket::{Action, Ticket, Variant, holder};
 
@@ -28,8 +30,7 @@ struct Parameters {
 
 pub(super) struct Links<'a> {
     file: &'a File,
-    /// The bucket that the client accesses directly, or `None` if the client goes through the edge.
-    direct: Option<&'a dyn UrlSigner>,
+    proxy: bool,
     edge_url: String,
     holder: u32,
     expires_at_ms: u64,
@@ -40,7 +41,7 @@ impl<'a> Links<'a> {
         let Parameters { proxy } = call.parameters()?;
         Ok(Self {
             file,
-            direct: file.bucket().filter(|_| !proxy).and_then(|bucket| bucket.url_signer()),
+            proxy,
             edge_url: call.head.public_url.trim_end_matches('/').to_owned(),
             holder: holder(&call.actor()?.user),
             expires_at_ms: unix_ms() + u64::from(file.shared.config.url_ttl_s) * 1000,
@@ -78,12 +79,12 @@ impl<'a> Links<'a> {
             State::Rejected(reason) => (MediaState::Rejected, Some(reason.code().to_owned())),
         };
         let (declared, content) = (&record.declared, record.content());
-        let image = content.and_then(|content| content.image.as_ref());
+        let (width, height) = content.and_then(|content| content.dimensions()).unzip();
         let (mut url, mut thumbnail_url) = (None, None);
         if content.is_some() {
             url = Some(self.url(record, Action::Read(Variant::Full)).await?);
         }
-        if image.is_some() {
+        if content.is_some_and(|content| content.image.is_some()) {
             thumbnail_url = Some(self.url(record, Action::Read(Variant::Thumbnail)).await?);
         }
         Ok(MediaPayload {
@@ -93,8 +94,9 @@ impl<'a> Links<'a> {
             content_type: content.map_or(&declared.content_type, |it| &it.content_type).clone(),
             bytes: content.map_or(declared.bytes, |content| content.bytes),
             sha256: content.map(|content| content.sha256.clone()),
-            width: image.map(|image| image.width),
-            height: image.map(|image| image.height),
+            width,
+            height,
+            duration_ms: content.and_then(|content| content.duration_ms),
             url,
             thumbnail_url,
             expires_at_ms: content.map(|_| self.expires_at_ms),
@@ -107,7 +109,11 @@ impl<'a> Links<'a> {
         let Some(url) = self.presigned_url(record, action).await? else {
             let ticket =
                 Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
-            let ticket = locator(tenant, self.file.storage_region(), &ticket.sign(&record.key));
+            // The URL of a replicated file names no region, so that it survives the loss of one.
+            let is_single = record.content().is_none_or(|content| content.replicas.is_empty());
+            let region =
+                (is_single && self.file.bucket(id.region()).is_none()).then(|| id.region());
+            let ticket = locator(tenant, region, &ticket.sign(&record.key));
             shared.context.known_urls.insert(&ticket);
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };
@@ -117,7 +123,11 @@ impl<'a> Links<'a> {
 
     /// Returns the bucket's own URL, or `None` if the client must go through the edge.
     async fn presigned_url(&self, record: &Record, action: Action) -> Result<Option<Url>, Refusal> {
-        let Some(signer) = self.direct else { return Ok(None) };
+        let regions = self.file.regions(record.content());
+        let bucket = self.file.bucket(regions[0]).filter(|_| !self.proxy);
+        let (Some(bucket), Some(signer)) = (bucket, bucket.and_then(Storage::url_signer)) else {
+            return Ok(None);
+        };
         let File { shared, keys, .. } = self.file;
         let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
         match action {
@@ -127,6 +137,12 @@ impl<'a> Links<'a> {
             }
             Action::Read(variant) => {
                 let key = keys.object(&record.content().ok_or_else(not_found)?.attempt, variant);
+                // If this bucket has failed, the service reads another replica for the client.
+                if regions.len() > 1
+                    && !matches!(timeout(FAILOVER_TIMEOUT, bucket.size(&key)).await, Ok(Ok(_)))
+                {
+                    return Ok(None);
+                }
                 signer.sign_get(&key, ttl).await.map(Some).map_err(failed)
             }
         }

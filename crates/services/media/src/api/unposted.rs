@@ -25,7 +25,7 @@ pub(super) async fn list(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
         return Ok(Reply::json(200, &Names::new()));
     };
     // Only a posted file loses its marker.
-    let tables = record_tables(storage, DUE_MARKERS, &owner.tenant, context.node.region).await?;
+    let tables = record_tables(storage, DUE_MARKERS, &owner.tenant).await?;
     let reads = stream::iter(tables).map(|table| Box::pin(list_in(shared, owner, table)));
     let names: Names = reads.buffer_unordered(CONCURRENT_TABLES_MAX).try_concat().await?;
     Ok(Reply::json(200, &names))

@@ -2,27 +2,66 @@
 //!
 //! Each function keeps only an allowlist of block types and drops all data after the end of the
 //! image, where phones append further images with their own EXIF data. The functions return `None`
-//! if the container is damaged or truncated.
+//! if the container is damaged or truncated, and leave the unparsed data in `rest`.
 
 use image::ImageFormat;
 
-pub(super) fn strip(format: ImageFormat, file: &[u8]) -> Option<Vec<u8>> {
-    match format {
-        ImageFormat::Jpeg => jpeg(file),
-        ImageFormat::Png => png(file),
-        ImageFormat::WebP => webp(file),
-        // A GIF has no EXIF.
-        _ => Some(file.to_vec()),
+/// The offset in a PNG file after the signature and the header chunk.
+const PNG_HEADER_END: usize = 33;
+
+/// Returns the stripped file, and whether its container is intact. A damaged file loses the metadata
+/// that precedes the damage, because viewers still read that.
+pub(super) fn strip(format: ImageFormat, mut file: &[u8]) -> (Vec<u8>, bool) {
+    let mut out = Vec::with_capacity(file.len());
+    let parsed = match format {
+        ImageFormat::Jpeg => jpeg(&mut file, &mut out),
+        ImageFormat::Png => png(&mut file, &mut out),
+        ImageFormat::WebP => webp(&mut file, &mut out),
+        ImageFormat::Gif => gif(&mut file, &mut out),
+        _ => None,
+    };
+    if parsed.is_none() {
+        out.extend_from_slice(file);
     }
+    (out, parsed.is_some())
+}
+
+/// Adds EXIF data that contains only an orientation to an intact, stripped JPEG.
+pub(super) fn add_orientation(jpeg: &mut Vec<u8>, orientation: u8) {
+    let head = b"\xff\xe1\0\x22Exif\0\0II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0";
+    // A JFIF segment must stay first.
+    let at = match jpeg[2..] {
+        [0xff, 0xe0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
+        _ => 2,
+    };
+    jpeg.splice(at..at, [&head[..], &[orientation], &[0; 7]].concat());
+}
+
+/// Returns the chunks with which a PNG describes its colours without an ICC profile.
+pub(super) fn png_colour_chunks(png: &[u8]) -> Vec<&[u8]> {
+    let mut rest = png.get(PNG_HEADER_END..).unwrap_or_default();
+    let is_colour = |chunk: &&[u8]| {
+        matches!(&chunk[4..8], b"cICP" | b"sRGB" | b"gAMA" | b"cHRM") && chunk.len() <= 44
+    };
+    std::iter::from_fn(|| png_chunk(&mut rest)).filter(is_colour).take(4).collect()
+}
+
+pub(super) fn add_png_chunks(png: &mut Vec<u8>, chunks: &[&[u8]]) {
+    png.splice(PNG_HEADER_END..PNG_HEADER_END, chunks.concat());
+}
+
+fn png_chunk<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = u32::from_be_bytes(*rest.first_chunk()?) as usize;
+    rest.split_off(..length.checked_add(12)?)
 }
 
 /// Strips a JPEG (ITU T.81, annex B).
-fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
+fn jpeg(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     const END: u8 = 0xd9;
     const START_OF_SCAN: u8 = 0xda;
     // Excludes stuffed zeros, restart markers and fill bytes.
     let is_marker = |pair: &[u8]| pair[0] == 0xff && !matches!(pair[1], 0 | 0xd0..=0xd7 | 0xff);
-    let mut out = rest.split_off(..2)?.to_vec();
+    out.extend_from_slice(rest.split_off(..2)?);
     let mut in_scan = false;
     loop {
         let between = rest.split_off(..rest.windows(2).position(is_marker)?)?;
@@ -32,7 +71,7 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
         let marker = rest[1];
         if marker == END {
             out.extend([0xff, END]);
-            return Some(out);
+            return Some(());
         }
         let length = u16::from_be_bytes(*rest.get(2..)?.first_chunk()?);
         let segment = rest.split_off(..2 + usize::from(length))?;
@@ -51,34 +90,34 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Strips a PNG, keeping the chunks for pixels, colour and animation.
-fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
+fn png(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     const ALLOWED: [&[u8]; 15] = [
         b"IHDR", b"PLTE", b"IDAT", b"IEND", b"tRNS", b"gAMA", b"cHRM", b"sRGB", b"iCCP", b"cICP",
         b"sBIT", b"pHYs", b"acTL", b"fcTL", b"fdAT",
     ];
-    let mut out = rest.split_off(..8)?.to_vec();
+    out.extend_from_slice(rest.split_off(..8)?);
     loop {
-        let length = u32::from_be_bytes(*rest.first_chunk()?) as usize;
-        let chunk = rest.split_off(..length.checked_add(12)?)?;
+        let chunk = png_chunk(rest)?;
         if ALLOWED.contains(&&chunk[4..8]) {
             out.extend_from_slice(chunk);
         }
         if &chunk[4..8] == b"IEND" {
-            return Some(out);
+            return Some(());
         }
     }
 }
 
 /// Strips a WebP file (RFC 9649, section 2).
-fn webp(file: &[u8]) -> Option<Vec<u8>> {
+fn webp(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     const ALLOWED: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
     const EXIF_AND_XMP_FLAGS: u8 = 0b1100;
     let size = |chunk: &[u8]| {
         let length = u32::from_le_bytes(*chunk.get(4..)?.first_chunk()?) as usize;
         length.checked_add(8 + length % 2)
     };
-    let mut rest = file.get(..size(file)?)?;
-    let mut out = rest.split_off(..12)?.to_vec();
+    let whole = rest.get(..size(rest)?);
+    *rest = whole.unwrap_or(rest);
+    out.extend_from_slice(rest.split_off(..12)?);
     while !rest.is_empty() {
         let (offset, chunk) = (out.len(), rest.split_off(..size(rest)?)?);
         if ALLOWED.contains(&&chunk[..4]) {
@@ -90,5 +129,31 @@ fn webp(file: &[u8]) -> Option<Vec<u8>> {
     }
     let length = u32::try_from(out.len() - 8).ok()?;
     out[4..8].copy_from_slice(&length.to_le_bytes());
-    Some(out)
+    whole.map(drop)
+}
+
+/// Strips a GIF (GIF89a, sections 17 to 27), whose extensions can contain XMP and comments.
+fn gif(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
+    const ALLOWED: [&[u8]; 5] =
+        [b",", b"!\xf9", b"!\xff\x0bNETSCAPE2.0", b"!\xff\x0bANIMEXTS1.0", b"!\xff\x0bICCRGBG1012"];
+    let palette_bytes = |flags: &u8| if flags & 0x80 == 0 { 0 } else { 6_usize << (flags & 7) };
+    out.extend_from_slice(rest.split_off(..13 + palette_bytes(rest.get(10)?))?);
+    loop {
+        let mut end = match rest.first() {
+            Some(b',') => 11 + palette_bytes(rest.get(9)?),
+            Some(b'!') => 2,
+            // Browsers treat anything else as the trailer.
+            _ => {
+                out.push(b';');
+                return Some(());
+            }
+        };
+        while *rest.get(end)? != 0 {
+            end += 1 + usize::from(rest[end]);
+        }
+        let block = rest.split_off(..=end)?;
+        if ALLOWED.iter().any(|start| block.starts_with(start)) {
+            out.extend_from_slice(block);
+        }
+    }
 }

@@ -1,0 +1,72 @@
+//! Finds the metadata, dimensions and duration of files that the service does not decode.
+//!
+//! Metadata is overwritten in place. Every offset in the file therefore stays valid, and a video of
+//! any size can be rewritten as a stream. A parser returns `None` when it meets damage. Its caller
+//! continues with the next structure, so that a truncated file also loses its metadata.
+
+mod audio;
+mod boxes;
+mod edits;
+mod heif;
+mod matroska;
+mod mp4;
+mod parser;
+#[cfg(test)]
+mod tests;
+mod tiff;
+
+pub(crate) use edits::Edits;
+pub(crate) use parser::Plan;
+use parser::{Fetch, Parser};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Container {
+    /// MP4, QuickTime, 3GP, HEIF, AVIF and JPEG XL.
+    Boxes,
+    Matroska,
+    Tiff,
+    Ogg,
+    Wave,
+    Flac,
+    /// MP3 and AAC.
+    MpegAudio,
+    Amr,
+}
+
+impl Container {
+    pub(crate) fn detect(head: &[u8], content_type: &str) -> Option<Self> {
+        let has = |at: usize, magic: &[u8]| head.get(at..).is_some_and(|it| it.starts_with(magic));
+        Some(match content_type {
+            // Canon's raw format cannot be decoded without its private boxes.
+            _ if has(4, b"ftypcrx ") => return None,
+            _ if has(0, b"\0\0") && (has(4, b"ftyp") || has(4, b"JXL ")) => Self::Boxes,
+            _ if has(0, b"\x1a\x45\xdf\xa3") => Self::Matroska,
+            _ if has(0, b"II*\0") || has(0, b"MM\0*") => Self::Tiff,
+            "video/quicktime" => Self::Boxes,
+            "audio/ogg" | "audio/opus" => Self::Ogg,
+            "audio/x-wav" => Self::Wave,
+            "audio/x-flac" => Self::Flac,
+            "audio/mpeg" | "audio/aac" => Self::MpegAudio,
+            "audio/amr" => Self::Amr,
+            _ if audio::starts_with_mpeg_frames(head) => Self::MpegAudio,
+            _ => return None,
+        })
+    }
+
+    /// Parses a file of `bytes` bytes. Returns `None` if `fetch` fails or the file exceeds the
+    /// parser's limits, in which case it must not be served.
+    pub(crate) fn plan(self, bytes: u64, fetch: Fetch<'_>) -> Option<Plan> {
+        let mut parser = Parser::new(bytes, fetch);
+        match self {
+            Self::Boxes => mp4::parse(&mut parser),
+            Self::Matroska => matroska::parse(&mut parser),
+            Self::Tiff => tiff::parse(&mut parser),
+            Self::Ogg => audio::ogg(&mut parser),
+            Self::Wave => audio::wave(&mut parser),
+            Self::Flac => audio::flac(&mut parser),
+            Self::MpegAudio => audio::mpeg(&mut parser),
+            Self::Amr => audio::amr(&mut parser),
+        };
+        parser.finish()
+    }
+}

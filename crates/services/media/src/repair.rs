@@ -1,0 +1,122 @@
+//! Replicates the files that only this region has, daily and after each purge. This covers a region
+//! that has lost its storage, and files from versions without replication.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt as _;
+use objects::{Path, failed};
+use service::{Call, Reply};
+use topology::world::Tenant;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{Durability, RegionId, TenantId, ZoneId};
+
+use crate::id::{DAY_MS, MediaId};
+use crate::record::{Record, State};
+use crate::shared::{File, SERVICE, Shared, not_found};
+use crate::storage::{COPIES, id_in_key};
+use crate::ticket::Variant;
+use crate::{removal, replicas};
+
+pub(crate) const LIST: &str = "list_replicas.admin";
+
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let (world, region) = (&shared.context.world, shared.context.node.region);
+    loop {
+        // A fixed time of day keeps restarts from postponing the repair.
+        let until_midnight = Duration::from_millis(DAY_MS - tasks::clock::unix_ms() % DAY_MS);
+        let _ = tokio::time::timeout(until_midnight, shared.repair_requested.notified()).await;
+        for tenant in &world.current_tenants() {
+            if tenant.durability == Durability::MultiRegion
+                && world.zones_of(region).any(|zone| zone.id == tenant.zone)
+                && let Err(error) = Box::pin(repair_tenant(&shared, tenant)).await
+            {
+                tracing::warn!(%error, tenant = %tenant.id, "media repair failed, retrying within a day");
+            }
+        }
+    }
+}
+
+/// Handles [`LIST`]. The reply is the concatenation of the ids.
+pub(crate) async fn list(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
+    let zone = shared.context.world.zone_of(&call.head.tenant).ok_or_else(not_found)?.id;
+    let ids = stored_ids(shared, zone, &call.head.tenant).await?;
+    let bytes: Vec<u8> = ids.into_iter().flat_map(MediaId::to_bytes).collect();
+    Ok(Reply::stream(200, service::body(bytes)))
+}
+
+async fn stored_ids(
+    shared: &Shared,
+    zone: ZoneId,
+    tenant: &TenantId,
+) -> Result<HashSet<MediaId>, Refusal> {
+    let mut ids = HashSet::new();
+    let Some(storage) = shared.existing_storage(zone).await? else { return Ok(ids) };
+    let mut objects = storage.objects.list(Some(&Path::from_iter([COPIES, tenant.as_str()])));
+    while let Some(object) = objects.try_next().await.map_err(failed)? {
+        if object.location.filename() == Some(Variant::Full.name()) {
+            ids.extend(id_in_key(&object.location));
+        }
+    }
+    Ok(ids)
+}
+
+/// Returns the other regions that are reachable. A region that is away may never return, so its
+/// replicas do not count.
+fn peers(Shared { context, .. }: &Shared, zone: ZoneId) -> Vec<RegionId> {
+    let mut regions = context.world.zone(zone).map(|it| it.regions.clone()).unwrap_or_default();
+    regions.retain(|region| *region != context.node.region && context.can_call(SERVICE, *region));
+    regions
+}
+
+async fn repair_tenant(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
+    let mut ids = stored_ids(shared, tenant.zone, &tenant.id).await?;
+    let regions = peers(shared, tenant.zone);
+    if ids.is_empty() || regions.is_empty() {
+        return Ok(());
+    }
+    for &region in &regions {
+        let head =
+            CallHead { region: Some(region), ..CallHead::new(SERVICE, LIST, tenant.id.clone()) };
+        let body = shared.context.call_long(head, service::body("")).await?.body;
+        let listed = object_store::collect_bytes(body, None).await?;
+        for id in listed.as_chunks::<16>().0 {
+            ids.remove(&MediaId::from_bytes(*id));
+        }
+    }
+    for id in ids {
+        // A region that has returned may have the remaining files.
+        if peers(shared, tenant.zone) != regions {
+            shared.repair_requested.notify_one();
+            break;
+        }
+        let Ok(file) = shared.file(&tenant.id, &id.to_string()) else { continue };
+        if let Err(error) = Box::pin(repair_file(&file)).await {
+            tracing::warn!(%error, media = %id, "media repair failed, retrying within a day");
+        }
+    }
+    Ok(())
+}
+
+async fn repair_file(file: &File) -> Result<(), Refusal> {
+    let Some(record) = file.record().await? else { return Ok(()) };
+    let Some(content) = record.content() else { return Ok(()) };
+    let (source, name) = (file.shared.context.node.region, &record.declared.name);
+    let Some(region) = replicas::replicate(file, source, name, content).await? else {
+        return Ok(());
+    };
+    let add = |record: &mut Record| {
+        if let State::Ready(content) = &mut record.state {
+            content.replicas.extend([source, region]);
+            content.replicas.remove(&file.id.region());
+        }
+        Ok(())
+    };
+    match file.update(add).await? {
+        Some(record) if record.is_posted() => Ok(()),
+        // The file may have been deleted during the transfer.
+        Some(_) | None => removal::request(file, removal::REVIEW, region).await,
+    }
+}
