@@ -3,6 +3,10 @@
 
 #[path = "push/crashes.rs"]
 mod crashes;
+#[path = "push/daily_use.rs"]
+mod daily_use;
+#[path = "push/digests.rs"]
+mod digests;
 #[path = "push/providers.rs"]
 mod providers;
 #[path = "push/rules.rs"]

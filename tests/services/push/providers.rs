@@ -15,8 +15,9 @@ async fn offline_devices_are_notified_once_and_a_read_on_another_device_clears_t
         return;
     };
     let mesh = Mesh::with_services(&(receivers.start_apns() + &receivers.services("")));
-    let (first, (), ()) = tokio::join!(
+    let (first, (), (), ()) = tokio::join!(
         notify_and_clear(&mesh, &receivers),
+        an_iphone_replaces_a_deleted_message(&mesh, &receivers),
         firefox_decrypts(&mesh, &receivers),
         a_delivered_message_is_not_pushed(&mesh, &receivers),
     );
@@ -83,6 +84,23 @@ async fn notify_and_clear(mesh: &Mesh, receivers: &Receivers) -> Value {
     assert_eq!((&clear["data"]["badge"], &clear["notification"]), (&json!("0"), &Value::Null));
     assert_eq!(bob.devices().await, alive);
     google["payload"].clone()
+}
+
+async fn an_iphone_replaces_a_deleted_message(mesh: &Mesh, receivers: &Receivers) {
+    let token = "b".repeat(64);
+    let iphone = json!({"provider": "apns", "token": token,
+                        "topic": "org.example.chat", "environment": "production"});
+    User::with_device(mesh, "hal", iphone).await;
+    let gil = User::new(mesh, "gil");
+    let direct = gil.direct("hal").await;
+    let shown = receivers.wait_for(&token, has_seq(gil.send(&direct, "oops", &[]).await)).await;
+    gil.delete(&direct, 1).await;
+    let recall = receivers.wait_for(&token, |push| push["payload"]["reason"] == "deleted").await;
+    let aps = &recall["payload"]["aps"];
+    assert_eq!(
+        json!([recall["status"], recall["collapse_id"], aps["alert"], aps["badge"], aps["sound"]]),
+        json!(["ACCEPTED", shown["collapse_id"], {"body": "Message deleted"}, 0, null])
+    );
 }
 
 async fn firefox_decrypts(mesh: &Mesh, receivers: &Receivers) {

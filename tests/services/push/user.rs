@@ -65,6 +65,17 @@ impl User {
         self.create(json!({"name": "tea", "members": members})).await
     }
 
+    pub(super) async fn direct(&self, other: &str) -> String {
+        let direct = json!({"kind": "direct", "user_id": other});
+        let opened = self.request_ok("POST", "/v1/conversations", direct).await;
+        opened["conversation_id"].as_str().unwrap().into()
+    }
+
+    pub(super) async fn delete(&self, conversation: &str, seq: u64) {
+        let path = format!("/v1/conversations/{conversation}/messages/{seq}");
+        self.request_ok("DELETE", &path, Value::Null).await;
+    }
+
     pub(super) async fn create(&self, group: Value) -> String {
         self.request_ok("POST", "/v1/groups", group).await["conversation_id"]
             .as_str()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
@@ -10,8 +11,10 @@ use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::{DeviceId, ZoneId};
 
+use crate::digest::subscriber;
+use crate::recipient::Recipient;
 use crate::registration::{Address, Device, Devices, Registration};
-use crate::retry_queue::RetryQueue;
+use crate::retrier::Job;
 use crate::shared::Shared;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
@@ -19,6 +22,13 @@ pub(crate) struct Api(pub(crate) Arc<Shared>);
 #[async_trait]
 impl Handler for Api {
     async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
+        match call.operation() {
+            "update_email" => return Box::pin(subscriber::update(&self.0, call)).await,
+            "note_emails" => return Box::pin(subscriber::note_claims(&self.0, call)).await,
+            "unsubscribe_form" => return Box::pin(subscriber::form(&self.0, call)).await,
+            "unsubscribe" => return Box::pin(subscriber::unsubscribe(&self.0, call)).await,
+            _ => {}
+        }
         let actor = call.actor()?;
         let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
         match call.head.operation.as_str() {
@@ -36,12 +46,15 @@ impl Handler for Api {
     /// Waiting pushes hold no content, and are dropped when their message can no longer be read.
     async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal> {
         if let Target::User(user) = &request.target {
-            let table = self.0.context.user_table(&request.tenant, user);
-            // Deleting the queue cancels its timer, which would hold back the retrier's cursor.
-            tokio::try_join!(
-                table.delete(RetryQueue::KEY),
-                self.0.rosters.remove(&request.tenant, user)
-            )?;
+            let actor = Actor { tenant: request.tenant.clone(), user: user.clone(), device: None };
+            let recipient = Recipient::new(self.0.clone(), actor);
+            let devices: Devices = recipient.table.get(Devices::KEY).await?.unwrap_or_default();
+            for device in devices.0.values() {
+                recipient.release(&device.registration.address).await?;
+            }
+            // Deleting an entry cancels its timer, which would hold back the retrier's cursor.
+            try_join_all(Job::ALL.map(|job| recipient.table.delete(job.key()))).await?;
+            self.0.rosters.remove(&request.tenant, user).await?;
         }
         Ok(Forgotten::default())
     }
@@ -73,37 +86,33 @@ impl Api {
                 .map_err(|_| bad_request("the endpoint is not a valid URL"))?;
             context.egress.check(zone.id, UrlSource::User, &url).await?;
         }
-        let table = context.user_table(tenant, user);
+        let recipient = Recipient::new(self.0.clone(), actor.clone());
         // Update the roster first, so that every user with a device is in it.
-        if table.get::<Devices>(Devices::KEY).await?.is_none() {
+        if recipient.table.get::<Devices>(Devices::KEY).await?.is_none() {
             rosters.add(tenant, user).await?;
         }
         let region = context.world.region_name(context.node.region);
-        let device = Device { registration, registered_ms: unix_ms(), region };
-        let register = |devices: Option<Devices>| {
-            let mut devices = devices.unwrap_or_default();
-            devices.register(id.clone(), device.clone());
-            Ok(Some(devices))
-        };
-        table.update(Devices::KEY, register).await.map(|_| Reply::empty())
+        recipient.claim(&registration.address).await?;
+        let device = Device { registration, registered_ms: unix_ms(), region, is_claimed: true };
+        recipient.update_devices(|devices| devices.register(id.clone(), device.clone())).await?;
+        Ok(Reply::empty())
     }
 
     async fn unregister(&self, actor: &Actor, id: &DeviceId) -> Result<Reply, Refusal> {
-        let remove = |devices: Option<Devices>| {
-            let mut devices = devices.unwrap_or_default();
-            devices.0.remove(id);
-            Ok(devices.into_value())
-        };
-        let table = self.0.context.user_table(&actor.tenant, &actor.user);
-        table.update(Devices::KEY, remove).await.map(|_| Reply::empty())
+        let recipient = Recipient::new(self.0.clone(), actor.clone());
+        recipient.update_devices(|devices| drop(devices.0.remove(id))).await?;
+        Ok(Reply::empty())
     }
 
     /// Lists the user's devices for the edge's `GET /v1/devices`. Push addresses are never
     /// included.
     async fn devices(&self, actor: &Actor) -> Result<Reply, Refusal> {
-        let table = self.0.context.user_table(&actor.tenant, &actor.user);
-        let devices: Devices = table.get(Devices::KEY).await?.unwrap_or_default();
-        let listed = devices.0.iter().map(|(id, device)| {
+        let recipient = Recipient::new(self.0.clone(), actor.clone());
+        let devices: Devices = recipient.table.get(Devices::KEY).await?.unwrap_or_default();
+        let checks: Vec<_> = devices.0.values().map(|device| recipient.owns(device)).collect();
+        let checks = try_join_all(checks).await?;
+        let owned = devices.0.iter().zip(checks).filter(|(_, is_owned)| *is_owned);
+        let listed = owned.map(|((id, device), _)| {
             json!({
                 "device_id": id,
                 "last_seen_ms": device.registered_ms,

@@ -17,19 +17,24 @@ section! {
         grace_ms: u32 = default("5000"),
         /// For each zone, the most content that a push may reveal: "none", "sender" or "full".
         zones: BTreeMap<String, PushPreview> = default("{}"),
+        /// Seconds that a user is offline with an unread direct message or mention before a digest
+        /// is sent by email or as a `user.offline_digest` webhook.
+        email_after_s: NonZeroU32 = default("900"),
         budget: Budget = nested(),
         webpush: WebPushConfig = nested(),
         fcm: Option<FcmConfig> = nested(),
         apns: Option<ApnsConfig> = nested(),
+        smtp: Option<SmtpConfig> = nested(),
         tenants: BTreeMap<TenantId, TenantConfig> = nested(),
     }
 }
 
 section! {
-    /// A token bucket that limits the notifications of each user across all conversations.
+    /// The size of each user's three token buckets, which are for direct messages, mentions and
+    /// other messages. One conversation can use half of a bucket. Further pushes are deferred.
     #[derive(Clone, Copy, Debug)]
     pub struct Budget: Default {
-        /// Capacity of the bucket.
+        /// Capacity of each bucket.
         burst: NonZeroU16 = default("20"),
         /// Seconds to refill one notification.
         refill_s: NonZeroU32 = default("30"),
@@ -37,13 +42,14 @@ section! {
 }
 
 section! {
-    /// Settings for the tenant NAME. Its own FCM and APNs credentials replace the shared ones.
+    /// Settings for the tenant NAME. Its own FCM, APNs and SMTP sections replace the shared ones.
     #[derive(Clone, Debug)]
     pub struct TenantConfig: Default {
-        /// The most content that a push may reveal: "none", "sender" or "full".
+        /// The most content that a push or an email may reveal: "none", "sender" or "full".
         preview: PushPreview = default(r#""full""#),
         fcm: Option<FcmConfig> = nested(),
         apns: Option<ApnsConfig> = nested(),
+        smtp: Option<SmtpConfig> = nested(),
     }
 }
 
@@ -83,4 +89,34 @@ section! {
         /// Overrides the URLs of both the production and the sandbox server.
         url: Option<String> = optional(r#""https://apns.example.org""#),
     }
+}
+
+section! {
+    /// The mail server for email digests. The section is optional.
+    #[derive(Clone, Debug)]
+    pub struct SmtpConfig {
+        /// Host name of the server. The zone's egress rules must allow it.
+        host: String = required(r#""smtp.example.org""#),
+        /// The default is 587, or 465 with implicit TLS.
+        port: Option<u16> = optional("587"),
+        /// "starttls", "implicit", or "none" for a server on loopback.
+        tls: SmtpTls = default(r#""starttls""#),
+        /// The sender of the emails.
+        from: String = required(r#""Hearth <chat@example.org>""#),
+        /// The account to authenticate with.
+        username: Option<String> = optional(r#""hearth""#),
+        /// File that contains the account's password.
+        password_file: Option<PathBuf> = optional(r#""smtp.password""#),
+        /// Base URL of the links in an email. The default is the edge that the user last signed in at.
+        public_url: Option<String> = optional(r#""https://chat.example.org""#),
+    }
+}
+
+/// The encryption of the connection to the mail server. There is no fallback to plain text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SmtpTls {
+    Starttls,
+    Implicit,
+    None,
 }

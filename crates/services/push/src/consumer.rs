@@ -112,7 +112,12 @@ fn is_relevant(change: &Change) -> bool {
     change.conversation.kind.is_chat()
         && matches!(
             change.event,
-            Event::Message(_) | Event::Revised(_) | Event::MembersChanged(_) | Event::MovedIn(_)
+            Event::Message(_)
+                | Event::Revised(_)
+                | Event::MembersChanged(_)
+                | Event::MovedIn(_)
+                | Event::Expired(_)
+                | Event::Closed(_)
         )
 }
 

@@ -2,20 +2,33 @@
 //! been sent, deliberately dropped, or stored durably in the retry queue. After a crash, it runs
 //! again.
 
+pub(crate) mod recall;
+
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::ConversationId;
 use wire::command::Refusal;
 
+use crate::budget::{Class, Deferred};
 use crate::notification::{Content, Kind, Notification};
 use crate::policy;
 use crate::provider::outcome::Failure;
 use crate::recipient::{Entries, Recipient};
-use crate::registration::{Address, Devices, Registration};
+use crate::registration::{Device, Devices};
 use crate::retry_queue::{Push, RetryQueue};
 use crate::schedule::Candidate;
 use crate::shared::{abandon, retrying};
 use crate::user_state::UserState;
+
+/// Maximum time for which a round waits for its tasks. Waiting keeps a conversation's pushes in
+/// order. After the timeout, the tasks continue in the background, so that one slow member does not
+/// delay the others.
+pub(crate) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of newest messages from which a deferred push is chosen.
+const DEFERRED_PAGE: u16 = 32;
 
 /// Notifies the user of one of the missed messages. The cheapest checks run first.
 pub(crate) async fn notify(
@@ -23,57 +36,92 @@ pub(crate) async fn notify(
     conversation: ConversationId,
     missed: Vec<Candidate>,
 ) -> Result<(), Refusal> {
-    let mut entries = retrying(|| recipient.entries()).await?;
-    entries.devices.0.retain(|_, device| !device.registration.is_quiet(unix_ms()));
-    if entries.devices.0.is_empty() {
+    let started_at = Instant::now();
+    let entries = retrying(|| recipient.entries()).await?;
+    if !entries.devices.accept(Kind::Message, unix_ms()) {
         return suppressed("no_device");
     }
     let Some(chosen) = retrying(|| recipient.choose(conversation, &missed)).await? else {
         return suppressed("unwanted");
     };
-    let (message_ref, budget) = ((conversation, chosen.seq), recipient.shared.config.budget);
-    let charge = |state: &mut UserState| state.charge(message_ref, budget, unix_ms());
-    if charge(&mut entries.state).is_none() {
+    let (message_ref, class) = ((conversation, chosen.seq), chosen.class);
+    let (budget, mut trial) = (recipient.shared.config.budget, entries.state.clone());
+    if trial.charge(message_ref, class, budget, unix_ms()).is_none() {
+        if trial != entries.state {
+            recipient.update_state(|state| state.bucket(class).defer(message_ref, class)).await?;
+        }
         return suppressed("budget");
     }
     let Some(mut notification) = retrying(|| recipient.compose(&chosen)).await? else {
         return suppressed("obsolete");
     };
-    let Some(kind) = retrying(|| update_state(&recipient, charge)).await? else {
+    let badge = notification.badge;
+    let charge = |state: &mut UserState| {
+        state.charge(message_ref, class, budget, unix_ms()).inspect(|_| state.badge = badge)
+    };
+    let Some(kind) = recipient.update_state(charge).await? else {
         return suppressed("budget");
     };
     if kind == Kind::Summary {
-        notification = without_content(kind, message_ref, notification.badge);
+        notification = without_content(kind, message_ref, badge);
     }
-    send_to_all(&recipient, &entries, message_ref, &notification).await
+    send_to_all(&recipient, &entries, message_ref, &notification).await?;
+    if kind == Kind::Message && started_at.elapsed() >= ORDER_TIMEOUT {
+        Box::pin(recall::after_late_push(&recipient, message_ref)).await?;
+    }
+    Ok(())
 }
 
-/// Clears the notification for a conversation that the user has read.
-pub(crate) async fn clear(
-    recipient: Recipient,
-    conversation: ConversationId,
-    read_seq: u64,
-) -> Result<(), Refusal> {
-    let (mut entries, message_ref) =
-        (retrying(|| recipient.entries()).await?, (conversation, read_seq));
-    entries.devices.0.retain(|_, device| device.registration.address.supports_silent());
-    if entries.devices.0.is_empty() || !entries.state.may_clear(message_ref) {
-        return Ok(());
+/// Sends the next deferred push if it is due. The resulting write sets the timer for another.
+pub(crate) async fn send_deferred(recipient: &Recipient, now_ms: u64) -> Result<(), Refusal> {
+    let (entries, budget) =
+        (retrying(|| recipient.entries()).await?, recipient.shared.config.budget);
+    let next = entries.state.next_deferred(budget).filter(|(due_ms, ..)| *due_ms <= now_ms);
+    let Some((_, class, deferred)) = next else { return Ok(()) };
+    let shown_seq = entries.state.shown_seq(deferred.conversation);
+    let mut notification = retrying(|| compose_deferred(recipient, class, deferred)).await?;
+    notification.take_if(|it| {
+        let is_superseded = class == Class::Other && it.seq < shown_seq;
+        is_superseded || !entries.devices.accept(Kind::Message, now_ms)
+    });
+    let sent_seq = notification.as_ref().and_then(|it| it.seq);
+    if let Some((notification, seq)) = notification.zip(sent_seq) {
+        let message_ref = (deferred.conversation, seq);
+        let charge = |state: &mut UserState| {
+            state.badge = notification.badge;
+            state.charge_deferred(message_ref, class, budget, now_ms)
+        };
+        if !recipient.update_state(charge).await? {
+            return Ok(());
+        }
+        send_to_all(recipient, &entries, message_ref, &notification).await?;
+        Box::pin(recall::after_late_push(recipient, message_ref)).await?;
     }
-    let (mut inbox, now_ms) = (retrying(|| recipient.inbox()).await?, unix_ms());
-    // The receipt's row may not have reached the region of the user's stream yet.
-    for item in inbox.iter_mut().filter(|item| item.conversation == conversation) {
-        item.read_seq = item.read_seq.max(read_seq);
+    recipient.update_state(|state| state.bucket(class).finish(deferred, sent_seq)).await
+}
+
+async fn compose_deferred(
+    recipient: &Recipient,
+    class: Class,
+    Deferred { conversation, from_seq, personal_seq }: Deferred,
+) -> Result<Option<Notification>, Refusal> {
+    let (mut messages, newest, received_seq) = tokio::try_join!(
+        recipient.history(conversation, Some(personal_seq.unwrap_or(from_seq) - 1), 1),
+        recipient.history(conversation, None, DEFERRED_PAGE),
+        recipient.received_seq(conversation)
+    )?;
+    let user = &recipient.actor.user;
+    messages.extend(newest);
+    messages.retain(|(_, it)| it.seq >= from_seq && it.seq > received_seq && it.sender != *user);
+    // Messages in their grace period may yet be received, and get a round of their own.
+    let due_ms = unix_ms().saturating_sub(recipient.shared.config.grace_ms.into());
+    if messages.iter().all(|(ts_ms, it)| *ts_ms > due_ms && it.seq > from_seq) {
+        return Ok(None);
     }
-    let unread_in =
-        inbox.iter().rfind(|it| policy::unread(it, now_ms) > 0).map(|it| it.conversation);
-    let read = |state: &mut UserState| state.apply_read(message_ref, unread_in);
-    if read(&mut entries.state) {
-        let notification = without_content(Kind::Clear, message_ref, policy::badge(&inbox, now_ms));
-        send_to_all(&recipient, &entries, message_ref, &notification).await?;
-    }
-    // Update the state after sending, so that the send is repeated after a crash.
-    retrying(|| update_state(&recipient, read)).await.map(drop)
+    let mut missed: Vec<_> = messages.iter().map(|(_, it)| Candidate::new(it)).collect();
+    missed.retain(|it| it.class(conversation, user) == class);
+    let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
+    recipient.compose(&chosen).await
 }
 
 /// Sends the pushes in the retry queue that are due by `until_ms`.
@@ -86,16 +134,12 @@ pub(crate) async fn retry(recipient: &Recipient, until_ms: u64) -> Result<(), Re
 }
 
 async fn retry_one(recipient: &Recipient, devices: &Devices, push: &Push) -> Option<Push> {
-    let registration = &devices.0.get(&push.device)?.registration;
-    let is_allowed = match push.kind {
-        Kind::Message | Kind::Summary => !registration.is_quiet(unix_ms()),
-        Kind::Clear => registration.address.supports_silent(),
-    };
-    if !is_allowed {
+    let device = devices.0.get(&push.device)?;
+    if !device.registration.accepts(push.kind, unix_ms()) {
         return None;
     }
     match Box::pin(recompose(recipient, push)).await {
-        Ok(notification) => attempt(recipient, registration, push, &notification?).await,
+        Ok(notification) => attempt(recipient, device, push, &notification?).await,
         Err(_) => push.retry(None, rand::random(), unix_ms()),
     }
 }
@@ -106,17 +150,15 @@ async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notifica
     let Push { kind, conversation, seq, .. } = *push;
     if kind != Kind::Message {
         let badge = policy::badge(&recipient.inbox().await?, unix_ms());
-        return Ok((kind == Kind::Clear || badge > 0)
+        return Ok((kind != Kind::Summary || badge > 0)
             .then(|| without_content(kind, (conversation, seq), badge)));
     }
-    let (message, is_received) = tokio::try_join!(
+    let (message, received_seq) = tokio::try_join!(
         recipient.message(conversation, seq),
-        recipient.has_received(conversation, seq)
+        recipient.received_seq(conversation)
     )?;
-    let Some(message) = message.filter(|_| !is_received) else { return Ok(None) };
-    let (mentions, keeps_cursor) =
-        (message.draft.mentions, message.draft.thread.is_some() || message.recovered);
-    let missed = [Candidate { seq, sender: message.sender, mentions, keeps_cursor }];
+    let Some(message) = message.filter(|_| received_seq < seq) else { return Ok(None) };
+    let missed = [Candidate::new(&message)];
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
     recipient.compose(&chosen).await
 }
@@ -130,6 +172,9 @@ async fn send_to_all(
     let (kind, decided_ms) = (notification.kind, unix_ms());
     let mut sends = Vec::new();
     for (id, device) in &entries.devices.0 {
+        if !device.registration.accepts(kind, decided_ms) {
+            continue;
+        }
         let push = Push {
             device: id.clone(),
             kind,
@@ -142,7 +187,7 @@ async fn send_to_all(
         sends.push(async move {
             match entries.queue.as_ref().and_then(|queue| queue.delayed(&push)) {
                 Some(delayed) => Some(delayed),
-                None => attempt(recipient, &device.registration, &push, notification).await,
+                None => attempt(recipient, device, &push, notification).await,
             }
         });
     }
@@ -152,10 +197,16 @@ async fn send_to_all(
 /// Makes one attempt. Returns the push to retry, if a retry is needed.
 async fn attempt(
     recipient: &Recipient,
-    registration: &Registration,
+    device: &Device,
     push: &Push,
     notification: &Notification,
 ) -> Option<Push> {
+    match Box::pin(recipient.owns(device)).await {
+        Ok(true) => {}
+        Ok(false) => return None,
+        Err(_) => return push.retry(None, rand::random(), unix_ms()),
+    }
+    let registration = &device.registration;
     let (tenant, provider, started_ms) =
         (&recipient.actor.tenant, registration.address.provider(), unix_ms());
     let sent = Box::pin(recipient.shared.send(tenant, registration, notification)).await;
@@ -171,41 +222,17 @@ async fn attempt(
             None
         }
         Failure::Gone { since_ms } => {
+            let dead_ms = since_ms.unwrap_or(started_ms);
             let remove =
-                || remove_dead(recipient, &registration.address, since_ms.unwrap_or(started_ms));
-            retrying(remove).await.unwrap_or_else(|refusal| abandon(&refusal));
+                |devices: &mut Devices| devices.remove_dead(&registration.address, dead_ms);
+            retrying(|| recipient.update_devices(remove))
+                .await
+                .unwrap_or_else(|refusal| abandon(&refusal));
             return None;
         }
         Failure::Rejected | Failure::Forbidden | Failure::Unconfigured => return None,
     };
     push.retry(retry_after, rand::random(), unix_ms())
-}
-
-async fn remove_dead(
-    recipient: &Recipient,
-    address: &Address,
-    dead_ms: u64,
-) -> Result<(), Refusal> {
-    let remove = |devices: Option<Devices>| {
-        let mut devices = devices.unwrap_or_default();
-        devices.remove_dead(address, dead_ms);
-        Ok(devices.into_value())
-    };
-    recipient.table.update(Devices::KEY, remove).await.map(drop)
-}
-
-async fn update_state<T: Default>(
-    recipient: &Recipient,
-    change: impl Fn(&mut UserState) -> T,
-) -> Result<T, Refusal> {
-    let mut result = T::default();
-    let update = |state: Option<UserState>| {
-        let mut state = state.unwrap_or_default();
-        result = change(&mut state);
-        Ok(Some(state))
-    };
-    recipient.table.update(UserState::KEY, update).await?;
-    Ok(result)
 }
 
 async fn update_queue(

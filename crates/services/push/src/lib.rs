@@ -5,23 +5,29 @@
 //! | module | purpose |
 //! |---|---|
 //! | `api`, `registration`, `roster` | device registration, and each tenant's set of registered users |
+//! | `owners` | the user whom each push address belongs to |
 //! | `consumer`, `schedule`, `hold` | delay messages for the grace period and hold back the cursor until they are handled |
 //! | `round`, `member_list` | find the recipients of a conversation's due messages |
-//! | `recipient`, `policy`, `user_state` | one user's mutes, blocks, badge and budget |
+//! | `recipient`, `policy`, `user_state`, `budget` | one user's mutes, blocks, badge and budget |
 //! | `delivery`, `notification`, `provider` | build and send the push |
-//! | `retrier`, `retry_queue` | retry failed pushes |
+//! | `delivery::recall` | remove the notifications of read and deleted messages |
+//! | `retrier`, `retry_queue` | the timers of failed pushes, deferred pushes and digests |
+//! | `digest` | email and webhooks for users who stay offline |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
+mod budget;
 mod config;
 mod consumer;
 mod delivery;
+mod digest;
 #[cfg(test)]
 mod fixtures;
 mod hold;
 mod member_list;
 mod notification;
+mod owners;
 mod policy;
 mod provider;
 mod recipient;

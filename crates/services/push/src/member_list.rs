@@ -11,36 +11,71 @@ use crate::schedule::{Candidate, Round};
 const SMALL_MEMBERS_MAX: usize = 100;
 /// Length of the cooldown. Reading the conversation ends it early, and a mention bypasses it.
 const COOLDOWN_MS: u64 = 10 * 60 * 1000;
+/// Maximum number of former members that are remembered. A further one evicts the oldest.
+const DEPARTED_MAX: usize = 64;
 
-pub(crate) struct MemberList(HashMap<UserId, Member>);
+pub(crate) struct MemberList {
+    members: HashMap<UserId, Member>,
+    /// Former members, whose devices may still show a message that is deleted later.
+    departed: Vec<UserId>,
+}
 
 struct Member {
     joined_seq: u64,
     cooldown_until_ms: u64,
+    /// The newest message that the member may have been notified of.
+    notified_seq: u64,
+}
+
+impl Member {
+    fn new(joined_seq: u64) -> Self {
+        Self { joined_seq, cooldown_until_ms: 0, notified_seq: u64::MAX }
+    }
 }
 
 impl MemberList {
     /// Creates the list from each member and the first seq that they may read.
     pub(crate) fn new(members: impl IntoIterator<Item = (UserId, u64)>) -> Self {
-        let member = |(user, joined_seq)| (user, Member { joined_seq, cooldown_until_ms: 0 });
-        Self(members.into_iter().map(member).collect())
+        let member = |(user, joined_seq)| (user, Member::new(joined_seq));
+        Self { members: members.into_iter().map(member).collect(), departed: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.members.len()
+    }
+
+    pub(crate) fn users(&self) -> impl Iterator<Item = &UserId> {
+        self.members.keys()
+    }
+
+    /// Returns the members to look up after deletions at or after `deleted_seq`. If their
+    /// notification is being recalled, their cooldown ends.
+    pub(crate) fn select_for_deletion(&mut self, deleted_seq: u64) -> Vec<UserId> {
+        let is_large = self.len() > SMALL_MEMBERS_MAX;
+        let mut selected = std::mem::take(&mut self.departed);
+        for (user, member) in &mut self.members {
+            if member.notified_seq == deleted_seq {
+                member.cooldown_until_ms = 0;
+            }
+            if !is_large || deleted_seq <= member.notified_seq {
+                selected.push(user.clone());
+            }
+        }
+        selected
     }
 
     pub(crate) fn apply(&mut self, round: &Round) {
         for (user, joined_seq) in &round.members {
-            match *joined_seq {
-                Some(joined_seq) => {
-                    self.0.insert(user.clone(), Member { joined_seq, cooldown_until_ms: 0 })
-                }
-                None => self.0.remove(user),
-            };
+            self.departed.retain(|departed| departed != user);
+            if let Some(joined_seq) = *joined_seq {
+                self.members.insert(user.clone(), Member::new(joined_seq));
+            } else if self.members.remove(user).is_some() {
+                self.departed.insert(0, user.clone());
+                self.departed.truncate(DEPARTED_MAX);
+            }
         }
         for user in round.reads.keys() {
-            if let Some(member) = self.0.get_mut(user) {
+            if let Some(member) = self.members.get_mut(user) {
                 member.cooldown_until_ms = 0;
             }
         }
@@ -55,14 +90,18 @@ impl MemberList {
         now_ms: u64,
     ) -> Vec<(UserId, &'a [Candidate])> {
         let mentioned: HashSet<_> = round.candidates.iter().flat_map(|it| &it.mentions).collect();
-        let is_large = self.len() > SMALL_MEMBERS_MAX;
+        let has_cooldown =
+            self.len() > SMALL_MEMBERS_MAX && !mentioned.iter().any(|user| user.is_everyone());
         let mut selected = Vec::new();
-        for (user, member) in &mut self.0 {
-            if is_large && now_ms < member.cooldown_until_ms && !mentioned.contains(user) {
+        for (user, member) in &mut self.members {
+            if has_cooldown && now_ms < member.cooldown_until_ms && !mentioned.contains(user) {
                 continue;
             }
             let missed = round.missed_by(user, member.joined_seq);
-            if !missed.is_empty() && is_registered(user) {
+            if let Some(newest) = missed.last()
+                && is_registered(user)
+            {
+                member.notified_seq = newest.seq;
                 member.cooldown_until_ms = now_ms + COOLDOWN_MS;
                 selected.push((user.clone(), missed));
             }
@@ -96,6 +135,7 @@ mod tests {
         assert_eq!(lookups(round(&["u10", "u11"]), 2), 1);
         assert_eq!(lookups(Round { reads: [(user("u20"), 4)].into(), ..round(&[]) }, 3), 1);
         assert_eq!(lookups(round(&[]), COOLDOWN_MS), 98);
+        assert_eq!(lookups(round(&[UserId::EVERYONE]), COOLDOWN_MS), 100);
     }
 
     #[test]
@@ -108,5 +148,6 @@ mod tests {
             let selected = small.select(&round, |_| true, now_ms);
             assert_eq!(selected.iter().map(|(it, _)| it.as_str()).collect::<Vec<_>>(), ["early"]);
         }
+        assert!(small.select_for_deletion(1).contains(&user("u0")), "a recall reaches a leaver");
     }
 }

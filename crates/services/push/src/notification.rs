@@ -2,7 +2,7 @@
 
 use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{SHA256, digest};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use wire::ConversationId;
 use wire::message::Body;
 use wire::person::PushPreview;
@@ -22,13 +22,36 @@ pub(crate) enum Kind {
     Summary,
     /// A silent push indicating that the user has read the conversation up to `seq`.
     Clear,
+    /// Removes or replaces the notification of the deleted message `seq`.
+    Recall,
+    /// Lowers the badge after deletions, and removes no notification.
+    Badge,
+}
+
+impl Kind {
+    /// Returns the collapse id of a kind that belongs to no conversation.
+    pub(crate) fn own_subject(self) -> Option<&'static str> {
+        match self {
+            Self::Summary => Some("summary"),
+            Self::Badge => Some("badge"),
+            Self::Message | Self::Clear | Self::Recall => None,
+        }
+    }
+
+    /// Apps handle a recall like any other `clear`.
+    fn serialize_type<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let kind = if *self == Self::Recall { Self::Clear } else { *self };
+        kind.serialize(to)
+    }
 }
 
 /// A notification. Its JSON form is the Web Push payload.
 #[derive(Clone, Serialize)]
 pub(crate) struct Notification {
-    #[serde(rename = "type")]
+    #[serde(rename = "type", serialize_with = "Kind::serialize_type")]
     pub(crate) kind: Kind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     conversation_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,11 +67,11 @@ pub(crate) struct Notification {
 pub(crate) struct Content {
     /// The group's name.
     #[serde(skip_serializing_if = "Option::is_none")]
-    title: Option<String>,
+    pub(crate) title: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    sender: Option<String>,
+    pub(crate) sender: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<String>,
+    pub(crate) body: Option<String>,
 }
 
 impl Content {
@@ -61,6 +84,31 @@ impl Content {
             body: (!text.is_empty()).then(|| truncate(text, BODY_CHARS_MAX)),
         })
     }
+
+    pub(crate) fn limited_to(self, preview: PushPreview) -> Self {
+        match preview {
+            PushPreview::None => Self::default(),
+            PushPreview::Sender => Self { body: None, ..self },
+            PushPreview::Full => self,
+        }
+    }
+}
+
+/// Replaces each `@id` with `@name`. The longest id wins, and it must be a whole word.
+pub(crate) fn with_names(text: &str, names: &[(&str, String)]) -> String {
+    let (mut named, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once('@') {
+        let is_whole = |id: &str| {
+            let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+            !before.ends_with(char::is_alphanumeric)
+                && after.strip_prefix(id).is_some_and(|tail| !tail.starts_with(is_word))
+        };
+        let found = names.iter().filter(|it| is_whole(it.0)).max_by_key(|it| it.0.len());
+        let (id, name) = found.map_or(("", ""), |it| (it.0, it.1.as_str()));
+        named.extend([before, "@", name]);
+        rest = &after[id.len()..];
+    }
+    named + rest
 }
 
 impl Notification {
@@ -71,22 +119,25 @@ impl Notification {
         badge: u32,
         content: Content,
     ) -> Self {
-        if kind == Kind::Summary {
-            let (tag, content) = (tag("summary"), Content::default());
-            return Self { kind, conversation_id: None, seq: None, tag, badge, content };
+        let reason = (kind == Kind::Recall).then_some("deleted");
+        if let Some(subject) = kind.own_subject() {
+            let (tag, content) = (tag(subject), Content::default());
+            return Self { kind, reason, conversation_id: None, seq: None, tag, badge, content };
         }
         let id = conversation.to_string();
-        Self { kind, tag: tag(&id), conversation_id: Some(id), seq: Some(seq), badge, content }
+        Self {
+            kind,
+            reason,
+            tag: tag(&id),
+            conversation_id: Some(id),
+            seq: Some(seq),
+            badge,
+            content,
+        }
     }
 
     pub(crate) fn limited_to(&self, preview: PushPreview) -> Self {
-        let mut limited = self.clone();
-        match preview {
-            PushPreview::None => limited.content = Content::default(),
-            PushPreview::Sender => limited.content.body = None,
-            PushPreview::Full => {}
-        }
-        limited
+        Self { content: self.content.clone().limited_to(preview), ..self.clone() }
     }
 
     /// Returns the title and body for a phone that displays the push without involving the app.
@@ -133,6 +184,12 @@ mod tests {
         assert_eq!(shows(&text, PushPreview::None), [false, false]);
         let opaque = Body::Opaque(Opaque { scheme: "mls".into(), content: "the secret".into() });
         assert_eq!(shows(&opaque, PushPreview::Full), [false, false]);
+    }
+
+    #[test]
+    fn mentions_show_display_names() {
+        let names = [("f3", "Ann".to_owned()), ("f3-a9", "Işık".to_owned())];
+        assert_eq!(with_names("@f3, @f3-a9 @f3x x@f3 @", &names), "@Ann, @Işık @f3x x@f3 @");
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) fn choose<'a>(
     now_ms: u64,
 ) -> Option<&'a Candidate> {
     let mut allowed = missed.iter().rev().filter(|it| blocked.binary_search(&it.sender).is_err());
-    let mention = allowed.clone().find(|it| it.mentions.contains(user));
+    let mention = allowed.clone().find(|it| user.is_mentioned_in(&it.mentions));
     match level(settings, now_ms) {
         Notify::All => mention.or_else(|| allowed.next()),
         Notify::Mentions => mention,
@@ -82,5 +82,12 @@ mod tests {
         assert_eq!(chosen("bob", Notify::Mentions, 0, &[user("eve")]), None);
         assert_eq!(chosen("cat", Notify::Mentions, 0, &[]), None);
         assert_eq!(chosen("bob", Notify::None, 0, &[]), None);
+    }
+
+    #[test]
+    fn a_mention_of_everyone_notifies_like_a_mention_by_name() {
+        let missed = [candidate(1, "ann", &[UserId::EVERYONE]), candidate(2, "ann", &[])];
+        let settings = ConversationSettings { notify: Notify::Mentions, ..Default::default() };
+        assert_eq!(choose(&missed, &user("bob"), settings, &[], 0).map(|it| it.seq), Some(1));
     }
 }

@@ -1,5 +1,5 @@
-//! The three push providers. Each converts a notification to one request, and the response to an
-//! outcome.
+//! The three push providers and SMTP. Each converts a notification to one request, and the
+//! response to an outcome.
 
 pub(crate) mod apns;
 pub(crate) mod client;
@@ -7,4 +7,5 @@ mod ece;
 pub(crate) mod fcm;
 mod jwt;
 pub(crate) mod outcome;
+pub(crate) mod smtp;
 pub(crate) mod webpush;

@@ -5,27 +5,31 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use service::Table;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::command::{Actor, Answer, InboxItem, PersonView, Query, Refusal};
+use wire::command::{Actor, Answer, InboxItem, PersonView, PrivateData, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
-use wire::message::Message;
-use wire::person::{ConversationSettings, PushPreview};
+use wire::message::{Body, Message};
+use wire::person::PushPreview;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use crate::notification::{Content, Kind, Notification};
+use crate::budget::Class;
+use crate::notification::{Content, Kind, Notification, with_names};
 use crate::policy;
 use crate::registration::Devices;
 use crate::retry_queue::RetryQueue;
 use crate::schedule::Candidate;
-use crate::shared::{Shared, decode_error, unavailable};
+use crate::shared::{Shared, decode_error, retrying, unavailable};
 use crate::user_state::UserState;
 
 /// Maximum time for which pushes still show a display name that was replaced.
 const NAME_TTL: Duration = Duration::from_secs(2);
+/// Maximum number of mentions in a preview whose display names are looked up.
+const NAMED_MENTIONS_MAX: usize = 16;
 
 pub(crate) struct Recipient {
     pub(crate) shared: Arc<Shared>,
@@ -44,6 +48,7 @@ pub(crate) struct Entries {
 pub(crate) struct ChosenMessage {
     conversation: ConversationId,
     pub(crate) seq: u64,
+    pub(crate) class: Class,
     preview: PushPreview,
 }
 
@@ -73,12 +78,13 @@ impl Recipient {
         if self.shared.is_suspended(&self.actor.tenant, user).await? {
             return Ok(None);
         }
-        let (person, settings) = tokio::try_join!(self.person(user), self.settings(conversation))?;
-        let private = person.private.ok_or_else(decode_error)?;
+        let (private, item) = tokio::try_join!(self.private(), self.inbox_item(conversation, 0))?;
+        let settings = item.map(|item| item.settings).unwrap_or_default();
         let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());
         Ok(chosen.map(|it| ChosenMessage {
             conversation,
             seq: it.seq,
+            class: it.class(conversation, user),
             preview: private.settings.push_preview,
         }))
     }
@@ -89,21 +95,63 @@ impl Recipient {
         &self,
         chosen: &ChosenMessage,
     ) -> Result<Option<Notification>, Refusal> {
-        let ChosenMessage { conversation, seq, preview } = *chosen;
+        let ChosenMessage { conversation, seq, preview, .. } = *chosen;
         let (message, inbox) = tokio::try_join!(self.message(conversation, seq), self.inbox())?;
         // A new member's inbox may not contain the conversation yet.
         let item = inbox.iter().find(|item| item.conversation == conversation);
         let Some(message) = message.filter(|_| item.is_none_or(|item| item.read_seq < seq)) else {
             return Ok(None);
         };
-        let sender = self.display_name_of(&message.sender).await?;
-        let content =
-            Content::new(item.and_then(|it| it.name.as_deref()), &sender, &message.draft.body);
+        let content = self.content(item.and_then(|it| it.name.as_deref()), &message).await?;
         // A badge of 0 would clear the notification on iOS.
         let badge = policy::badge(&inbox, unix_ms()).max(1);
         Ok(Some(
             Notification::new(Kind::Message, conversation, seq, badge, content).limited_to(preview),
         ))
+    }
+
+    /// Returns the full preview of a message, with display names instead of user ids.
+    pub(crate) async fn content(
+        &self,
+        group: Option<&str>,
+        message: &Message,
+    ) -> Result<Content, Refusal> {
+        let Some(text) = message.draft.body.text() else { return Ok(Content::default()) };
+        let mut users: Vec<_> = message.draft.mentions.iter().collect();
+        users.retain(|user| !user.is_everyone() && text.contains(user.as_str()));
+        users.truncate(NAMED_MENTIONS_MAX);
+        let lookups: Vec<_> = users.iter().map(|user| self.display_name_of(user)).collect();
+        let (sender, found) =
+            tokio::join!(self.display_name_of(&message.sender), join_all(lookups));
+        let mut names = Vec::new();
+        for (user, name) in users.into_iter().zip(found) {
+            names.push((user.as_str(), name?));
+        }
+        let sender = message.username().map(str::to_owned).map_or(sender, Ok)?;
+        Ok(Content::new(group, &sender, &Body::Text(with_names(text, &names))))
+    }
+
+    /// Updates the user's state, and returns the result of the `change` that was stored.
+    pub(crate) async fn update_state<T: Default>(
+        &self,
+        change: impl Fn(&mut UserState) -> T,
+    ) -> Result<T, Refusal> {
+        retrying(|| self.try_update_state(&change)).await
+    }
+
+    async fn try_update_state<T: Default>(
+        &self,
+        change: &impl Fn(&mut UserState) -> T,
+    ) -> Result<T, Refusal> {
+        let mut result = T::default();
+        let update = |state: Option<UserState>| {
+            let mut state = state.unwrap_or_default();
+            state.user = Some(self.actor.user.clone());
+            result = change(&mut state);
+            Ok(Some(state))
+        };
+        self.table.update(UserState::KEY, update).await?;
+        Ok(result)
     }
 
     /// Returns the most recently active conversations. Only these count towards the badge.
@@ -118,47 +166,58 @@ impl Recipient {
         conversation: ConversationId,
         seq: u64,
     ) -> Result<Option<Message>, Refusal> {
-        let query = Query::History { before: None, after: Some(seq - 1), limit: 1, notes: false };
+        let mut page = self.history(conversation, Some(seq - 1), 1).await?;
+        // If the message has expired, the page starts at a later one.
+        Ok(page.pop().map(|(_, message)| message).filter(|it| it.seq == seq))
+    }
+
+    /// Returns a page of messages with their times, omitting deleted ones. Without `after`, this is
+    /// the newest page.
+    pub(crate) async fn history(
+        &self,
+        conversation: ConversationId,
+        after: Option<u64>,
+        limit: u16,
+    ) -> Result<Vec<(u64, Message)>, Refusal> {
+        const UNREADABLE: [ErrorCode; 3] =
+            [ErrorCode::NotAMember, ErrorCode::NotFound, ErrorCode::Erased];
+        let query = Query::History { before: None, after, limit, notes: false };
         let answer =
             match self.shared.context.query(conversation, Some(self.actor.clone()), query).await {
-                Err(refusal)
-                    if matches!(refusal.code, ErrorCode::NotAMember | ErrorCode::NotFound) =>
-                {
-                    return Ok(None);
-                }
+                Err(refusal) if UNREADABLE.contains(&refusal.code) => return Ok(Vec::new()),
                 answer => answer?,
             };
         let Answer::History { messages, .. } = answer else { return Err(decode_error()) };
-        Ok(messages
-            .first()
-            .and_then(|it| it.event.message())
-            // If the message has expired, the page starts at a later one.
-            .filter(|it| it.seq == seq && !it.is_deleted())
-            .cloned())
+        let page = messages.iter().filter_map(|it| Some((it.ts_ms, it.event.message()?.clone())));
+        Ok(page.filter(|(_, message)| !message.is_deleted()).collect())
     }
 
-    pub(crate) async fn has_received(
-        &self,
-        conversation: ConversationId,
-        seq: u64,
-    ) -> Result<bool, Refusal> {
+    /// Returns the highest seq that an attended device of the user has received.
+    pub(crate) async fn received_seq(&self, conversation: ConversationId) -> Result<u64, Refusal> {
         let receipts =
             self.shared.context.store.delivered(conversation, Some(self.actor.user.clone()));
-        Ok(receipts.await.map_err(unavailable)?.iter().any(|receipt| receipt.seq >= seq))
+        let receipts = receipts.await.map_err(unavailable)?;
+        Ok(receipts.iter().filter(|it| !it.away).map(|it| it.seq).max().unwrap_or(0))
     }
 
-    async fn settings(
+    /// Returns one item of the inbox. With `limit` 0, it is served from memory and has no counts.
+    pub(crate) async fn inbox_item(
         &self,
         conversation: ConversationId,
-    ) -> Result<ConversationSettings, Refusal> {
+        limit: u16,
+    ) -> Result<Option<InboxItem>, Refusal> {
         // There is no query for a single inbox item, so start a page just before this conversation.
         let before = u128::from_be_bytes(conversation.unique).checked_sub(1);
         let after = before.map(|it| ConversationId { unique: it.to_be_bytes(), ..conversation });
         let answer =
-            self.query_user_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
+            self.query_user_stream(&self.actor.user, Query::Inbox { after, limit }).await?;
         let Answer::Inbox { lines, .. } = answer else { return Err(decode_error()) };
-        let item = lines.iter().find(|item| item.conversation == conversation);
-        Ok(item.map(|item| item.settings).unwrap_or_default())
+        Ok(lines.into_iter().find(|item| item.conversation == conversation))
+    }
+
+    /// Returns the user's settings and blocks.
+    pub(crate) async fn private(&self) -> Result<PrivateData, Refusal> {
+        self.person(&self.actor.user).await?.private.ok_or_else(decode_error)
     }
 
     async fn display_name_of(&self, user: &UserId) -> Result<String, Refusal> {

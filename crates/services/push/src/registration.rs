@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use wire::DeviceId;
 use wire::person::PushPreview;
 
+use crate::notification::Kind;
+
 /// Maximum number of registrations per user. A further one replaces the oldest.
 const DEVICES_MAX: usize = 16;
 const ADDRESS_BYTES_MAX: usize = 2_048;
@@ -72,6 +74,9 @@ pub(crate) struct Device {
     pub(crate) registered_ms: u64,
     /// The region that accepted the registration.
     pub(crate) region: String,
+    /// `false` for a registration from before [owners](crate::owners) were recorded.
+    #[serde(default)]
+    pub(crate) is_claimed: bool,
 }
 
 /// All registrations of a user. They are stored under one key, because every key that has ever been
@@ -102,7 +107,16 @@ impl Registration {
         }
     }
 
-    pub(crate) fn is_quiet(&self, now_ms: u64) -> bool {
+    /// Returns whether the device takes a push of this kind now.
+    pub(crate) fn accepts(&self, kind: Kind, now_ms: u64) -> bool {
+        match kind {
+            Kind::Message | Kind::Summary => !self.is_quiet(now_ms),
+            Kind::Clear => self.address.supports_silent(),
+            Kind::Recall | Kind::Badge => true,
+        }
+    }
+
+    fn is_quiet(&self, now_ms: u64) -> bool {
         self.quiet_hours.as_ref().and_then(|hours| hours.contains(now_ms)).unwrap_or(false)
     }
 }
@@ -121,9 +135,18 @@ impl Address {
         }
     }
 
+    /// Returns the part of the address that identifies a device, in canonical form.
+    pub(crate) fn identity(&self) -> String {
+        match self {
+            Self::Fcm { token } => format!("fcm {token}"),
+            Self::Apns { token, .. } => format!("apns {}", token.to_ascii_lowercase()),
+            Self::WebPush { subscription } => format!("webpush {}", subscription.endpoint),
+        }
+    }
+
     /// Returns `false` for Web Push, because Safari revokes a subscription after three pushes that
     /// display nothing.
-    pub(crate) fn supports_silent(&self) -> bool {
+    fn supports_silent(&self) -> bool {
         !matches!(self, Self::WebPush { .. })
     }
 }
@@ -162,8 +185,10 @@ impl Devices {
     pub(crate) fn register(&mut self, id: DeviceId, device: Device) {
         // A reinstalled app may register the same address under a new device id. It must be
         // notified only once.
-        let address = &device.registration.address;
-        self.0.retain(|other, existing| *other != id && existing.registration.address != *address);
+        let identity = device.registration.address.identity();
+        self.0.retain(|other, existing| {
+            *other != id && existing.registration.address.identity() != identity
+        });
         if self.0.len() >= DEVICES_MAX {
             let oldest = self.0.iter().min_by_key(|(_, existing)| existing.registered_ms);
             if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
@@ -171,6 +196,10 @@ impl Devices {
             }
         }
         self.0.insert(id, device);
+    }
+
+    pub(crate) fn accept(&self, kind: Kind, now_ms: u64) -> bool {
+        self.0.values().any(|device| device.registration.accepts(kind, now_ms))
     }
 
     /// Removes an address that its provider reported as invalid at `dead_ms`, unless it was
@@ -193,7 +222,7 @@ mod tests {
 
     fn device(token: &str, registered_ms: u64) -> Device {
         let registration = from_value(json!({"provider": "fcm", "token": token})).unwrap();
-        Device { registration, registered_ms, region: String::new() }
+        Device { registration, registered_ms, region: String::new(), is_claimed: true }
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl Push {
     }
 
     fn collapses_with(&self, other: &Self) -> bool {
-        let subject = |it: &Self| (it.kind != Kind::Summary).then_some(it.conversation);
+        let subject = |it: &Self| it.kind.own_subject().ok_or(it.conversation);
         self.device == other.device && subject(self) == subject(other)
     }
 }

@@ -1,4 +1,5 @@
-//! The set of a tenant's users who have ever registered a device. Other users need no lookup.
+//! The set of a tenant's users who have ever registered a device or an email address. Other users
+//! need no lookup.
 //!
 //! The set is hash-partitioned into 256 tables. An index stores a random version for each table in
 //! use. One query therefore validates a cached roster, and a new user invalidates only one

@@ -13,17 +13,17 @@ use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
-use crate::delivery;
+use crate::delivery::{self, ORDER_TIMEOUT, recall};
+use crate::digest;
 use crate::hold::Hold;
 use crate::member_list::MemberList;
 use crate::recipient::Recipient;
 use crate::schedule::{Candidate, Round};
 use crate::shared::{Shared, abandon, decode_error, retrying, unavailable};
 
-/// Maximum time for which a round waits for its tasks. Waiting keeps a conversation's pushes in
-/// order. After the timeout, the tasks continue in the background, so that one slow member does not
-/// delay the others.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for a deletion to reach the regions in which the members' badges are counted. It also
+/// merges a series of deletions into few rounds.
+const RECALL_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct RoundRunner<'a> {
     pub(crate) shared: &'a Arc<Shared>,
@@ -45,8 +45,8 @@ impl RoundRunner<'_> {
         if let Some(list) = &mut list {
             list.apply(round);
         }
-        if (!round.candidates.is_empty() || !round.reads.is_empty())
-            && let Err(refusal) = self.notify(round, &mut list).await
+        if (!round.candidates.is_empty() || !round.reads.is_empty() || round.deleted_seq.is_some())
+            && let Err(refusal) = Box::pin(self.notify(round, &mut list)).await
         {
             abandon(&refusal);
         }
@@ -60,25 +60,47 @@ impl RoundRunner<'_> {
         let since = now.checked_sub(grace).unwrap_or(now);
         let tenant = &retrying(|| context.tenant_of_chat(id)).await?;
         let roster = retrying(|| rosters.as_of(tenant, since)).await?;
-        if roster.is_empty() {
+        let is_direct = id.kind == ConversationKind::Direct;
+        let has_personal = round.candidates.iter().any(|it| is_direct || !it.mentions.is_empty());
+        let has_webhook = has_personal && digest::has_webhook(self.shared, tenant, since).await;
+        if roster.is_empty() && !has_webhook {
             return Ok(());
         }
         // Badges and channel members are read from projected rows, so wait for the projection.
         self.context.wait_projected(self.slot).await;
         let readers = round.reads.iter().filter(|(user, _)| roster.contains(user));
         let readers: Vec<_> = readers.map(|(user, seq)| (user.clone(), *seq)).collect();
-        self.for_each(tenant, readers, |recipient, seq| delivery::clear(recipient, id, seq)).await;
-        if round.candidates.is_empty() {
+        self.for_each(tenant, readers, |recipient, seq| recall::on_read(recipient, id, seq)).await;
+        if round.candidates.is_empty() && round.deleted_seq.is_none() {
             return Ok(());
         }
         let list = match list {
             Some(list) => list,
+            None if round.is_closed => return Ok(()),
             None => list.insert(retrying(|| self.load_list()).await?),
         };
         let selected = list.select(round, |user| roster.contains(user), unix_ms());
         let notify =
             |recipient, missed: &[Candidate]| delivery::notify(recipient, id, missed.to_vec());
         self.for_each(tenant, selected, notify).await;
+        if has_webhook || (has_personal && self.shared.mailer(tenant).is_some()) {
+            let unread: Vec<_> = list
+                .users()
+                .filter(|user| !user.is_bot() && (has_webhook || roster.contains(user)))
+                .map(|user| (user.clone(), round.personal_for(id, user)))
+                .filter(|(_, seqs)| !seqs.is_empty())
+                .collect();
+            let add = |recipient, seqs| digest::add(recipient, id, seqs, has_webhook);
+            self.for_each(tenant, unread, add).await;
+        }
+        let Some(seq) = round.deleted_seq else { return Ok(()) };
+        let mut users = list.select_for_deletion(seq);
+        users.retain(|user| roster.contains(user));
+        if !users.is_empty() {
+            tokio::time::sleep(RECALL_DELAY).await;
+            let users: Vec<_> = users.into_iter().map(|user| (user, ())).collect();
+            self.for_each(tenant, users, |recipient, ()| recall::on_deletion(recipient, id)).await;
+        }
         Ok(())
     }
 

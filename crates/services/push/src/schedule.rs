@@ -5,8 +5,11 @@ use std::collections::{HashMap, VecDeque};
 use std::mem::take;
 
 use wire::change::Event;
+use wire::message::Message;
 use wire::receipt::Receipt;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ConversationKind, UserId};
+
+use crate::budget::Class;
 
 /// Number of messages per tick that are kept as candidates. Only the newest ones, and messages with
 /// mentions, can become a notification.
@@ -25,13 +28,37 @@ pub(crate) struct Candidate {
     pub(crate) keeps_cursor: bool,
 }
 
+impl Candidate {
+    pub(crate) fn new(message: &Message) -> Self {
+        let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
+        let keeps_cursor = message.draft.thread.is_some() || message.recovered;
+        Self { seq: message.seq, sender, mentions, keeps_cursor }
+    }
+
+    pub(crate) fn class(&self, conversation: ConversationId, user: &UserId) -> Class {
+        if conversation.kind == ConversationKind::Direct {
+            Class::Direct
+        } else if user.is_mentioned_in(&self.mentions) {
+            Class::Mention
+        } else {
+            Class::Other
+        }
+    }
+}
+
 /// The due work of one conversation.
 #[derive(Default)]
 pub(crate) struct Round {
     /// The messages whose grace period has ended, oldest first.
     pub(crate) candidates: Vec<Candidate>,
-    /// The highest seq that each member has received or read.
+    /// The highest seq that each member has read, or received on an attended device.
     pub(crate) delivered: HashMap<UserId, u64>,
+    /// The highest seq of each member's read receipts.
+    pub(crate) seen: HashMap<UserId, u64>,
+    /// The lowest seq that has been deleted or has expired since the last round.
+    pub(crate) deleted_seq: Option<u64>,
+    /// Whether the conversation was erased, after which its members cannot be loaded.
+    pub(crate) is_closed: bool,
     /// The read cursors that have advanced since the last round. Sending a message outside a
     /// thread advances the sender's cursor.
     pub(crate) reads: HashMap<UserId, u64>,
@@ -106,13 +133,16 @@ impl<H: Clone + PartialEq> Schedule<H> {
 impl<H: Clone> Pending<H> {
     pub(crate) fn event(&mut self, event: &Event) {
         if let Event::Message(message) = event {
-            let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
-            let keeps_cursor = message.draft.thread.is_some() || message.recovered;
-            self.message(Candidate { seq: message.seq, sender, mentions, keeps_cursor });
+            self.message(Candidate::new(message));
         } else if let Event::Revised(revised) = event
             && revised.message.is_deleted()
         {
-            self.candidates.retain(|(_, candidate)| candidate.seq != revised.message.seq);
+            let seq = revised.message.seq;
+            self.candidates.retain(|(_, candidate)| candidate.seq != seq);
+            self.next.deleted_seq = Some(self.next.deleted_seq.map_or(seq, |it| it.min(seq)));
+        } else if let Event::Expired(_) | Event::Closed(_) = event {
+            self.next.deleted_seq = Some(1);
+            self.next.is_closed |= matches!(event, Event::Closed(_));
         } else if let Event::MembersChanged(changed) = event {
             let joined_seq = Some(changed.head_seq + 1);
             let members = &mut self.next.members;
@@ -124,8 +154,11 @@ impl<H: Clone> Pending<H> {
     }
 
     pub(crate) fn receipt(&mut self, receipt: &Receipt) {
-        advance(&mut self.next.delivered, &receipt.user, receipt.seq);
+        if !receipt.away {
+            advance(&mut self.next.delivered, &receipt.user, receipt.seq);
+        }
         if receipt.read {
+            advance(&mut self.next.seen, &receipt.user, receipt.seq);
             advance(&mut self.next.reads, &receipt.user, receipt.seq);
         }
     }
@@ -153,8 +186,9 @@ impl<H: Clone> Pending<H> {
         let (_, hold) = self.holds.front()?.clone();
         self.holds.retain(|(tick, _)| *tick >= before_tick);
         let due = self.candidates.partition_point(|(tick, _)| *tick < before_tick);
-        let Round { reads, members, has_moved, .. } = &self.next;
-        if due == 0 && reads.is_empty() && members.is_empty() && !has_moved {
+        let Round { reads, members, has_moved, deleted_seq, .. } = &self.next;
+        if due == 0 && reads.is_empty() && members.is_empty() && !has_moved && deleted_seq.is_none()
+        {
             return None;
         }
         let mut round = take(&mut self.next);
@@ -165,8 +199,11 @@ impl<H: Clone> Pending<H> {
             round.candidates.push(candidate);
         }
         if let Some((_, waiting)) = self.candidates.front() {
-            let ahead = round.delivered.iter().filter(|(_, seq)| **seq >= waiting.seq);
-            self.next.delivered = ahead.map(|(user, seq)| (user.clone(), *seq)).collect();
+            let ahead = |cursors: &HashMap<UserId, u64>| -> HashMap<UserId, u64> {
+                let ahead = cursors.iter().filter(|(_, seq)| **seq >= waiting.seq);
+                ahead.map(|(user, seq)| (user.clone(), *seq)).collect()
+            };
+            (self.next.delivered, self.next.seen) = (ahead(&round.delivered), ahead(&round.seen));
         }
         self.is_running = true;
         Some((round, hold))
@@ -179,7 +216,14 @@ fn advance(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
 }
 
 impl Round {
-    /// Returns the candidates that none of this member's devices has received.
+    /// Returns the seqs of the unread direct messages and mentions for this member.
+    pub(crate) fn personal_for(&self, id: ConversationId, user: &UserId) -> Vec<u64> {
+        let seen_seq = self.seen.get(user).copied().unwrap_or(0);
+        let unread = self.candidates.iter().filter(|it| it.seq > seen_seq && it.sender != *user);
+        unread.filter(|it| it.class(id, user) != Class::Other).map(|it| it.seq).collect()
+    }
+
+    /// Returns the candidates that none of this member's attended devices has received.
     pub(crate) fn missed_by(&self, user: &UserId, joined_seq: u64) -> &[Candidate] {
         let from_seq = self.delivered.get(user).map_or(0, |seq| seq + 1).max(joined_seq);
         &self.candidates[self.candidates.partition_point(|it| it.seq < from_seq)..]
@@ -206,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_due_after_the_grace_period_for_members_without_a_receipt() {
+    fn a_message_is_due_after_the_grace_period_for_members_without_an_attended_device() {
         let (mut schedule, id) = (Schedule::new(10), conversation(1));
         schedule.entry(id, 0, &'a').message(candidate(1, "ann", &[]));
         schedule.entry(id, 4, &'b').message(candidate(2, "ann", &[]));
@@ -217,8 +261,10 @@ mod tests {
             device: None,
             seq: 2,
             private: false,
+            away: false,
         };
         schedule.entry(id, 5, &'c').receipt(&receipt);
+        schedule.entry(id, 5, &'c').receipt(&Receipt { user: user("eve"), away: true, ..receipt });
         assert!(schedule.due(10).is_empty());
         for (tick, seq, oldest) in [(11, 1, 'a'), (15, 2, 'b')] {
             let (_, round, hold) = schedule.due(tick).remove(0);

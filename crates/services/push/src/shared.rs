@@ -2,7 +2,6 @@
 //! limits.
 
 use std::collections::{HashMap, HashSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,13 +18,14 @@ use wire::command::Refusal;
 use wire::person::PushPreview;
 use wire::{ErrorCode, TenantId, UserId, ZoneId};
 
-use crate::config::{ApnsConfig, Config, FcmConfig};
+use crate::config::{ApnsConfig, Config, FcmConfig, SmtpConfig};
 use crate::notification::Notification;
 use crate::policy::{default_preview, stricter};
 use crate::provider::apns::Apns;
 use crate::provider::client::Client;
 use crate::provider::fcm::Fcm;
 use crate::provider::outcome::{Failure, Outcome};
+use crate::provider::smtp::Mailer;
 use crate::provider::webpush::WebPush;
 use crate::registration::{Address, Registration};
 use crate::roster::Rosters;
@@ -42,6 +42,8 @@ const EXCESS: Capacity = Capacity::new(16_384).per_user(1_024);
 const CONCURRENT_EXCESS_MAX: usize = 256;
 /// A separate limit for retries, so that dead endpoints cannot starve new pushes.
 const CONCURRENT_RETRIES_MAX: usize = 256;
+/// A separate limit for digests, each of which may hold a connection to the mail server.
+const CONCURRENT_DIGESTS_MAX: usize = 8;
 /// Time for which a lookup is retried. Longer than a region failover.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const CACHED_MAX: usize = 16_384;
@@ -52,6 +54,8 @@ pub(crate) struct Shared {
     pub(crate) rosters: Rosters,
     /// Display names of senders with the time of their read, or `None` if it failed.
     pub(crate) names: Cache<(TenantId, UserId), Option<(String, Instant)>>,
+    /// Whether each tenant subscribes to `user.offline_digest`.
+    pub(crate) digest_webhooks: Cache<TenantId, bool>,
     suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
     warm_hosts: Cache<String, ()>,
     providers: Providers,
@@ -68,20 +72,25 @@ pub(crate) struct Permits {
     pub(crate) users: Arc<Semaphore>,
     pub(crate) excess: FairSemaphore<(), UserId>,
     pub(crate) retries: Arc<Semaphore>,
+    pub(crate) digests: Arc<Semaphore>,
 }
 
 struct Providers {
     fcm: Option<Fcm>,
     apns: Option<Apns>,
+    mailer: Option<Mailer>,
 }
 
 impl Providers {
     fn load(
         fcm: Option<&FcmConfig>,
         apns: Option<&ApnsConfig>,
-        dir: &Path,
+        smtp: Option<&SmtpConfig>,
+        context: &ServiceContext,
     ) -> Result<Self, String> {
+        let dir = &context.config_dir;
         Ok(Self {
+            mailer: smtp.map(|config| Mailer::load(config, context)).transpose()?,
             fcm: fcm.map(|config| Fcm::load(config, dir)).transpose()?,
             apns: apns.map(|config| Apns::load(config, dir)).transpose()?,
         })
@@ -108,7 +117,12 @@ impl Shared {
         for (tenant, overrides) in &config.tenants {
             tenant_providers.insert(
                 tenant.clone(),
-                Providers::load(overrides.fcm.as_ref(), overrides.apns.as_ref(), dir)?,
+                Providers::load(
+                    overrides.fcm.as_ref(),
+                    overrides.apns.as_ref(),
+                    overrides.smtp.as_ref(),
+                    &context,
+                )?,
             );
         }
         let vapid = config
@@ -119,8 +133,14 @@ impl Shared {
         Ok(Self {
             rosters: Rosters::new(context.clone()),
             names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
-            providers: Providers::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
+            providers: Providers::load(
+                config.fcm.as_ref(),
+                config.apns.as_ref(),
+                config.smtp.as_ref(),
+                &context,
+            )?,
             tenant_providers,
+            digest_webhooks: Cache::new(CACHED_MAX, Duration::MAX),
             suspended: Cache::new(CACHED_MAX, Duration::from_secs(3)),
             warm_hosts: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             configured_vapid: vapid.transpose()?.map(Arc::new),
@@ -152,6 +172,7 @@ impl Shared {
             users: Arc::new(Semaphore::new(CONCURRENT_USERS_MAX)),
             excess: FairSemaphore::new(CONCURRENT_EXCESS_MAX),
             retries: Arc::new(Semaphore::new(CONCURRENT_RETRIES_MAX)),
+            digests: Arc::new(Semaphore::new(CONCURRENT_DIGESTS_MAX)),
         };
         self.permits.lock().entry(tenant.clone()).or_insert_with(new).clone()
     }
@@ -219,7 +240,13 @@ impl Shared {
         url.parse().ok()
     }
 
-    fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
+    pub(crate) fn mailer(&self, tenant: &TenantId) -> Option<&Mailer> {
+        let overrides = self.tenant_providers.get(tenant).unwrap_or(&self.providers);
+        overrides.mailer.as_ref().or(self.providers.mailer.as_ref())
+    }
+
+    /// Returns the tenant's zone, and the most content that the two allow to leave the mesh.
+    pub(crate) fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
         let (world, config) = (&self.context.world, &self.config);
         let zone = world.zone_of(tenant)?;
         let zone_limit =

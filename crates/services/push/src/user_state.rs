@@ -5,27 +5,34 @@
 //! shard owners.
 
 use serde::{Deserialize, Serialize};
-use wire::ConversationId;
+use wire::{ConversationId, UserId};
 
+use crate::budget::{Bucket, Class, Deferred, MessageRef};
 use crate::config::Budget;
 use crate::notification::Kind;
 
 /// Maximum number of tracked notifications. A further one evicts the oldest, which then stays on
 /// the device until the badge reaches zero.
-const SHOWN_MAX: usize = 16;
+const SHOWN_MAX: usize = 64;
+/// Maximum number of pushes between two notifications that only lower the badge. Beyond that, the
+/// badge is corrected when it reaches zero.
+const BADGE_UPDATES_MAX: u8 = 16;
 
-/// A conversation and a seq in it.
-type MessageRef = (ConversationId, u64);
-
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct UserState {
-    /// The time at which the token bucket will be full again.
-    full_ms: u64,
-    /// The message that triggered the summary. No further summary is sent until the bucket is full.
-    summary: Option<MessageRef>,
+    /// A reader of the log needs the user for the timer of deferred pushes.
+    pub(crate) user: Option<UserId>,
+    direct: Bucket,
+    mentions: Bucket,
+    other: Bucket,
+    /// The badge of the last push.
+    pub(crate) badge: u32,
+    badge_updates: u8,
     /// The notifications being shown, oldest first and at most one per conversation.
     shown: Vec<MessageRef>,
+    /// Notifications that were read, but may remain in browsers, which get no push for a read.
+    lingering: Vec<MessageRef>,
     /// One conversation that keeps the badge above zero. Reading other conversations does not
     /// require a recount.
     unread_in: Option<ConversationId>,
@@ -40,29 +47,98 @@ impl UserState {
     pub(crate) fn charge(
         &mut self,
         message_ref: MessageRef,
+        class: Class,
         budget: Budget,
         now_ms: u64,
     ) -> Option<Kind> {
         if self.shown.contains(&message_ref) {
             return Some(Kind::Message);
         }
-        if self.full_ms <= now_ms {
-            (self.full_ms, self.summary) = (now_ms, None);
+        let kind = self.bucket(class).charge(message_ref, class, budget, now_ms)?;
+        if kind == Kind::Message {
+            self.show(message_ref);
         }
-        let refill_ms = u64::from(budget.refill_s.get()) * 1000;
-        if self.full_ms + refill_ms > now_ms + u64::from(budget.burst.get()) * refill_ms {
-            let is_first = *self.summary.get_or_insert(message_ref) == message_ref;
-            self.unread_in = self.unread_in.or(is_first.then_some(message_ref.0));
-            return is_first.then_some(Kind::Summary);
+        self.unread_in = self.unread_in.or(Some(message_ref.0));
+        Some(kind)
+    }
+
+    /// Like [`UserState::charge`], for a deferred push that is due.
+    pub(crate) fn charge_deferred(
+        &mut self,
+        message_ref: MessageRef,
+        class: Class,
+        budget: Budget,
+        now_ms: u64,
+    ) -> bool {
+        let is_paid = self.shown.contains(&message_ref)
+            || self.bucket(class).take(message_ref.0, budget, now_ms);
+        if is_paid {
+            self.show(message_ref);
         }
-        self.full_ms += refill_ms;
+        is_paid
+    }
+
+    pub(crate) fn bucket(&mut self, class: Class) -> &mut Bucket {
+        match class {
+            Class::Direct => &mut self.direct,
+            Class::Mention => &mut self.mentions,
+            Class::Other => &mut self.other,
+        }
+    }
+
+    /// Returns the next deferred push with its due time and class.
+    pub(crate) fn next_deferred(&self, budget: Budget) -> Option<(u64, Class, Deferred)> {
+        let buckets = [
+            (Class::Direct, &self.direct),
+            (Class::Mention, &self.mentions),
+            (Class::Other, &self.other),
+        ];
+        let next = buckets.into_iter().filter_map(|(class, bucket)| {
+            bucket.next_deferred(budget).map(|(due_ms, deferred)| (due_ms, class, deferred))
+        });
+        next.min_by_key(|(due_ms, ..)| *due_ms)
+    }
+
+    fn show(&mut self, message_ref: MessageRef) {
+        self.badge_updates = 0;
+        self.lingering.retain(|(conversation, _)| *conversation != message_ref.0);
         self.unread_in = Some(message_ref.0);
         self.shown.retain(|(conversation, _)| *conversation != message_ref.0);
         if self.shown.len() >= SHOWN_MAX {
             self.shown.remove(0);
         }
         self.shown.push(message_ref);
-        Some(Kind::Message)
+    }
+
+    /// Returns the seq of the conversation's current notification.
+    pub(crate) fn shown_seq(&self, conversation: ConversationId) -> Option<u64> {
+        self.shown.iter().find(|(shown, _)| *shown == conversation).map(|(_, seq)| *seq)
+    }
+
+    pub(crate) fn lingering_seq(&self, conversation: ConversationId) -> Option<u64> {
+        self.lingering.iter().find(|(shown, _)| *shown == conversation).map(|(_, seq)| *seq)
+    }
+
+    /// Applies deletions, after which the badge is `badge`. `recalled` is a deleted message that
+    /// the devices show. Returns the kind of push to send, if any.
+    pub(crate) fn apply_deletion(
+        &mut self,
+        recalled: Option<MessageRef>,
+        badge: u32,
+    ) -> Option<Kind> {
+        let may_update = badge == 0 || self.badge_updates < BADGE_UPDATES_MAX;
+        let kind = if recalled.is_some() {
+            self.shown.retain(|shown| Some(*shown) != recalled);
+            self.lingering.retain(|shown| Some(*shown) != recalled);
+            Kind::Recall
+        } else if badge < self.badge && may_update {
+            self.badge_updates = self.badge_updates.saturating_add(1);
+            Kind::Badge
+        } else {
+            return None;
+        };
+        self.badge = badge;
+        Some(kind)
     }
 
     /// Returns whether this read cursor might clear a notification or the badge.
@@ -80,8 +156,15 @@ impl UserState {
         unread_in: Option<ConversationId>,
     ) -> bool {
         let before = (self.shown.len(), self.unread_in.is_some());
-        self.shown.retain(|(shown, seq)| *shown != conversation || *seq > read_seq);
+        if let Some(seq) = self.shown_seq(conversation).filter(|seq| *seq <= read_seq) {
+            self.shown.retain(|(shown, _)| *shown != conversation);
+            self.lingering.insert(0, (conversation, seq));
+            self.lingering.truncate(SHOWN_MAX);
+        }
         self.unread_in = unread_in;
+        self.direct.reset_usage(conversation);
+        self.mentions.reset_usage(conversation);
+        self.other.reset_usage(conversation);
         before != (self.shown.len(), self.unread_in.is_some())
     }
 }
@@ -92,28 +175,47 @@ mod tests {
     use crate::fixtures::conversation;
 
     #[test]
-    fn five_hundred_messages_in_a_minute_get_the_budget_and_one_summary() {
+    fn five_hundred_messages_in_a_minute_get_half_a_bucket_a_summary_and_a_deferred_push() {
         let (mut state, id) = (UserState::default(), conversation(1));
         for hour in 0..2 {
             let mut charge = |n: u64| {
-                let (message_ref, now_ms) = ((id, hour * 500 + n), hour * 3_600_000 + n * 120);
-                let kind = state.charge(message_ref, Budget::default(), now_ms);
+                let (message_ref, now_ms) = ((id, hour * 500 + n + 1), hour * 3_600_000 + n * 120);
+                let kind = state.charge(message_ref, Class::Other, Budget::default(), now_ms);
                 assert_eq!(
-                    state.charge(message_ref, Budget::default(), now_ms),
+                    state.charge(message_ref, Class::Other, Budget::default(), now_ms),
                     kind,
                     "a replay is free"
                 );
                 kind
             };
             let sent: Vec<Kind> = (0..500).filter_map(&mut charge).collect();
-            assert_eq!(sent, [&[Kind::Message; 20][..], &[Kind::Summary, Kind::Message]].concat());
+            assert_eq!(sent, [&[Kind::Message; 10][..], &[Kind::Summary]].concat());
+            let (due_ms, class, deferred) = state.next_deferred(Budget::default()).unwrap();
+            assert_eq!(due_ms, hour * 3_600_000 + 30_000);
+            state.bucket(class).finish(deferred, None);
         }
+    }
+
+    #[test]
+    fn groups_cannot_use_the_budget_of_direct_messages_and_mentions() {
+        let mut state = UserState::default();
+        let mut charge = |n, class| state.charge((conversation(n), 1), class, Budget::default(), 0);
+        assert_eq!((0..30).filter_map(|n| charge(n, Class::Other)).count(), 21);
+        assert_eq!((30..60).filter_map(|n| charge(n, Class::Mention)).count(), 21);
+        assert_eq!(charge(60, Class::Direct), Some(Kind::Message));
+    }
+
+    #[test]
+    fn deleting_many_messages_causes_few_badge_updates_and_ends_at_zero() {
+        let mut state = UserState { badge: 500, ..UserState::default() };
+        let updates = (0..=500).rev().filter_map(|badge| state.apply_deletion(None, badge)).count();
+        assert_eq!((updates, state.badge), (usize::from(BADGE_UPDATES_MAX) + 1, 0));
     }
 
     #[test]
     fn a_read_clears_its_notification_once_and_the_last_read_clears_the_badge() {
         let (mut state, id, other) = (UserState::default(), conversation(1), conversation(2));
-        state.charge((id, 5), Budget::default(), 0);
+        state.charge((id, 5), Class::Other, Budget::default(), 0);
         assert!(!state.may_clear((other, 1)));
         assert!(!state.apply_read((id, 4), Some(id)));
         assert!(state.apply_read((id, 5), Some(other)));

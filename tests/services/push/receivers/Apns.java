@@ -18,7 +18,7 @@ public class Apns implements MockApnsServerListener {
     public static void main(String[] args) throws Exception {
         var key = ApnsVerificationKey.loadFromPkcs8File(new File("apns.pub"), "TEAM", "KEY");
         var validators = new ValidatingPushNotificationHandlerFactory(
-            Map.of(TOPIC, Set.of(LIVE, DEAD, ONCE_DEAD)),
+            Map.of(TOPIC, Set.of(LIVE, "b".repeat(64), DEAD, ONCE_DEAD)),
             Map.of(DEAD, Instant.now().plusSeconds(3600), ONCE_DEAD, Instant.now().minusSeconds(3600)),
             Map.of("KEY", key),
             Map.of(key, Set.of(TOPIC)));

@@ -7,6 +7,7 @@ const { buffer } = require("node:stream/consumers");
 const { WebSocketServer } = require("ws");
 const fcm = require("./fcm.cjs");
 const firefox = require("./firefox.cjs");
+const smtp = require("./smtp.cjs");
 const webpush = require("./webpush.cjs");
 
 const print = (line) => console.log(JSON.stringify(line));
@@ -75,7 +76,10 @@ async function main() {
   const tls = await listen("https", require("node:http2").createSecureServer(options));
   new WebSocketServer({ server }).on("connection", (socket) => webpush.serveFirefox(socket, tls));
   fcm.writeAccount(tls);
-  print({ plain, tls, keys: webpush.keys });
+  fs.writeFileSync("smtp.password", `${smtp.PASSWORD}\n`);
+  const starttls = await smtp.listen({ key, cert }, print);
+  const implicit = await smtp.listen({ key, cert, secure: true }, print);
+  print({ plain, tls, smtp: { starttls, implicit }, keys: webpush.keys });
 }
 
 main();

@@ -73,6 +73,19 @@ impl Apns {
             // A background push must not have other keys in `aps`, so the app sets the badge
             // itself.
             Kind::Clear => ("background", "5", json!({"content-available": 1})),
+            // iOS may withhold background pushes. An alert with the same collapse id replaces the
+            // text without the app, and a passive one neither rings nor lights up the screen.
+            Kind::Recall => {
+                let aps = json!({
+                    "alert": {"body": "Message deleted"},
+                    "badge": badge,
+                    "interruption-level": "passive",
+                    "thread-id": tag,
+                    "mutable-content": 1,
+                });
+                ("alert", "10", aps)
+            }
+            Kind::Badge => ("alert", "5", json!({"badge": badge})),
         };
         payload["aps"] = aps;
         let now_s = unix_time().as_secs();

@@ -144,8 +144,10 @@ fn message(token: &str, notification: &Notification) -> Value {
                 "notification": {"tag": notification.tag, "notification_count": notification.badge},
             },
         }),
-        Kind::Clear => {
-            json!({"token": token, "data": data, "android": {"priority": "normal", "ttl": ttl}})
+        Kind::Clear | Kind::Recall | Kind::Badge => {
+            // A dozing phone would keep showing the deleted text.
+            let priority = if notification.kind == Kind::Recall { "high" } else { "normal" };
+            json!({"token": token, "data": data, "android": {"priority": priority, "ttl": ttl}})
         }
     }
 }

@@ -23,6 +23,8 @@ pub(crate) enum Failure {
 
 pub(crate) type Outcome = Result<(), Failure>;
 
+pub(crate) const UNAVAILABLE: Failure = Failure::Unavailable { retry_after: None };
+
 impl Failure {
     pub(crate) fn label(self) -> &'static str {
         match self {

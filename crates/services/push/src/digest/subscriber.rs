@@ -1,0 +1,149 @@
+//! A user's email address, which is stored only while `settings.email_digest` is on, and the link
+//! that turns the setting off.
+
+use std::sync::Arc;
+
+use data_encoding::BASE64URL_NOPAD;
+use futures_util::future::join_all;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use service::{Call, Reply};
+use wire::command::{Actor, Refusal, UserCommand};
+use wire::person::ProfileChange;
+use wire::service::{CallHead, EmailClaim, locator, parse_locator};
+use wire::{ErrorCode, UserId};
+
+use crate::recipient::Recipient;
+use crate::shared::Shared;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Subscriber {
+    pub(super) claim: Option<EmailClaim>,
+    /// The edge that reported the claim.
+    pub(super) public_url: String,
+    /// Authorizes unsubscribing. It never changes, so the links in old emails keep working.
+    secret: String,
+}
+
+impl Subscriber {
+    pub(super) async fn load(recipient: &Recipient) -> Result<Option<Self>, Refusal> {
+        recipient.table.get(EmailClaim::KEY).await
+    }
+
+    /// Returns the path parameter of the unsubscribe link.
+    pub(super) fn ticket(&self, Actor { tenant, user, .. }: &Actor) -> String {
+        let user = BASE64URL_NOPAD.encode(user.as_str().as_bytes());
+        locator(tenant, None, &format!("{user}.{}", self.secret))
+    }
+}
+
+/// Handles the call with which an edge reports that the caller has changed the setting.
+pub(crate) async fn update(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+    #[derive(Deserialize)]
+    struct Body {
+        claim: Option<EmailClaim>,
+    }
+    let Body { claim } = call.json().await?;
+    let recipient = Recipient::new(shared.clone(), call.actor()?);
+    store(recipient, claim, &call.head.public_url).await?;
+    Ok(Reply::empty())
+}
+
+/// Handles the call with which an edge reports new tokens, whose addresses may have changed.
+pub(crate) async fn note_claims(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+    #[derive(Deserialize)]
+    struct Body {
+        claims: Vec<(UserId, EmailClaim)>,
+    }
+    let Body { claims } = call.json().await?;
+    let (head, mut stores) = (&call.head, Vec::new());
+    if shared.mailer(&head.tenant).is_some() {
+        for (user, claim) in claims {
+            let actor = Actor { tenant: head.tenant.clone(), user, device: None };
+            let recipient = Recipient::new(shared.clone(), actor);
+            stores.push(store(recipient, Some(claim), &head.public_url));
+        }
+    }
+    join_all(stores).await.into_iter().collect::<Result<(), _>>()?;
+    Ok(Reply::empty())
+}
+
+/// Handles `GET /v1/unsubscribe/{ticket}`. It changes nothing, because mail scanners follow links.
+pub(crate) async fn form(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    verify(shared, &call.head).await?;
+    Ok(page(
+        "<p>Stop receiving emails about unread messages?</p><form method=\"post\">\
+         <button name=\"List-Unsubscribe\" value=\"One-Click\">Unsubscribe</button></form>",
+    ))
+}
+
+/// Handles `POST /v1/unsubscribe/{ticket}`.
+pub(crate) async fn unsubscribe(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let recipient = verify(shared, &call.head).await?;
+    if recipient.private().await?.settings.email_digest {
+        let (context, actor) = (&shared.context, recipient.actor.clone());
+        let stream = context.world.user_stream_id(&actor.tenant, &actor.user);
+        let change = ProfileChange { email_digest: Some(false), ..ProfileChange::default() };
+        let command = UserCommand::ChangeProfile(change);
+        context.command(stream.ok_or_else(unknown_link)?, actor, command).await?;
+    }
+    store(recipient, None, "").await?;
+    Ok(page("<p>You are unsubscribed. You can turn the emails on again in your settings.</p>"))
+}
+
+/// Stores the address if the setting is on, and removes it otherwise.
+async fn store(recipient: Recipient, claim: Option<EmailClaim>, url: &str) -> Result<(), Refusal> {
+    let is_on = recipient.private().await?.settings.email_digest;
+    let claim = claim.filter(|_| is_on);
+    if claim.is_some() && Subscriber::load(&recipient).await?.is_none() {
+        recipient.shared.rosters.add(&recipient.actor.tenant, &recipient.actor.user).await?;
+    }
+    let update = |mut stored: Option<Subscriber>| {
+        let issued_ms = stored.as_ref().and_then(|it| Some(it.claim.as_ref()?.issued_ms));
+        if claim.as_ref().is_some_and(|claim| Some(claim.issued_ms) >= issued_ms) {
+            let new_secret = || BASE64URL_NOPAD.encode(&rand::random::<[u8; 18]>());
+            let secret = stored.map_or_else(new_secret, |it| it.secret);
+            stored = Some(Subscriber { claim: claim.clone(), public_url: url.to_owned(), secret });
+        } else if !is_on && let Some(stored) = &mut stored {
+            stored.claim = None;
+        }
+        Ok(stored)
+    };
+    recipient.table.update(EmailClaim::KEY, update).await.map(drop)
+}
+
+async fn verify(shared: &Arc<Shared>, head: &CallHead) -> Result<Recipient, Refusal> {
+    let parsed = head.path.first().and_then(|ticket| parse_ticket(ticket));
+    let (user, secret) = parsed.ok_or_else(unknown_link)?;
+    let actor = Actor { tenant: head.tenant.clone(), user, device: None };
+    let recipient = Recipient::new(shared.clone(), actor);
+    let subscriber = Subscriber::load(&recipient).await?.ok_or_else(unknown_link)?;
+    // Comparing hashes keeps the timing independent of the secret.
+    let [given, stored] =
+        [secret, subscriber.secret.as_str()].map(|it| digest(&SHA256, it.as_bytes()));
+    if given.as_ref() == stored.as_ref() { Ok(recipient) } else { Err(unknown_link()) }
+}
+
+fn parse_ticket(ticket: &str) -> Option<(UserId, &str)> {
+    let (user, secret) = parse_locator(ticket)?.2.split_once('.')?;
+    let user = String::from_utf8(BASE64URL_NOPAD.decode(user.as_bytes()).ok()?).ok()?;
+    Some((UserId::new(user).ok()?, secret))
+}
+
+fn unknown_link() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such unsubscribe link")
+}
+
+fn page(content: &str) -> Reply {
+    let html = format!(
+        "<!doctype html><html lang=\"en\"><title>Email digests</title>\
+         <meta name=\"viewport\" content=\"width=device-width\">\
+         <meta name=\"color-scheme\" content=\"light dark\">\
+         <main><h1>Email digests</h1>{content}</main></html>"
+    );
+    let policy = "default-src 'none'; form-action 'self'; frame-ancestors 'none'";
+    Reply::stream(200, service::body(html))
+        .header("content-type", "text/html; charset=utf-8")
+        .header("content-security-policy", policy)
+        .header("cache-control", "no-store")
+}

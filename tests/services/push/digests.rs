@@ -1,0 +1,149 @@
+//! Tests of email digests against a third-party SMTP server, and of `user.offline_digest`.
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::push::Receivers;
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+use super::user::User;
+
+const SETTINGS: &str = "[push]\ngrace_ms = 500\nemail_after_s = 3\n";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: push"]
+async fn subscribers_who_stay_offline_get_one_email_until_they_unsubscribe() {
+    let Some(receivers) = Receivers::start(&[]) else { return };
+    let mut mesh = Mesh::with_services(&format!(
+        "{SETTINGS}[push.smtp]\n{}[push.tenants.demo-eu.smtp]\n{}{}",
+        receivers.smtp("starttls"),
+        receivers.smtp("implicit"),
+        receivers.services("")
+    ));
+    Box::pin(only_unread_personal_messages_are_mailed(&mesh, &receivers)).await;
+    Box::pin(a_pinned_tenant_mails_no_content(&mesh, &receivers)).await;
+    Box::pin(one_click_unsubscribes(&mesh, &receivers)).await;
+
+    // After the server's temporary rejection, the digest exists only in the user's table.
+    subscriber(&mesh, "demo", "grey").await;
+    let ann = User::new(&mesh, "ann");
+    for name in ["bob", "grey"] {
+        ann.send(&ann.direct(name).await, "later", &[]).await;
+    }
+    let failed = "hearth_push_digests_total{channel=\"email\",outcome=\"unavailable\"}";
+    eventually("a temporary rejection", || async {
+        (http::counter(&mesh.admin("eu-west"), failed).await > 0).then_some(())
+    })
+    .await;
+    mesh.kill_9();
+    mesh.start();
+    email_to(&receivers, "grey").await;
+    let count = |name: &str| receivers.sent_to(&format!("{name}@example.org")).len();
+    assert_eq!(["bob", "online", "reader", "blocker", "default"].map(count), [1, 1, 0, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: push"]
+async fn the_webhook_needs_neither_smtp_nor_an_address() {
+    let Some(receivers) = Receivers::start(&[]) else { return };
+    let mesh = Mesh::with_services(&format!("{SETTINGS}{}", receivers.services("")));
+    let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
+    let ann = User { edge: mesh.edge("eu-west"), token };
+    let url = format!("{}/report/sms", receivers.url());
+    let subscription = json!({"url": url, "events": ["user.offline_digest"]});
+    ann.request_ok("POST", "/v1/subscriptions", subscription).await;
+    let direct = ann.direct("bob").await;
+    ann.send(&direct, "call me", &[]).await;
+    let event = receivers.wait_for("sms", |_| true).await["payload"].take();
+    let listed = json!({"conversation_id": direct, "kind": "direct",
+                        "unread": 1, "mentions": 0, "last_seq": 1});
+    assert_eq!(event["type"], "user.offline_digest");
+    assert_eq!(
+        event["payload"],
+        json!({"user_id": "bob", "unread": 1, "mentions": 0, "conversations": [listed]})
+    );
+}
+
+fn with_address(mesh: &Mesh, tenant: &str, name: &str, mailbox: &str) -> User {
+    let email = format!("{mailbox}@example.org");
+    let token = mesh.run_ok(&["token", "--tenant", tenant, "--user", name, "--email", &email]);
+    User { edge: mesh.edge("eu-west"), token: token.trim().to_owned() }
+}
+
+async fn subscriber(mesh: &Mesh, tenant: &str, name: &str) -> User {
+    let user = with_address(mesh, tenant, name, name);
+    let patch = json!({"display_name": name.to_uppercase(), "settings": {"email_digest": true}});
+    user.request_ok("PATCH", "/v1/users/me", patch).await;
+    user
+}
+
+async fn is_subscribed(user: &User) -> bool {
+    let me = user.request_ok("GET", "/v1/users/me", Value::Null).await;
+    me["settings"]["email_digest"].as_bool().unwrap()
+}
+
+async fn email_to(receivers: &Receivers, mailbox: &str) -> Value {
+    receivers.wait_for(&format!("{mailbox}@example.org"), |_| true).await
+}
+
+async fn only_unread_personal_messages_are_mailed(mesh: &Mesh, receivers: &Receivers) {
+    let ann = User::new(mesh, "ann");
+    subscriber(mesh, "demo", "bob").await;
+    subscriber(mesh, "demo", "mover").await;
+    let reader = subscriber(mesh, "demo", "reader").await;
+    let blocker = subscriber(mesh, "demo", "blocker").await;
+    let online = subscriber(mesh, "demo", "online").await;
+    assert!(!is_subscribed(&with_address(mesh, "demo", "default", "default")).await);
+    let moved = User { edge: mesh.edge("us-east"), ..with_address(mesh, "demo", "mover", "new") };
+    let session = Socket::session(&mesh.edge("ap-south"), &online.token).await;
+    let group = ann.group(&["bob", "mover", "reader", "blocker", "online", "default"]).await;
+    let direct = ann.direct("bob").await;
+    blocker.request_ok("PUT", "/v1/blocks/ann", Value::Null).await;
+    assert!(is_subscribed(&moved).await);
+
+    ann.send(&group, "chatter", &[]).await;
+    let seq = ann.send(&group, "@all ask @bob", &["all:", "bob"]).await;
+    ann.send(&direct, "Grüße\r\n.\r\n世界", &[]).await;
+    ann.delete(&direct, ann.send(&direct, "regretted", &[]).await).await;
+    reader.send_receipt("reader", &group, "read", seq).await;
+
+    let email = email_to(receivers, "bob").await;
+    assert_eq!(email["secure"], true);
+    assert_eq!(email["headers"]["subject"], "You have 2 unread messages");
+    let text = email["text"].as_str().unwrap();
+    let parts =
+        ["1 mention in tea", "@all ask @BOB", "ann: Grüße  .  世界", "chatter", "regretted"];
+    assert_eq!(parts.map(|it| text.contains(it)), [true, true, true, false, false], "{text}");
+    email_to(receivers, "new").await;
+
+    let left_ms = tasks::clock::unix_ms();
+    drop(session);
+    let mailed_ms = email_to(receivers, "online").await["at_ms"].as_u64().unwrap();
+    assert!(mailed_ms >= left_ms + 2_900, "email_after_s is a lower bound");
+}
+
+async fn a_pinned_tenant_mails_no_content(mesh: &Mesh, receivers: &Receivers) {
+    subscriber(mesh, "demo-eu", "jon").await;
+    let sender = User::in_region(mesh, "eu-west", "demo-eu", "isabella");
+    sender.send(&sender.direct("jon").await, "the crown jewels", &[]).await;
+    let email = email_to(receivers, "jon").await.to_string();
+    let parts = ["1 direct message", "isabella", "jewels"];
+    assert_eq!(parts.map(|it| email.contains(it)), [true, false, false], "{email}");
+}
+
+async fn one_click_unsubscribes(mesh: &Mesh, receivers: &Receivers) {
+    let (bob, email) = (User::new(mesh, "bob"), email_to(receivers, "bob").await);
+    let click = "List-Unsubscribe=One-Click";
+    assert_eq!(email["headers"]["list-unsubscribe-post"], click);
+    let url = email["headers"]["list-unsubscribe"].as_str().unwrap().trim_matches(['<', '>']);
+    let path = url.strip_prefix(bob.edge.as_str()).unwrap();
+    for (method, path, body, status, stays_on) in [
+        ("GET", path, "", 200, true),
+        ("POST", &path[..path.len() - 1], click, 404, true),
+        ("POST", path, click, 200, false),
+        ("POST", path, click, 200, false),
+    ] {
+        let response = http::request(method, &bob.edge, path, None, body).await.unwrap();
+        assert_eq!((response.status, is_subscribed(&bob).await), (status, stays_on));
+    }
+}
