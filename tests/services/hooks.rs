@@ -13,6 +13,8 @@ mod incoming;
 mod outages;
 #[path = "hooks/outgoing.rs"]
 mod outgoing;
+#[path = "hooks/previews.rs"]
+mod previews;
 #[path = "hooks/receiver.rs"]
 mod receiver;
 
@@ -84,7 +86,14 @@ fn text(value: &Value) -> String {
 async fn webhooks_and_bots_work_without_any_configuration() {
     let Some(receiver) = receiver::Receiver::start().await else { return };
     let mesh = Mesh::up();
-    incoming::a_hook_posts_until_it_is_deleted(&mesh).await;
+    tokio::join!(
+        Box::pin(incoming::a_hook_posts_until_it_is_deleted(&mesh)),
+        Box::pin(incoming::a_large_alert_is_split_once_or_truncated_visibly(&mesh)),
+        Box::pin(outages::errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
+            &mesh, &receiver
+        )),
+        Box::pin(previews::links_are_previewed_within_the_egress_rules(&mesh, &receiver)),
+    );
     outgoing::a_subscriber_gets_what_a_session_gets(&mesh, &receiver).await;
     outgoing::subscribers_receive_only_authorized_events(&mesh, &receiver).await;
     outgoing::private_addresses_and_invalid_input_are_rejected(&mesh).await;

@@ -64,28 +64,50 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
     assert_eq!(admin.get("/v1/bots").await["bots"], json!([]));
 }
 
-pub(super) async fn the_example_bot_of_each_sdk_replies(mesh: &Mesh) {
-    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
-    let (id, User { edge, token }) = bot(&admin).await;
-    let running = tokio::spawn(example::run(edge, token));
-    wait_for_echo(&admin, &id).await;
-    running.abort();
-
+/// Runs an example bot until it exits or the future is dropped. Returns whether it succeeded.
+async fn run_example(sdk: &str, User { edge, token }: User, file: &Path) -> bool {
+    // The first edge is down.
+    let edge = format!("http://127.0.0.1:1,{edge}");
+    if sdk == "rust" {
+        return Box::pin(example::run(edge, token, file.to_owned())).await.is_ok();
+    }
     // Tests run with the crate's directory as the working directory.
-    let sdk = Path::new("../sdk/typescript");
-    let (id, User { edge, token }) = bot(&admin).await;
     let mut node = Command::new("node");
-    node.arg(sdk.join("examples/bot.js")).env("EDGE", edge).env("TOKEN", token);
-    let _running = node.kill_on_drop(true).spawn().unwrap();
-    wait_for_echo(&admin, &id).await;
+    node.arg("../sdk/typescript/examples/bot.js").env("POSITION_FILE", file);
+    node.env("EDGE", edge).env("TOKEN", token).kill_on_drop(true).status().await.unwrap().success()
 }
 
-/// Sends messages until the bot has connected and replies.
-async fn wait_for_echo(user: &User, bot: &str) {
-    let group = user.group(&[bot]).await;
+pub(super) async fn the_example_bot_of_each_sdk_replies(mesh: &Mesh) {
+    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let dir = tempfile::tempdir().unwrap();
+    for sdk in ["rust", "typescript"] {
+        let ((id, bot), file) = (bot(&admin).await, dir.path().join(sdk));
+        let quiet = admin.group(&[&id]).await;
+        let stored = eventually("a stored position", || async { file.exists().then_some(()) });
+        tokio::select! {
+            _ = run_example(sdk, bot.clone(), &file) => panic!("the {sdk} bot has exited"),
+            () = stored => {}
+        }
+
+        let joined = admin.group(&[]).await;
+        admin.send(&joined, "!echo before the join").await;
+        let members = format!("/v1/groups/{joined}/members");
+        admin.request_ok("POST", &members, json!({"add": [id]})).await;
+        admin.send(&quiet, "!echo missed").await;
+        admin.send(&joined, "!echo missed").await;
+        let replies =
+            async { [first_reply(&admin, &quiet).await, first_reply(&admin, &joined).await] };
+        tokio::select! {
+            _ = run_example(sdk, bot.clone(), &file) => panic!("the {sdk} bot has exited"),
+            replies = replies => assert_eq!(replies, ["missed"; 2], "{sdk}"),
+        }
+        assert!(!run_example(sdk, User { token: "wrong".into(), ..bot }, &file).await, "{sdk}");
+    }
+}
+
+async fn first_reply(user: &User, group: &str) -> String {
     let reply = eventually("an echo", || async {
-        user.send(&group, "!echo hello").await;
-        user.history(&group, 1).await.into_iter().find(|message| message["sender"] == bot)
+        user.history(group, 1).await.into_iter().find(|message| message["bot"] == true)
     });
-    assert_eq!(reply.await["body"], "hello");
+    text(&reply.await["body"])
 }

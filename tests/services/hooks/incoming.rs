@@ -77,3 +77,28 @@ pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
         .await;
     assert_eq!(send(&quiet).await.status, 200);
 }
+
+pub(super) async fn a_large_alert_is_split_once_or_truncated_visibly(mesh: &Mesh) {
+    let ann = User::new(mesh, "demo", "oncall", &[]);
+    let group = ann.group(&[]).await;
+    let path = hook(&ann, &group, "Alertmanager").await;
+    let line = |n| format!("*Alert {n}:* {}\n", "the disk is nearly full; ".repeat(8));
+    let alerts = |count: usize| {
+        let text: String = (0..count).map(line).collect();
+        json!({"client_msg_id": count.to_string(), "attachments": [{"text": text}]}).to_string()
+    };
+    for _ in 0..2 {
+        assert_eq!(post(&ann.edge, &path, &alerts(130)).await.body, "ok");
+    }
+    ann.send(&group, "on it").await;
+    let bodies: Vec<_> = ann.history(&group, 4).await.iter().map(|it| text(&it["body"])).collect();
+    assert_eq!(bodies[2..], ["on it"], "a retry posts nothing");
+    let shown = bodies.concat();
+    assert!((0..130).all(|n| shown.matches(&format!("**Alert {n}:**")).count() == 1));
+
+    assert_eq!(post(&ann.edge, &path, &alerts(5_000)).await.body, "ok");
+    eventually("a note about the omitted alerts", || async {
+        text(&ann.history(&group, 4).await.pop()?["body"]).contains("[truncated").then_some(())
+    })
+    .await;
+}

@@ -90,3 +90,33 @@ pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, rec
     ann.send(&group, "last").await;
     subscriber.until_state(&ann, "gone").await;
 }
+
+pub(super) async fn errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let ann = User::new(mesh, "demo", "integrator", &[]);
+    let group = ann.group(&[]).await;
+    let subscriber = receiver.subscribe(&ann, Some(&group)).await;
+    let remote = &ann.in_region(mesh, "ap-south");
+    let until_listed = |status: u16, is_lagging: bool| {
+        eventually("the error and the lag", move || async move {
+            let list = remote.get("/v1/subscriptions").await;
+            let listed = &list["subscriptions"][0];
+            let has_error = listed["last_error"]["status"] == status;
+            (has_error && (listed["lag_ms"].as_u64()? > 0) == is_lagging).then_some(())
+        })
+    };
+    subscriber.set_status(503).await;
+    ann.send(&group, "rejected").await;
+    until_listed(503, true).await;
+    subscriber.until_state(&ann, "failing").await;
+    subscriber.set_status(422).await;
+    until_listed(422, false).await;
+    subscriber.until_state(&ann, "active").await;
+    let letters = ann.get(&format!("{}/dead-letters", subscriber.resource)).await;
+    assert_eq!(letters["dead_letters"][0]["status"], 422);
+    subscriber.set_status(204).await;
+    ann.send(&group, "next").await;
+    assert_eq!(subscriber.bodies(1).await, ["next"]);
+}

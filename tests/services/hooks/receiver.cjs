@@ -1,5 +1,6 @@
 // Receives webhooks on any path and verifies them with the reference library. It prints its port.
 // PUT sets a path's `secret` or the `status` that it returns. GET lists the requests it received.
+// Paths under /site/ are web pages for link previews, and GET /site lists their visits.
 
 const { createServer } = require("node:http");
 const { text } = require("node:stream/consumers");
@@ -15,8 +16,29 @@ function verified(secret, body, headers) {
   }
 }
 
+const visits = [];
+const html = { "content-type": "text/html" };
+const site = {
+  moved: [301, { location: "page" }],
+  page: [200, html, "<title>Lamps &amp; more</title><meta property=og:image content=image>"],
+  image: [200, { "content-type": "image/png" }, "GIF89a\x01\0\x01\0\0\0\0;"],
+  loop: [302, { location: "loop" }],
+  huge: [200, html, `<!--${"x".repeat(2_000_000)}--><title>Too late</title>`],
+  missing: [404, html, "<title>Not found</title>"],
+};
+
+function visit(name, response) {
+  visits.push(name);
+  // On Linux, 0.0.0.0 reaches this server, but it is outside the allowed loopback network.
+  const forbidden = [302, { location: `http://0.0.0.0:${server.address().port}/site/page` }];
+  const [status, headers, body] = site[name] ?? forbidden;
+  response.writeHead(status, headers).end(body);
+}
+
 const server = createServer(async (request, response) => {
   const { method, url, headers } = request;
+  if (url === "/site") return response.end(JSON.stringify(visits));
+  if (url.startsWith("/site/")) return visit(url.slice("/site/".length), response);
   if (!paths.has(url)) paths.set(url, { status: 204, attempts: [] });
   const path = paths.get(url);
   const body = await text(request).catch(() => null);

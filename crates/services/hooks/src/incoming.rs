@@ -5,8 +5,12 @@
 //! immediately on all nodes.
 
 mod body;
-mod rate;
+mod markdown;
+mod mrkdwn;
+mod repair;
+mod rich_text;
 mod slack;
+mod split;
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -21,15 +25,16 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Role;
 use wire::client::event::AckPayload;
-use wire::command::{Actor, Answer, Draft, MeshCommand, Query, Refusal};
-use wire::service::{locator, parse_locator};
-use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, TenantId, UserId};
+use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
+use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
+use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
 use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
+use crate::parsers::Parsers;
+use crate::rate::RateLimiter;
 use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
 use body::Post;
-use rate::RateLimiter;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
 const TABLES: u8 = 16;
@@ -38,6 +43,7 @@ pub(crate) struct Incoming {
     context: ServiceContext,
     accounts: Arc<Accounts>,
     rates: Mutex<RateLimiter>,
+    parsers: Parsers,
 }
 
 /// An incoming webhook. One table entry lists all hooks of a conversation.
@@ -98,7 +104,8 @@ impl Incoming {
         accounts: Arc<Accounts>,
         posts_per_minute: NonZeroU32,
     ) -> Self {
-        Self { context, accounts, rates: Mutex::new(RateLimiter::new(posts_per_minute.get())) }
+        let rates = Mutex::new(RateLimiter::new(posts_per_minute.get(), "messages of a hook"));
+        Self { context, accounts, rates, parsers: Parsers::new() }
     }
 
     /// `POST /v1/conversations/{id}/hooks`
@@ -160,21 +167,31 @@ impl Incoming {
     pub(crate) async fn post(&self, mut call: Call) -> Result<Reply, Refusal> {
         let tenant = call.head.tenant.clone();
         let (conversation, hook) = self.admit(&tenant, call.path(0)?).await?;
-        let body = call.bytes().await?;
-        let post = Post::parse(&body, call.header("idempotency-key"))?;
-        let id = post.client_msg_id.unwrap_or_else(|| {
-            ClientMsgId::new(names::random::<16>()).expect("32 hex digits are a valid id")
-        });
-        let actor = Actor { tenant, user: hook.user(), device: post.username.or(hook.name) };
-        let message_id = MessageId::derive(&conversation, &actor.user, &id).to_string();
-        let command = MeshCommand::Post(Draft::text(id, post.text));
-        let Answer::Ack(ack) = self.context.command(conversation, actor, command).await? else {
-            return Err(unexpected_answer());
-        };
+        let (body, user) = (call.bytes().await?, hook.user());
+        let key = call.header("idempotency-key").map(str::to_owned);
+        let is_truncated = call.header(TRUNCATED_HEADER).is_some();
+        let parse = move || Post::parse(&body, key.as_deref(), is_truncated);
+        let Post { first, rest, username, is_foreign } =
+            self.parsers.run(&tenant, &user, parse).await??;
+        // Once a post is admitted, the rate limit does not interrupt it.
+        for _ in &rest {
+            self.rates.lock().charge(&hook.secret_hash, Instant::now());
+        }
+        let message_id = MessageId::derive(&conversation, &user, &first.client_msg_id).to_string();
+        let actor = Actor { tenant, user, device: username.or(hook.name) };
+        let send =
+            |draft| self.context.command(conversation, actor.clone(), MeshCommand::Post(draft));
+        let Answer::Ack(ack) = send(first).await? else { return Err(unexpected_answer()) };
+        let messages = 1 + rest.len();
+        for draft in rest {
+            send(draft).await?;
+        }
         metrics::counter!("hearth_hooks_posts_total").increment(1);
-        Ok(if post.is_foreign {
+        Ok(if is_foreign {
             // Slack clients expect exactly this response body.
-            Reply::stream(200, service::body("ok")).header("content-type", "text/plain")
+            Reply::stream(200, service::body("ok"))
+                .header("content-type", "text/plain")
+                .header(MESSAGES_HEADER, messages)
         } else {
             let durability = conversation.shard.durability;
             Reply::json(200, &AckPayload::new(&ack, Some(message_id), durability))

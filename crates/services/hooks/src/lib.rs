@@ -7,6 +7,7 @@
 //! | `outgoing` | turns a committed change into a signed POST to a subscriber |
 //! | `bots` | users whose tokens are signed by the mesh itself |
 //! | `accounts` | stops all three when their creator is suspended or deleted |
+//! | `previews` | fetches the title, description and image of a page that a message links to |
 //!
 //! A webhook receiver never blocks a shard's cursor. URLs, secrets and bodies are never logged.
 
@@ -15,6 +16,9 @@ mod bots;
 mod incoming;
 mod names;
 mod outgoing;
+mod parsers;
+mod previews;
+mod rate;
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
@@ -30,12 +34,13 @@ use wire::{ErrorCode, TenantId, ZoneId};
 use accounts::Accounts;
 use incoming::Incoming;
 use outgoing::{Dispatcher, Outgoing};
+use previews::Previews;
 
 /// The role required to manage bots and tenant-wide subscriptions.
 const ADMIN: &[&str] = &["tenant_admin"];
 
 config::section! {
-    /// Incoming webhooks, outgoing webhooks and bots.
+    /// Incoming webhooks, outgoing webhooks, bots and link previews.
     #[derive(Clone, Debug)]
     pub struct Config: Default {
         /// Rate limit for each incoming webhook at one node.
@@ -44,6 +49,8 @@ config::section! {
         retry_pause_ms_max: NonZeroU64 = default("300000"),
         /// An event older than this many seconds becomes a dead letter when an attempt fails.
         retry_window_s: u64 = default("86400"),
+        /// Whether to fetch previews of the pages that messages link to. `[egress.zones]` applies.
+        link_previews: bool = default("true"),
     }
 }
 
@@ -60,6 +67,7 @@ pub fn add_schemas(
     responses.subschema_for::<outgoing::api::DeadLetterList>();
     responses.subschema_for::<outgoing::api::SubscriptionList>();
     responses.subschema_for::<outgoing::api::SubscriptionTest>();
+    responses.subschema_for::<previews::LinkPreviewResponse>();
 }
 
 /// Starts the service.
@@ -70,7 +78,8 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let accounts = Arc::new(Accounts::new(context.clone()));
     let incoming = Incoming::new(context.clone(), accounts.clone(), config.posts_per_minute);
     let outgoing = Arc::new(Outgoing::new(context.clone(), accounts.clone(), &config));
-    let hooks = Hooks { context, accounts, incoming, outgoing: outgoing.clone() };
+    let previews = Previews::new(context.clone(), config.link_previews);
+    let hooks = Hooks { context, accounts, incoming, outgoing: outgoing.clone(), previews };
     Ok(Service::new().consumer(move || Dispatcher::new(outgoing.clone())).handler(hooks))
 }
 
@@ -79,11 +88,12 @@ struct Hooks {
     accounts: Arc<Accounts>,
     incoming: Incoming,
     outgoing: Arc<Outgoing>,
+    previews: Previews,
 }
 
 #[async_trait]
 impl Handler for Hooks {
-    /// Subscription tests hold their channels while they wait for the receiver.
+    /// Subscription tests and previews hold their channels while they wait for another server.
     fn channels_max(&self) -> usize {
         208
     }
@@ -93,9 +103,9 @@ impl Handler for Hooks {
             "create_hook" => self.incoming.create(call).await,
             "hooks" => self.incoming.list(call).await,
             "delete_hook" => self.incoming.delete(call).await,
-            "post" => self.incoming.post(call).await,
+            "post" => Box::pin(self.incoming.post(call)).await,
             "subscribe" => self.outgoing.subscribe(call).await,
-            "subscriptions" => self.outgoing.list(call).await,
+            "subscriptions" => Box::pin(self.outgoing.list(call)).await,
             "unsubscribe" => self.outgoing.unsubscribe(call).await,
             "test" => self.outgoing.test(call).await,
             "dead_letters" => self.outgoing.dead_letters(call).await,
@@ -104,6 +114,9 @@ impl Handler for Hooks {
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
             "check_bot" => bots::confirm(&self.accounts, call).await,
             "note_roles" => self.outgoing.note_roles(call).await,
+            "wants_digests" => self.outgoing.wants_digests(call).await,
+            "offline_digest" => self.outgoing.queue_digest(call).await,
+            "preview" => Box::pin(self.previews.show(call)).await,
             _ => Err(call.unsupported()),
         }
     }
@@ -118,6 +131,7 @@ impl Handler for Hooks {
     }
 
     async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
+        self.previews.clear();
         self.outgoing.abandon_notices(zone).await
     }
 }

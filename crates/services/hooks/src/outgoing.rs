@@ -4,16 +4,18 @@
 //! and conversation with events, it starts a [`delivery`], which first stores its own [`cursor`].
 //! The shard's cursor may then advance, because the delivery reads the conversation's changes
 //! itself. It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
-//! delivered or adds it to the [`dead_letters`]. [`erasures`] delivers the one event that belongs
-//! to no conversation.
+//! delivered or adds it to the [`dead_letters`]. Events that belong to no conversation wait as
+//! [`notices`], which an [`announcer`] posts. [`health`] reports errors and lag.
 
+mod announcer;
 pub(crate) mod api;
 mod cursor;
 mod dead_letters;
 mod delivery;
 mod dispatcher;
-mod erasures;
 mod event;
+mod health;
+mod notices;
 mod retry;
 mod signature;
 mod subscriptions;
@@ -32,6 +34,7 @@ use wire::{TenantId, ZoneId};
 use crate::accounts::Accounts;
 use crate::{Config, not_found};
 pub(crate) use dispatcher::Dispatcher;
+use health::Health;
 use retry::{Attempt, Policy};
 use subscriptions::{Subscription, Subscriptions};
 
@@ -51,6 +54,7 @@ pub(crate) struct Outgoing {
     policy: Policy,
     accounts: Arc<Accounts>,
     subscriptions: Subscriptions,
+    health: Health,
     originals: UserPool,
     deliveries: UserPool,
     tests: UserPool,
@@ -62,6 +66,7 @@ impl Outgoing {
             policy: Policy::new(config),
             accounts,
             subscriptions: Subscriptions::new(context.clone()),
+            health: Health::new(context.clone()),
             originals: UserPool::reserving(ORIGINALS),
             deliveries: UserPool::evicting(DELIVERIES),
             tests: UserPool::evicting(TESTS),

@@ -3,19 +3,24 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use wire::ClientMsgId;
 use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
-use wire::command::Refusal;
+use wire::command::{Draft, Refusal};
+use wire::limits::{HTTP_BODY_BYTES, NAME_BYTES};
+use wire::{ClientMsgId, ErrorCode, UserId};
 
+use super::markdown::EVERYONE;
+use super::repair::repair;
 use super::slack;
+use super::split::split;
 use crate::bad_request;
 use crate::names::{self, Name};
 
 #[derive(Debug)]
 pub(super) struct Post {
-    pub(super) text: String,
-    pub(super) client_msg_id: Option<ClientMsgId>,
+    pub(super) first: Draft,
+    /// The further parts of a text that is too long for one message.
+    pub(super) rest: Vec<Draft>,
     pub(super) username: Option<Name>,
     /// Whether the body is in Slack's or Discord's format.
     pub(super) is_foreign: bool,
@@ -35,32 +40,82 @@ struct Form {
 }
 
 impl Post {
-    pub(super) fn parse(body: &[u8], idempotency_key: Option<&str>) -> Result<Self, Refusal> {
+    /// Parses a body. With `is_truncated`, it is only the beginning of what the client sent.
+    pub(super) fn parse(
+        body: &[u8],
+        idempotency_key: Option<&str>,
+        is_truncated: bool,
+    ) -> Result<Self, Refusal> {
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         let is_json = body.trim_ascii_start().starts_with(b"{");
         let form = if is_json { None } else { serde_urlencoded::from_bytes::<Form>(body).ok() };
         let json = form.as_ref().map_or(body, |form| form.payload.as_bytes());
-        let invalid =
-            |error| bad_request(format!("body: {}", truncate_middle(&format!("{error}"))));
-        let value: Value = serde_json::from_slice(json).map_err(invalid)?;
-        check_unique_fields(json).map_err(|error| bad_request(format!("body: {error}")))?;
-        let is_foreign = value.get("body").is_none();
-        let Native { body: text, client_msg_id, username } = if is_foreign {
-            let username = value["username"].as_str().filter(|name| !name.is_empty());
-            let client_msg_id = value["client_msg_id"].as_str().and_then(id_of_key);
-            Native { body: slack::text(&value), client_msg_id, username: username.map(Into::into) }
-        } else {
-            serde_json::from_value(value).map_err(invalid)?
-        };
-        if text.is_empty() {
-            return Err(bad_request("no text found in body, text, blocks or attachments"));
+        let post = Self::from_json(json, idempotency_key.and_then(id_of_key), is_truncated);
+        if is_truncated && !post.as_ref().is_ok_and(|post| post.is_foreign) {
+            let message = format!("the body exceeds {HTTP_BODY_BYTES} bytes");
+            return Err(Refusal::new(ErrorCode::TooLarge, message));
+        }
+        post
+    }
+
+    fn from_json(
+        json: &[u8],
+        id: Option<ClientMsgId>,
+        is_truncated: bool,
+    ) -> Result<Self, Refusal> {
+        let repaired = repair(&String::from_utf8_lossy(json), is_truncated);
+        let value: Value = serde_json::from_str(&repaired).map_err(invalid)?;
+        check_unique_fields(repaired.as_bytes()).map_err(invalid)?;
+        let id = id.unwrap_or_else(|| hex_id(&names::random::<16>()));
+        if value.get("body").is_none() {
+            return Self::foreign(&value, id, is_truncated);
+        }
+        let Native { body, client_msg_id, username } =
+            serde_json::from_slice(json).map_err(invalid)?;
+        if body.is_empty() {
+            return Err(invalid("must not be empty"));
         }
         Ok(Self {
-            text,
-            client_msg_id: client_msg_id.or_else(|| id_of_key(idempotency_key?)),
+            first: Draft::text(client_msg_id.unwrap_or(id), body),
+            rest: Vec::new(),
             username: username.map(|name| names::name("username", &name)).transpose()?,
-            is_foreign,
+            is_foreign: false,
         })
     }
+
+    /// Senders of these formats do not know our limits, and do not retry a rejected request.
+    fn foreign(value: &Value, id: ClientMsgId, is_truncated: bool) -> Result<Self, Refusal> {
+        let id = value["client_msg_id"].as_str().and_then(id_of_key).unwrap_or(id);
+        let mut everyone = slack::is_broadcast(value).then(UserId::everyone);
+        let parts = split(&slack::text(value), is_truncated);
+        let mut drafts = parts.into_iter().enumerate().map(|(index, text)| {
+            // The ids are derived, so that a retry posts only the missing parts.
+            let id = if index == 0 {
+                id.clone()
+            } else {
+                hex_id(&names::hash(&format!("{}\n{index}", id.as_str())))
+            };
+            let mentions = Vec::from_iter(everyone.take_if(|_| text.contains(EVERYONE)));
+            Draft { mentions, ..Draft::text(id, text) }
+        });
+        let no_text = || bad_request("no text found in body, text, blocks or attachments");
+        let name = value["username"].as_str().unwrap_or_default().replace(char::is_control, " ");
+        let name = name[..name.floor_char_boundary(NAME_BYTES)].trim();
+        Ok(Self {
+            first: drafts.next().ok_or_else(no_text)?,
+            rest: drafts.collect(),
+            username: (!name.is_empty()).then(|| names::name("username", name)).transpose()?,
+            is_foreign: true,
+        })
+    }
+}
+
+fn invalid(error: impl ToString) -> Refusal {
+    bad_request(format!("body: {}", truncate_middle(&error.to_string())))
+}
+
+fn hex_id(digits: &str) -> ClientMsgId {
+    ClientMsgId::new(digits).expect("32 hex digits are a valid id")
 }
 
 /// Converts an idempotency key to a `client_msg_id`. A key that is not a valid id is replaced by
@@ -74,30 +129,64 @@ fn id_of_key(key: &str) -> Option<ClientMsgId> {
 mod tests {
     use super::*;
 
+    fn parse(body: &str) -> Post {
+        Post::parse(body.as_bytes(), None, false).unwrap()
+    }
+
+    fn text(body: &str) -> String {
+        parse(body).first.body.text().unwrap().to_owned()
+    }
+
+    #[test]
+    fn a_foreign_post_is_not_rejected_for_its_encoding_or_the_length_of_its_name() {
+        assert_eq!(text("\u{feff}{\"text\":\"a\nb\"}"), "a\nb");
+        assert_eq!(text(r#"{"text":7}"#), "7");
+        let post = parse(&format!(r#"{{"text":"x","username":"a\nb{}"}}"#, "é".repeat(99)));
+        assert_eq!(post.username.unwrap().as_str(), format!("a b{}", "é".repeat(62)));
+    }
+
+    #[test]
+    fn only_slacks_broadcast_syntax_notifies_everyone() {
+        assert_eq!(parse(r#"{"text":"\u003c!here> fire"}"#).first.mentions, [UserId::everyone()]);
+        assert!(parse(r#"{"text":"commit: @all &lt;!here&gt;"}"#).first.mentions.is_empty());
+    }
+
+    #[test]
+    fn only_a_foreign_post_may_be_truncated() {
+        let post = Post::parse(b"payload=%7B%22text%22%3A%22abc", None, true).unwrap();
+        assert!(post.first.body.text().unwrap().starts_with("abc\n[truncated"));
+        for body in [r#"{"body":"abc"#, r#"{"body":"abc"} "#, r#"{"other":"abc"#, "abc"] {
+            let error = Post::parse(body.as_bytes(), None, true).unwrap_err();
+            assert_eq!(error.code, ErrorCode::TooLarge, "{body}");
+        }
+    }
+
     #[test]
     fn json_that_resembles_form_data_is_parsed_as_json() {
-        let text = |body: &str| Post::parse(body.as_bytes(), None).unwrap().text;
         assert_eq!(text(r#"{"text":"a&payload=b"}"#), "a&payload=b");
         assert_eq!(text("x=1&payload=%7B%22text%22%3A%22a+b%22%7D"), "a b");
     }
 
     #[test]
     fn any_idempotency_key_gives_a_stable_id() {
-        let id = |key| Post::parse(br#"{"body":"x"}"#, Some(key)).unwrap().client_msg_id;
-        assert_eq!(id("run-7").unwrap().as_str(), "run-7");
+        let id =
+            |key| Post::parse(br#"{"body":"x"}"#, Some(key), false).unwrap().first.client_msg_id;
+        assert_eq!(id("run-7").as_str(), "run-7");
         assert_eq!(id("run/7"), id("run/7"));
         assert_ne!(id("run/7"), id("run/8"));
-        assert_eq!(id(""), None);
+        assert_ne!(id(""), id(""));
     }
 
     #[test]
     fn garbage_is_a_bad_request() {
         let deep = r#"{"text":"#.repeat(10_000);
         let unknown = r#"{"body":"x","sender":"ann"}"#;
-        let name = r#"{"text":"x","username":"a\nb"}"#;
-        for body in ["", "{}", "[]", "payload=x", r#"{"text":7}"#, unknown, name, &deep] {
-            let error = Post::parse(body.as_bytes(), None).unwrap_err();
-            assert_eq!(error.code, wire::ErrorCode::BadRequest, "{body:.40}");
+        let name = r#"{"body":"x","username":"a\nb"}"#;
+        for body in
+            ["", "{}", "[]", "payload=x", r#"{"body":7}"#, r#"{"text":"x"#, unknown, name, &deep]
+        {
+            let error = Post::parse(body.as_bytes(), None, false).unwrap_err();
+            assert_eq!(error.code, ErrorCode::BadRequest, "{body:.40}");
         }
     }
 }

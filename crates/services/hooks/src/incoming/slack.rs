@@ -1,81 +1,165 @@
-//! Extracts the text of a Slack or Discord webhook body as Markdown.
+//! Converts a Slack or Discord webhook body to Markdown.
 //!
-//! Colours, icons, buttons and `channel` are ignored, because a hook only posts text to its own
-//! conversation.
+//! Only decoration (colours, icons, timestamps) and `channel` are ignored. Images and buttons become
+//! links, and a block of an unknown type is searched for text.
 
 use serde_json::Value;
 
-/// Returns the message's text, with one line for each part that contains text.
+use super::markdown::{first, items, join, link, plain, styled};
+use super::{mrkdwn, rich_text};
+
+/// The fields of a block that hold its content, in reading order.
+const CONTENT: [&str; 9] = [
+    "title",
+    "subtitle",
+    "label",
+    "text",
+    "body",
+    "description",
+    "fields",
+    "elements",
+    "accessory",
+];
+const URLS: [&str; 4] = ["url", "title_url", "video_url", "image_url"];
+
 pub(super) fn text(message: &Value) -> String {
-    let mut lines = Vec::from_iter(markup(&message["text"]));
+    let blocks = lines(items(&message["blocks"]).map(block));
+    let text = if message["mrkdwn"] == false {
+        mrkdwn::unescape(&plain(&message["text"]))
+    } else {
+        markup(&message["text"])
+    };
     // When blocks are present, `text` often duplicates them for notifications.
-    let blocks: Vec<String> = blocks(message).filter(|line| !lines.contains(line)).collect();
-    lines.extend(blocks);
-    lines.extend(list(&message["attachments"]).flat_map(attachment));
-    lines.extend(plain(&message["content"]));
-    lines.extend(list(&message["embeds"]).flat_map(embed));
-    lines.join("\n")
+    let whole_lines = |text: &str| format!("\n{}\n", text.replace("**", ""));
+    let is_duplicate = whole_lines(&blocks).contains(&whole_lines(&text));
+    let all = lines([
+        plain(&message["title"]),
+        if is_duplicate { String::new() } else { text },
+        blocks,
+        lines(items(&message["attachments"]).map(attachment)),
+        first(message, &["content", "markdown_text"]),
+        lines(items(&message["embeds"]).map(embed)),
+    ]);
+    if all.is_empty() { markup(&message["fallback"]) } else { all }
 }
 
-/// Returns the texts of the `header`, `section`, `context` and `markdown` blocks.
-fn blocks(parent: &Value) -> impl Iterator<Item = String> {
-    let texts = list(&parent["blocks"]).flat_map(|block| {
-        let context = list(&block["elements"]).filter(|_| block["type"] == "context");
-        [block, &block["text"]].into_iter().chain(list(&block["fields"])).chain(context)
-    });
-    texts.filter_map(|object| markup(&object["text"]))
+/// Returns whether the message uses Slack's syntax for notifying a whole channel.
+pub(super) fn is_broadcast(message: &Value) -> bool {
+    let json = message.to_string();
+    ["<!here", "<!channel", "<!everyone", r#""type":"broadcast""#]
+        .iter()
+        .any(|it| json.contains(it))
 }
 
-fn attachment(part: &Value) -> Vec<String> {
-    let title = markup(&part["title"]).map(|title| linked(title, &part["title_link"]));
-    let head = [markup(&part["pretext"]), title, markup(&part["text"])];
-    let fields = list(&part["fields"]).map(|it| field(markup(&it["title"]), markup(&it["value"])));
-    let mut lines: Vec<_> = head.into_iter().chain(fields).flatten().chain(blocks(part)).collect();
-    if lines.is_empty() {
-        lines.extend(markup(&part["fallback"]));
+fn block(block: &Value) -> String {
+    let text = match block["type"].as_str() {
+        Some("header") => styled(&element(block), "**"),
+        Some("context" | "actions") => join(items(&block["elements"]).map(element), " · "),
+        Some("divider") => "———".to_owned(),
+        Some("table") => table(block),
+        _ => element(block),
+    };
+    match block["type"].as_str() {
+        Some("header" | "section" | "context" | "actions" | "rich_text") | None => text,
+        Some(kind) if text.is_empty() => format!("[unsupported block: {kind}]"),
+        Some(_) => text,
     }
-    lines.extend(markup(&part["footer"]));
-    lines
 }
 
-fn embed(part: &Value) -> impl Iterator<Item = String> {
-    let title = plain(&part["title"]).map(|title| linked(title, &part["url"]));
-    let fields = list(&part["fields"]).map(|it| field(plain(&it["name"]), plain(&it["value"])));
-    [title, plain(&part["description"])].into_iter().chain(fields).flatten()
-}
-
-fn field(name: Option<String>, value: Option<String>) -> Option<String> {
-    name.into_iter().chain(value).reduce(|name, value| format!("{name}: {value}"))
-}
-
-fn linked(title: String, url: &Value) -> String {
-    plain(url).map(|url| format!("[{title}]({url})")).unwrap_or(title)
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn plain(value: &Value) -> Option<String> {
-    value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
-}
-
-/// Converts Slack's `<url|label>` links to Markdown and decodes its three HTML entities.
-fn markup(value: &Value) -> Option<String> {
-    let text = plain(value)?;
-    let mut parts = text.split('<');
-    let mut out = parts.next()?.to_owned();
-    for part in parts {
-        let is_link = ["http://", "https://", "mailto:"].iter().any(|it| part.starts_with(it));
-        match part.split_once('>').filter(|_| is_link) {
-            Some((link, rest)) => match link.split_once('|') {
-                Some((url, label)) => out.extend(["[", label, "](", url, ")", rest]),
-                None => out.extend([link, rest]),
-            },
-            None => out.extend(["<", part]),
+/// Returns the text of any Block Kit object. The JSON parser bounds the depth of the recursion.
+fn element(value: &Value) -> String {
+    let fields = match value {
+        Value::Object(fields) => fields,
+        Value::Array(elements) => return lines(elements.iter().map(element)),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => return markup(value),
+    };
+    match value["type"].as_str() {
+        Some("rich_text") => rich_text::convert(value),
+        Some("plain_text") => mrkdwn::unescape(&plain(&value["text"])),
+        Some("markdown" | "raw_text" | "raw_number") => first(value, &["text", "value"]),
+        kind => {
+            // Other strings are ids and styles, and `confirm` is a dialog that cannot open here.
+            let nested = fields.iter().filter(|(name, field)| {
+                (field.is_object() || field.is_array())
+                    && *name != "confirm"
+                    && !CONTENT.contains(&name.as_str())
+            });
+            let content = CONTENT.iter().filter_map(|name| fields.get(*name));
+            let text = lines(content.chain(nested.map(|(_, field)| field)).map(element));
+            let text = join([text, first(value, &["alt_text", "initial_value"])], ": ");
+            match first(value, &URLS) {
+                url if url.is_empty() && kind == Some("button") => format!("[{text}]"),
+                url => link(&text, &url),
+            }
         }
     }
-    Some(out.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"))
+}
+
+fn table(block: &Value) -> String {
+    let mut rows = Vec::new();
+    for row in items(&block["rows"]) {
+        // The dialect has no escape for a bar inside a cell.
+        let cells: Vec<_> =
+            items(row).map(|cell| element(cell).replace('\n', " ").replace('|', "¦")).collect();
+        rows.push(format!("| {} |", cells.join(" | ")));
+        if rows.len() == 1 {
+            rows.push(format!("|{}", "---|".repeat(cells.len())));
+        }
+    }
+    lines(rows)
+}
+
+fn attachment(part: &Value) -> String {
+    if !part.is_object() {
+        return markup(part);
+    }
+    let content = lines([
+        link(&markup(&part["title"]), &plain(&part["title_link"])),
+        markup(&part["text"]),
+        lines(items(&part["fields"]).map(|it| field(it, markup))),
+        lines(items(&part["blocks"]).map(block)),
+    ]);
+    let (pretext, fallback) = (markup(&part["pretext"]), markup(&part["fallback"]));
+    let content = if content.is_empty() && fallback != pretext { fallback } else { content };
+    lines([
+        pretext,
+        link(&markup(&part["author_name"]), &plain(&part["author_link"])),
+        content,
+        first(part, &["image_url", "thumb_url"]),
+        join(items(&part["actions"]).map(element), " · "),
+        markup(&part["footer"]),
+    ])
+}
+
+fn embed(part: &Value) -> String {
+    lines([
+        link(&plain(&part["author"]["name"]), &plain(&part["author"]["url"])),
+        link(&plain(&part["title"]), &plain(&part["url"])),
+        plain(&part["description"]),
+        lines(items(&part["fields"]).map(|it| field(it, plain))),
+        plain(&part["image"]["url"]),
+        plain(&part["thumbnail"]["url"]),
+        plain(&part["footer"]["text"]),
+    ])
+}
+
+fn field(field: &Value, convert: fn(&Value) -> String) -> String {
+    let (name, value) = (field.get("title").or(field.get("name")), field.get("value"));
+    if name.is_none() && value.is_none() {
+        return convert(field);
+    }
+    let [name, value] = [name, value].map(|it| it.map(convert).unwrap_or_default());
+    // A code block or a list must start on its own line.
+    let separator = if value.contains('\n') { ":\n" } else { ": " };
+    join([name, value], separator)
+}
+
+fn markup(value: &Value) -> String {
+    mrkdwn::convert(&plain(value))
+}
+
+fn lines(texts: impl IntoIterator<Item = String>) -> String {
+    join(texts, "\n")
 }
 
 #[cfg(test)]
@@ -85,21 +169,49 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_and_entities_become_markdown() {
-        let body = json!({"text": "1 < 2 &amp;lt; <https://a.example|a>, <https://b.example> <b>"});
-        assert_eq!(text(&body), "1 < 2 &lt; [a](https://a.example), https://b.example <b>");
+    fn every_block_is_shown_or_marked_as_unsupported() {
+        let label = |text: &str| json!({"type": "plain_text", "text": text});
+        let button = json!({"type": "button", "text": label("Open"), "url": "https://a.example"});
+        let cell = json!({"type": "raw_text", "text": "a"});
+        let body = json!({"text": "Deploy", "blocks": [
+            {"type": "header", "text": label("Deploy")},
+            {"type": "section", "text": {"type": "mrkdwn", "text": "*done*"}, "fields": [{"text": 0}], "accessory": button},
+            {"type": "actions", "elements": [{"type": "button", "text": label("Undo"), "value": "x"}]},
+            {"type": "context", "elements": [{"type": "image"}, label("by ann"), label("*eu*")]},
+            {"type": "image", "image_url": "https://a.example/g.png", "alt_text": "load"},
+            {"type": "markdown", "text": "*italic*"},
+            {"type": "table", "rows": [[cell, cell], [cell, {"type": "raw_number", "value": 2}]]},
+            {"type": "new", "block_id": "b1", "slides": [{"caption": label("deep")}]},
+            {"type": "file", "external_id": "F1"},
+        ]});
+        let expected = "**Deploy**\n**done**\n0\n[Open](https://a.example)\n[Undo]\nby ann · *eu*\n\
+            [load](https://a.example/g.png)\n*italic*\n| a | a |\n|---|---|\n| a | 2 |\ndeep\n\
+            [unsupported block: file]";
+        assert_eq!(text(&body), expected);
     }
 
     #[test]
-    fn blocks_keep_their_text_and_lose_their_buttons() {
-        let body = json!({"text": "Deploy", "blocks": [
-            {"type": "header", "text": {"text": "Deploy"}},
-            {"type": "section", "text": {"text": "done"}, "fields": [{"text": "eu"}]},
-            {"type": "actions", "elements": [{"type": "button", "text": "Undo"}]},
-            {"type": "context", "elements": [{"type": "image"}, {"text": "by ann"}]},
-            7,
-        ]});
-        assert_eq!(text(&body), "Deploy\ndone\neu\nby ann");
+    fn an_alert_keeps_its_author_links_and_fields_of_any_type() {
+        let body = json!({"text": "", "attachments": {
+            "author_name": "Ann",
+            "title": "[FIRING:2] Disk",
+            "title_link": "http://a.example/#/alerts",
+            "fields": [
+                {"title": "used", "value": 97.5},
+                {"title": 500, "value": false},
+                {"title": "hosts", "value": ["a", "b"]},
+                {"title": "owner", "value": null},
+                {"title": "trace", "value": "```x```"},
+                {"env": "prod"},
+            ],
+            "image_url": "https://a.example/g.png",
+            "actions": [{"type": "button", "text": "Silence", "url": "https://a.example/s"}],
+            "footer": "v11",
+        }});
+        let expected = "Ann\n[[FIRING:2] Disk](http://a.example/#/alerts)\nused: 97.5\n500: false\n\
+            hosts: a, b\nowner\ntrace:\n```\nx\n```\n{\"env\":\"prod\"}\nhttps://a.example/g.png\n\
+            [Silence](https://a.example/s)\nv11";
+        assert_eq!(text(&body), expected);
     }
 
     #[test]

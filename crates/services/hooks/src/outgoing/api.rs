@@ -15,11 +15,11 @@ use wire::{ConversationId, ErrorCode, TenantId, UserId};
 use super::Outgoing;
 use super::dead_letters::{DeadLetter, DeadLetters};
 use super::event::EventType;
+use super::health::DeliveryError;
 use super::signature::Secret;
-use super::subscriptions::{State, Subscription};
+use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
 use crate::{ADMIN, audit, bad_request, bots, names, not_found, over_quota};
 
-const SUBSCRIPTIONS_PER_USER: usize = 40;
 const URL_BYTES: usize = 2_048;
 
 /// Request body of `POST /v1/subscriptions`.
@@ -51,6 +51,10 @@ pub(crate) struct SubscriptionView {
     /// Null if the subscription covers the whole tenant.
     conversation_id: Option<ConversationId>,
     state: State,
+    /// The latest failed attempt to deliver an event. It remains after later attempts succeed.
+    last_error: Option<DeliveryError>,
+    /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
+    lag_ms: u64,
     /// The signing secret. Returned only on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
@@ -92,10 +96,9 @@ impl Outgoing {
         if events.is_empty() {
             return Err(bad_request("events: must not be empty"));
         }
-        if conversation_id.is_some() && events.contains(&EventType::UserErased) {
-            return Err(bad_request(
-                "events: user.erased requires a subscription to the whole tenant",
-            ));
+        let about_users = [EventType::UserErased, EventType::OfflineDigest];
+        if conversation_id.is_some() && about_users.iter().any(|kind| events.contains(kind)) {
+            return Err(bad_request("events: user.* requires a subscription to the whole tenant"));
         }
         let conversation = conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let conversation = conversation.transpose()?;
@@ -139,7 +142,23 @@ impl Outgoing {
 
     /// `GET /v1/subscriptions`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
-        let subscriptions = self.manageable(call).await?.into_iter().map(view).collect();
+        let tenant = call.head.tenant.clone();
+        let mut subscriptions: Vec<_> =
+            self.manageable(call).await?.into_iter().map(view).collect();
+        if !subscriptions.is_empty() {
+            let is_tenant_wide = subscriptions.iter().any(|it| it.conversation_id.is_none());
+            let report = self.health.report(&tenant, is_tenant_wide).await?;
+            for view in &mut subscriptions {
+                view.last_error = report.errors.get(&view.subscription_id).cloned();
+                let oldest_ms = report.oldest_ms.get(&view.subscription_id);
+                view.lag_ms = oldest_ms.map_or(0, |ms| unix_ms().saturating_sub(*ms));
+                let waiting = view.last_error.as_ref().zip(oldest_ms);
+                let is_failing = waiting.is_some_and(|(error, ms)| error.failed_ms >= *ms);
+                if is_failing && view.state == State::Active {
+                    view.state = State::Failing;
+                }
+            }
+        }
         Ok(Reply::json(200, &SubscriptionList { subscriptions }))
     }
 
@@ -242,6 +261,7 @@ impl Outgoing {
         self.subscriptions.update(tenant, &first.owner, remove).await?;
         for subscription in removed {
             DeadLetters::new(&self.context, tenant, subscription).clear().await?;
+            self.health.clear(tenant, subscription).await?;
         }
         Ok(())
     }
@@ -271,6 +291,8 @@ fn view(subscription: Subscription) -> SubscriptionView {
         events,
         conversation_id: conversation,
         state,
+        last_error: None,
+        lag_ms: 0,
         secret: None,
         created_by: owner,
         created_ms,

@@ -23,6 +23,9 @@ pub(super) struct Cursor {
     pub(super) holder: u32,
     /// All changes up to and including this version have been processed.
     pub(super) ver: u64,
+    /// The time of the event that is being delivered. `None` if the delivery has caught up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pending_ms: Option<u64>,
 }
 
 /// An update to the list of cursors stored under one key.
@@ -103,6 +106,7 @@ mod tests {
             shard: ShardId { n, ..shard },
             holder,
             ver,
+            pending_ms: None,
         }
     }
 

@@ -15,12 +15,15 @@ const ENTRIES_MAX: usize = 200;
 #[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(super) struct DeadLetter {
-    /// Absent for `user.erased`.
+    /// Absent for `user.erased` and `user.offline_digest`. Both versions are then 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) conversation_id: Option<ConversationId>,
-    /// The erasure, if the event was `user.erased`. Both versions are then 0.
+    /// The erasure, if the event was `user.erased`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) erasure_id: Option<String>,
+    /// The `webhook-id`, if the event belongs to no conversation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) event_id: Option<String>,
     /// The `ver` of the first event.
     pub(super) from_ver: u64,
     /// The `ver` of the last event.
@@ -56,7 +59,7 @@ impl<'a> DeadLetters<'a> {
     /// Adds an entry, replacing any entry that starts at the same event.
     pub(super) async fn add(&self, letter: &DeadLetter) -> Result<(), Refusal> {
         let start = |letter: &DeadLetter| {
-            (letter.conversation_id, letter.erasure_id.clone(), letter.from_ver)
+            (letter.conversation_id, letter.event_id.clone(), letter.from_ver)
         };
         let add = |stored: Option<Vec<DeadLetter>>| {
             let mut letters = stored.unwrap_or_default();

@@ -75,12 +75,14 @@ impl Handle {
         if let Some(wanted) = first {
             mailbox.put(outgoing, wanted);
         }
+        let cursor = Cursor { holder: rand::random(), ..cursor };
         let delivery = Delivery {
             outgoing: outgoing.clone(),
             tenant: tenant.clone(),
             mailbox: mailbox.clone(),
-            stored: (cursor.ver, Instant::now()),
-            cursor: Cursor { holder: rand::random(), ..cursor },
+            stored: (cursor.clone(), Instant::now()),
+            cursor,
+            denials: 0,
             backoff: outgoing.policy.backoff(),
             dead_from_ver: None,
         };
@@ -176,8 +178,10 @@ struct Delivery {
     tenant: TenantId,
     mailbox: Arc<Mailbox>,
     cursor: Cursor,
-    /// The last stored `ver` and the time at which it was stored.
-    stored: (u64, Instant),
+    /// The last stored cursor and the time at which it was stored.
+    stored: (Cursor, Instant),
+    /// The number of consecutive denied attempts of the current event.
+    denials: u32,
     backoff: Backoff,
     /// Version of the first event in the current run of dead letters.
     dead_from_ver: Option<u64>,
@@ -200,7 +204,7 @@ impl Delivery {
         match stored {
             Ok(stored) => {
                 self.cursor.ver = stored.unwrap_or(ver);
-                self.stored.0 = self.cursor.ver;
+                self.stored.0.ver = self.cursor.ver;
                 self.deliver().await;
             }
             // The tenant's table is full. Waiting for space would stall the other tenants.
@@ -224,6 +228,11 @@ impl Delivery {
                 Ok(Next::Read) => {}
                 Ok(Next::Idle) => {
                     mesh_backoff.reset();
+                    self.cursor.pending_ms = None;
+                    // The stored cursor would otherwise keep reporting a lag.
+                    if self.stored.0.pending_ms.is_some() {
+                        self.checkpoint().await;
+                    }
                     if timeout(IDLE_TIMEOUT, self.mailbox.wakeup.notified()).await.is_err() {
                         // The next delivery may claim the cursor before this one releases it.
                         self.checkpoint().await;
@@ -233,6 +242,7 @@ impl Delivery {
                     }
                 }
                 Ok(Next::Retry(pause)) => {
+                    self.cursor.pending_ms.get_or_insert_with(unix_ms);
                     self.checkpoint().await;
                     sleep(pause).await;
                 }
@@ -289,8 +299,11 @@ impl Delivery {
                 if let Some(next) = self.check_owner(&current.subscription).await? {
                     return Ok(next);
                 }
-                match self.post(subscription, change, &slot).await {
-                    Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
+                match Box::pin(self.post(subscription, change, &slot)).await {
+                    Verdict::Delivered | Verdict::DeadLetter => {
+                        self.backoff.reset();
+                        self.denials = 0;
+                    }
                     Verdict::Retry(pause) => return Ok(Next::Retry(pause)),
                     Verdict::Gone => return self.disable(subscription, State::Gone).await,
                 }
@@ -338,15 +351,19 @@ impl Delivery {
     ) -> Verdict {
         let (id, body) = (event::id(&subscription.id, change), event::body(change));
         let zone = self.cursor.shard.zone;
+        self.cursor.pending_ms = Some(change.ts_ms);
         let attempt = self.outgoing.attempt(zone, subscription, &id, body, slot).await;
         // An eviction is not the receiver's failure, so it never causes a dead letter.
         if slot.is_evicted() && attempt.status().is_none() {
             return Verdict::Retry(SLOT_PAUSE);
         }
         let age = Duration::from_millis(unix_ms().saturating_sub(change.ts_ms));
-        let verdict = self.outgoing.policy.decide(attempt, age, self.backoff.next_pause());
+        self.denials = if attempt.is_denial() { self.denials + 1 } else { 0 };
+        let pause = self.backoff.next_pause();
+        let verdict = self.outgoing.policy.decide_in_order(attempt, age, pause, self.denials);
         metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
         self.mailbox.set_retrying(matches!(verdict, Verdict::Retry(_)));
+        self.outgoing.health.record(&self.tenant, subscription, attempt).await;
         match verdict {
             Verdict::Delivered => self.dead_from_ver = None,
             Verdict::DeadLetter => self.dead_letter(subscription, change.ver, attempt).await,
@@ -360,6 +377,7 @@ impl Delivery {
         let letter = DeadLetter {
             conversation_id: Some(conversation),
             erasure_id: None,
+            event_id: None,
             from_ver: *self.dead_from_ver.get_or_insert(ver),
             to_ver: ver,
             failed_ms: unix_ms(),
@@ -377,11 +395,11 @@ impl Delivery {
         Ok(Next::End)
     }
 
-    /// Stores the cursor if it has advanced. A failure leaves the older cursor, which at worst
+    /// Stores the cursor if it has changed. A failure leaves the older cursor, which at worst
     /// causes duplicates.
     async fn checkpoint(&mut self) {
-        if self.stored.0 != self.cursor.ver && self.store(Cursor::advance).await.is_ok() {
-            self.stored = (self.cursor.ver, Instant::now());
+        if self.stored.0 != self.cursor && self.store(Cursor::advance).await.is_ok() {
+            self.stored = (self.cursor.clone(), Instant::now());
         }
     }
 

@@ -15,9 +15,9 @@ use wire::change::{Change, Event};
 use wire::command::Refusal;
 use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 
+use super::announcer::Announcers;
 use super::cursor::Cursor;
 use super::delivery::{Claimed, Handle, Wanted};
-use super::erasures::Announcers;
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, retry_until_final};
 
@@ -68,7 +68,14 @@ impl Dispatcher {
                 continue;
             }
             let (subscription, ver) = (key.0.clone(), change.ver.saturating_sub(1));
-            let cursor = Cursor { subscription, conversation, shard, holder: 0, ver };
+            let cursor = Cursor {
+                subscription,
+                conversation,
+                shard,
+                holder: 0,
+                ver,
+                pending_ms: Some(at_ms),
+            };
             let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(wanted));
             // Remove finished deliveries before the map has to grow.
             if deliveries.len() == deliveries.capacity() {

@@ -28,6 +28,8 @@ pub(super) enum EventType {
     Updated,
     #[serde(rename = "user.erased")]
     UserErased,
+    #[serde(rename = "user.offline_digest")]
+    OfflineDigest,
 }
 
 impl EventType {

@@ -20,6 +20,7 @@ use wire::{ConversationId, TenantId, UserId};
 use super::event::EventType;
 use super::signature::Secret;
 
+pub(super) const SUBSCRIPTIONS_PER_USER: usize = 40;
 const LEASE: Duration = Duration::from_millis(500);
 /// Maximum assumed clock difference between two nodes.
 const CLOCK_SKEW: Duration = Duration::from_millis(500);
@@ -61,6 +62,9 @@ pub(super) enum State {
     /// The subscription covers the whole tenant, and its creator's latest token lacks the
     /// `tenant_admin` role. Events are held back until a token has the role again.
     Demoted,
+    /// An attempt has failed, and events are waiting for a retry.
+    // Derived when subscriptions are listed, and never stored.
+    Failing,
 }
 
 impl Subscription {
@@ -69,7 +73,7 @@ impl Subscription {
         match self.state {
             State::Active if self.conversation.is_none() && !is_admin => Some(State::Demoted),
             State::Demoted if is_admin => Some(State::Active),
-            State::Active | State::Gone | State::Left | State::Demoted => None,
+            State::Active | State::Gone | State::Left | State::Demoted | State::Failing => None,
         }
     }
 

@@ -1,0 +1,290 @@
+//! Queues and posts `user.erased` and `user.offline_digest`, and deletes the subscriptions of an
+//! erased user or conversation.
+//!
+//! A queue is posted by the dispatcher of its table's shard, in no particular order. `user.erased`
+//! contains the user's id, so a purge makes one last attempt and turns it into a dead letter.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Deserialize;
+use service::{Call, Forget, Reply, Target, pools};
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use wire::change::{Change, Event};
+use wire::command::Refusal;
+use wire::{ErrorCode, ShardId, TenantId, UserId, ZoneId};
+
+use super::Outgoing;
+use super::dead_letters::{DeadLetter, DeadLetters};
+use super::notices::{Notice, Queue, Subject};
+use super::retry::{Attempt, Verdict};
+use super::subscriptions::{State, Subscription};
+use crate::accounts::{self, Account};
+
+/// Maximum number of concurrent posts from one queue to one subscription.
+const CONCURRENT_POSTS_MAX: usize = 32;
+/// A round starts no post after this long, because notices may have been added or removed.
+const ROUND_MAX: Duration = Duration::from_secs(2);
+/// Each round reads the whole queue, so the pause between rounds grows with its length.
+const PAUSE_PER_NOTICE: Duration = Duration::from_micros(200);
+
+/// The body of the operation `offline_digest`.
+#[derive(Deserialize)]
+struct Digest {
+    /// The same for every retry of the call.
+    id: String,
+    user_id: UserId,
+    payload: serde_json::Value,
+}
+
+/// The tasks that post the queues that are stored in one shard.
+pub(super) struct Announcers {
+    outgoing: Arc<Outgoing>,
+    running: HashMap<(TenantId, Queue), (Arc<Notify>, AbortOnDropHandle<()>)>,
+}
+
+impl Announcers {
+    pub(super) fn new(outgoing: Arc<Outgoing>) -> Self {
+        Self { outgoing, running: HashMap::new() }
+    }
+
+    pub(super) fn resume(&mut self, tenant: &TenantId, shard: ShardId) {
+        for queue in Queue::ALL {
+            let table = self.outgoing.context.world.table_id(tenant, queue.table());
+            if table.is_some_and(|id| id.shard == shard) {
+                self.wake(tenant, queue);
+            }
+        }
+    }
+
+    pub(super) fn on_change(&mut self, change: &Change) {
+        if let Event::Stored(stored) = &change.event
+            && stored.value.is_some()
+            && let Some(queue) = Queue::ALL.into_iter().find(|it| stored.table == it.table())
+        {
+            self.wake(&stored.tenant, queue);
+        }
+    }
+
+    fn wake(&mut self, tenant: &TenantId, queue: Queue) {
+        let (queued, _) = self.running.entry((tenant.clone(), queue)).or_insert_with(|| {
+            let queued = Arc::new(Notify::new());
+            let run = announce(self.outgoing.clone(), tenant.clone(), queue, queued.clone());
+            let task = self.outgoing.context.tasks.spawn_until_stop("user webhooks", run);
+            (queued, AbortOnDropHandle::new(task))
+        });
+        queued.notify_one();
+    }
+}
+
+/// The time of a notice's next attempt. It is not stored, so a restart retries every notice.
+struct Schedule {
+    due: Instant,
+    backoff: Backoff,
+}
+
+async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queued: Arc<Notify>) {
+    let mut schedules = HashMap::<String, Schedule>::new();
+    let (mut backoff, mut wait) = (outgoing.policy.backoff(), Duration::MAX);
+    loop {
+        let _ = timeout(wait, queued.notified()).await;
+        let notices = match queue.list(&outgoing.context, &tenant).await {
+            Ok(notices) => notices,
+            Err(refusal) => {
+                let is_removed = refusal.code == ErrorCode::NotFound;
+                wait = if is_removed { Duration::MAX } else { backoff.next_pause() };
+                continue;
+            }
+        };
+        backoff.reset();
+        let mut by_subscription = HashMap::<String, Vec<(Notice, Schedule)>>::new();
+        for notice in notices {
+            let first = || Schedule { due: Instant::now(), backoff: outgoing.policy.backoff() };
+            let schedule = schedules.remove(&notice.id()).unwrap_or_else(first);
+            by_subscription
+                .entry(notice.subscription.clone())
+                .or_default()
+                .push((notice, schedule));
+        }
+        let rounds =
+            join_all(by_subscription.into_values().map(|it| outgoing.post_due(&tenant, it)));
+        let remaining = rounds.await;
+        schedules =
+            remaining.into_iter().flatten().map(|(notice, next)| (notice.id(), next)).collect();
+        sleep(PAUSE_PER_NOTICE * u32::try_from(schedules.len()).unwrap_or(u32::MAX)).await;
+        let due = schedules.values().map(|it| it.due).min();
+        wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
+    }
+}
+
+impl Outgoing {
+    /// Returns 200 if anyone subscribes to digests, and 204 otherwise. Only the push service calls
+    /// this operation and the next.
+    pub(crate) async fn wants_digests(&self, call: Call) -> Result<Reply, Refusal> {
+        let tenant = call.head.tenant.clone();
+        let subscribers = self.subscribers(&tenant, Queue::Digests).await?;
+        Ok(if subscribers.is_empty() { Reply::empty() } else { Reply::json(200, &true) })
+    }
+
+    /// Queues a digest for every subscriber. Returns `quota_exceeded` if the queue is full.
+    pub(crate) async fn queue_digest(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let Digest { id, user_id, payload } = call.json().await?;
+        let subject = Subject::Digest { digest_id: id, payload };
+        self.queue_notices(&call.head.tenant, &user_id, subject).await.map(|()| Reply::empty())
+    }
+
+    pub(crate) async fn forget(&self, request: &Forget) -> Result<(), Refusal> {
+        let Forget { tenant, target, erasure_id, .. } = request;
+        match target {
+            Target::User(user) => {
+                self.unsubscribe_user(tenant, user).await?;
+                for digest in Queue::Digests.list(&self.context, tenant).await? {
+                    if digest.user_id == *user {
+                        digest.dequeue(&self.context, tenant).await?;
+                    }
+                }
+                let subject = Subject::Erasure { erasure_id: erasure_id.clone() };
+                self.queue_notices(tenant, user, subject).await
+            }
+            Target::Conversation(id) => {
+                for subscription in self.subscriptions.all(tenant).await? {
+                    if subscription.conversation == Some(*id) {
+                        self.remove(tenant, &[subscription]).await?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Makes the last attempt for every `user.erased` in the zone.
+    pub(crate) async fn abandon_notices(&self, zone: ZoneId) -> Result<(), Refusal> {
+        for tenant in self.context.world.current_tenants() {
+            if tenant.zone == zone {
+                let notices = Queue::Erasures.list(&self.context, &tenant.id).await?;
+                for batch in notices.chunks(CONCURRENT_POSTS_MAX) {
+                    let posts =
+                        join_all(batch.iter().map(|it| self.post_notice(&tenant.id, it, None)));
+                    posts.await.into_iter().try_for_each(|posted| posted.map(drop))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the ids of the subscriptions to a queue's event.
+    async fn subscribers(&self, tenant: &TenantId, queue: Queue) -> Result<Vec<String>, Refusal> {
+        let active = self.subscriptions.active(tenant, unix_ms()).await?;
+        let all = active.iter().flat_map(|active| active.tenant_wide());
+        Ok(all.filter(|it| it.events.contains(&queue.event())).map(|it| it.id.clone()).collect())
+    }
+
+    async fn queue_notices(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        subject: Subject,
+    ) -> Result<(), Refusal> {
+        for subscription in self.subscribers(tenant, subject.queue()).await? {
+            let (user_id, subject) = (user.clone(), subject.clone());
+            let notice = Notice { subscription, user_id, ts_ms: unix_ms(), subject };
+            notice.enqueue(&self.context, tenant).await?;
+        }
+        Ok(())
+    }
+
+    /// Posts the due notices of one subscription, and returns those that remain queued.
+    async fn post_due(
+        &self,
+        tenant: &TenantId,
+        mut waiting: Vec<(Notice, Schedule)>,
+    ) -> Vec<(Notice, Schedule)> {
+        let (start, mut failed) = (Instant::now(), Vec::new());
+        waiting.sort_by_key(|(_, schedule)| schedule.due);
+        loop {
+            let due = waiting.partition_point(|(_, schedule)| schedule.due <= start);
+            if due == 0 || start.elapsed() > ROUND_MAX {
+                waiting.append(&mut failed);
+                return waiting;
+            }
+            let batch = waiting.drain(..due.min(CONCURRENT_POSTS_MAX));
+            let posts = join_all(batch.map(|(notice, mut schedule)| async move {
+                let pause = schedule.backoff.next_pause();
+                let posted = Box::pin(self.post_notice(tenant, &notice, Some(pause))).await;
+                schedule.due = Instant::now() + posted.unwrap_or(Some(pause))?;
+                Some((notice, schedule))
+            }));
+            failed.extend(posts.await.into_iter().flatten());
+        }
+    }
+
+    /// Attempts a notice once, and either dequeues it or returns the delay before the next attempt.
+    /// Without a `pause`, a failure is final.
+    async fn post_notice(
+        &self,
+        tenant: &TenantId,
+        notice: &Notice,
+        pause: Option<Duration>,
+    ) -> Result<Option<Duration>, Refusal> {
+        let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
+        let found = active.tenant_wide().find(|it| it.id == notice.subscription);
+        let Some(subscription) = found else {
+            return notice.dequeue(&self.context, tenant).await.map(|()| None);
+        };
+        let attempt = Box::pin(self.attempt_notice(tenant, subscription, notice)).await?;
+        let age = Duration::from_millis(unix_ms().saturating_sub(notice.ts_ms));
+        let verdict = match pause {
+            Some(pause) => self.policy.decide(attempt, age, pause),
+            None => self.policy.decide(attempt, Duration::MAX, Duration::ZERO),
+        };
+        metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
+        match verdict {
+            Verdict::Delivered => {}
+            Verdict::Retry(delay) => return Ok(Some(delay)),
+            Verdict::Gone => self.subscriptions.disable(tenant, subscription, State::Gone).await?,
+            Verdict::DeadLetter => {
+                let erasure_id = match &notice.subject {
+                    Subject::Erasure { erasure_id } => Some(erasure_id.clone()),
+                    Subject::Digest { .. } => None,
+                };
+                let letter = DeadLetter {
+                    conversation_id: None,
+                    erasure_id,
+                    event_id: Some(notice.id()),
+                    from_ver: 0,
+                    to_ver: 0,
+                    failed_ms: unix_ms(),
+                    status: attempt.status(),
+                    error: attempt.error().unwrap_or_default().to_owned(),
+                };
+                DeadLetters::new(&self.context, tenant, subscription).add(&letter).await?;
+            }
+        }
+        notice.dequeue(&self.context, tenant).await.map(|()| None)
+    }
+
+    /// Posts a notice. A paused subscription counts as unreachable.
+    async fn attempt_notice(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        notice: &Notice,
+    ) -> Result<Attempt, Refusal> {
+        let account = self.accounts.state(tenant, &subscription.owner, accounts::LAG).await?;
+        if account != Account::Active || subscription.state != State::Active {
+            return Ok(Attempt::Unreachable);
+        }
+        let slot = self.deliveries.try_acquire(tenant.clone(), subscription.owner.clone(), 1);
+        let slot = slot.map_err(|bound| pools::rejected("deliveries", bound))?;
+        let (zone, id) = (self.zone(tenant)?, notice.id());
+        let attempt = self.attempt(zone, subscription, &id, notice.body(), &slot).await;
+        self.health.record(tenant, subscription, attempt).await;
+        Ok(attempt)
+    }
+}
