@@ -8,7 +8,7 @@ mod user;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::opensearch::OpenSearch;
 use hearth_stories::{eventually, http};
 use serde_json::json;
@@ -77,6 +77,11 @@ async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
     assert_eq!(pinned.search("inside").await.code(), "home_unavailable");
     pinned.send(&pinned.group(&[]).await, "still here").await;
     other.expect_hits("outside", &["outside"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_spellings_symbols_unfinished_words_and_file_names_are_found() {
+    Box::pin(conformance::spellings_and_files(&Mesh::in_world(&small_world()), "demo-eu")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

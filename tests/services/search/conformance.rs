@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::{eventually, http};
+use hearth_stories::{eventually, http, media};
 use serde_json::{Value, json};
 
 use super::EU;
@@ -22,8 +22,10 @@ const TEXTS: [&str; 10] = [
 ];
 
 /// Queries and their expected hits, as indexes into [`TEXTS`].
-const CASES: [(&str, &[usize]); 26] = [
-    ("FOX", &[3, 2, 1, 0]),
+const CASES: [(&str, &[usize]); 27] = [
+    // The last word is also a prefix, unless a space follows it.
+    ("FOX", &[9, 3, 2, 1, 0]),
+    ("FOX ", &[3, 2, 1, 0]),
     ("runs", &[3, 1]),
     ("home quick", &[1]),
     ("home tango", &[]),
@@ -55,6 +57,7 @@ pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
     let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::in_region(mesh, EU, tenant, name));
     tokio::join!(
         Box::pin(queries(&ann)),
+        Box::pin(spellings_and_files(mesh, tenant)),
         Box::pin(filters_and_pages(&ann, &bob)),
         Box::pin(revisions(&ann)),
         Box::pin(permissions(&ann, &bob, &eve)),
@@ -93,6 +96,49 @@ async fn cases(ann: &User) {
         let expected: Vec<&str> = expected.iter().map(|n| TEXTS[*n]).collect();
         assert_eq!(snippets(&ann.page(q).await), expected, "{q}");
     }
+}
+
+pub(super) async fn spellings_and_files(mesh: &Mesh, tenant: &str) {
+    let user = User::in_region(mesh, EU, tenant, "uma");
+    let group = user.group(&[]).await;
+    let texts = ["Işık w Łodzi", "C++ on Thursday", "C# on ASP.NET", "plan c: a net", "بالمَدْرَسَة"];
+    for text in texts {
+        user.send(&group, text).await;
+    }
+    user.expect_hits("plan", &[texts[3]]).await;
+    for (q, n, highlight) in [
+        ("ışık", 0, [0, 4]),
+        ("lodzi", 0, [7, 12]),
+        ("c++", 1, [0, 3]),
+        ("thurs", 1, [7, 15]),
+        ("c#", 2, [0, 2]),
+        (".net", 2, [9, 13]),
+        ("asp.net&order=best", 2, [6, 13]),
+        ("c", 3, [5, 6]),
+        ("مدرسه", 4, [0, 12]),
+    ] {
+        let page = user.expect_hits(q, &[texts[n]]).await;
+        assert_eq!(page["hits"][0]["highlights"], json!([highlight]), "{q}");
+    }
+
+    let file = media::User::new(mesh, EU, tenant, "uma").upload(b"not a picture").await;
+    let message = json!({
+        "conversation_id": group, "client_msg_id": "file", "body": "as promised",
+        "attachments": [{"media_id": file}],
+    });
+    let sent = user.request_ok("POST", "/v1/messages", message).await;
+    // These are more than a query for one hit verifies, so the engine has to apply `has` itself.
+    join_all((0..9).map(|_| user.send(&group, "later"))).await;
+    user.expect_hits("later", &["later"; 9]).await;
+    user.expect_hits("a.png", &["lamp ä.png"]).await;
+    user.expect_hits("promised lamp", &["as promised\nlamp ä.png"]).await;
+    user.expect_hits("lamp&has=image", &[]).await;
+    let files = user.request_ok("GET", "/v1/search?has=file&limit=1", Value::Null).await;
+    assert_eq!(files["hits"][0]["attachments"][0]["media_id"], file);
+    user.edit(&group, &sent, "revised").await;
+    user.expect_hits("revised&has=file", &["revised"]).await;
+    user.delete(&group, &sent).await;
+    user.expect_hits("lamp", &[]).await;
 }
 
 async fn filters_and_pages(ann: &User, bob: &User) {
@@ -180,6 +226,7 @@ async fn invalid_queries(ann: &User) {
         "limit=0",
         "limit=-1",
         "order=worst",
+        "has=pets",
         "before_ms=noon",
         "sender=%00",
         "cursor=%FF",

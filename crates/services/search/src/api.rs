@@ -15,7 +15,7 @@ use wire::{ErrorCode, UserId, ZoneId};
 
 use crate::budget::Budgets;
 use crate::config::Config;
-use crate::document::tag;
+use crate::document::{FileKind, tag};
 use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
 use crate::feed::REBUILD_TABLE;
 use crate::index::search_unavailable;
@@ -86,6 +86,10 @@ impl Api {
                 request.scope.insert(tag(conversation), Readable { conversation, from_seq: 1 });
             }
         }
+        // A `q` that consists of punctuation matches nothing.
+        if parameters.q.is_some() && request.query.clauses.is_empty() {
+            request.scope.clear();
+        }
         let mut busy = Duration::ZERO;
         let page =
             Page::find(&self.context, &actor, (zone, &*index), (request, joined_seqs), &mut busy)
@@ -135,7 +139,8 @@ impl Api {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Parameters {
-    q: String,
+    q: Option<String>,
+    has: Option<FileKind>,
     conversation_id: Option<String>,
     sender: Option<UserId>,
     before_ms: Option<u64>,
@@ -159,8 +164,14 @@ impl Parameters {
         });
         let from_ms = self.after_ms.map_or(0, |ms| ms.saturating_add(1));
         let to_ms = self.before_ms.map_or(NUMBER_MAX, |ms| ms.saturating_sub(1));
+        let query = match &self.q {
+            Some(text) => Query::parse(text, language)?,
+            None if self.sender.is_some() || self.has.is_some() => Query::default(),
+            None => return Err(bad_request("q is required unless sender or has is given")),
+        };
         Ok(Request {
-            query: Query::parse(&self.q, language)?,
+            query,
+            has: self.has,
             scope: HashMap::new(),
             sender: self.sender.clone(),
             blocked: Vec::new(),

@@ -40,10 +40,13 @@ impl Checkpoint {
         }
     }
 
-    pub(crate) fn check_fingerprint(&mut self, fingerprint: &str) {
-        if self.fingerprint != fingerprint {
+    /// Returns whether the index was built with these settings, and requests a rebuild if not.
+    pub(crate) fn check_fingerprint(&mut self, fingerprint: &str) -> bool {
+        let matches = self.fingerprint == fingerprint;
+        if !matches {
             self.request_rebuild(self.begun_ms + 1);
         }
+        matches
     }
 
     pub(crate) fn request_rebuild(&mut self, requested_ms: u64) {
@@ -77,9 +80,9 @@ mod tests {
         // This node's clock is behind the timestamp of the rebuild request.
         let mut checkpoint = Checkpoint::new(500, "english".into(), 100);
         checkpoint.request_rebuild(500);
-        checkpoint.check_fingerprint("english");
+        assert!(checkpoint.check_fingerprint("english"));
         assert_eq!(checkpoint.successor, None);
-        checkpoint.check_fingerprint("german");
+        assert!(!checkpoint.check_fingerprint("german"));
         assert_eq!(checkpoint.successor, Some(501));
     }
 }

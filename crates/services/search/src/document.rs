@@ -1,9 +1,11 @@
 //! The indexed form of a message.
 
+use serde::Deserialize;
 use wire::change::{Change, Event};
+use wire::message::Draft;
 use wire::{ConversationId, Epoch, UserId};
 
-use crate::words::Language;
+use crate::words::{Language, Terms};
 
 const VER_BITS: u32 = 40;
 /// The largest epoch that fits into OpenSearch's 63-bit document version.
@@ -20,9 +22,10 @@ pub struct Document {
     pub sender: UserId,
     /// The time at which the message was sent. An edit does not change it.
     pub ts_ms: u64,
-    /// Empty for a deleted message. This tombstone supersedes the original, which may arrive later
-    /// from another shard.
+    /// The body and the file names. Empty for a deleted message. This tombstone supersedes the
+    /// original, which may arrive later from another shard.
     pub text: String,
+    pub files: Vec<FileKind>,
     pub language: Language,
 }
 
@@ -35,16 +38,68 @@ impl Document {
         } else {
             (change.event.message()?, change.ts_ms)
         };
-        let text = if message.is_deleted() { "" } else { message.draft.body.text()? };
+        let (text, files) = if message.is_deleted() {
+            (String::new(), Vec::new())
+        } else {
+            (texts(&message.draft)?.join("\n"), FileKind::all_in(&message.draft))
+        };
         Some(Self {
             conversation: change.conversation,
             seq: message.seq,
             version: version(change.epoch, change.ver),
             sender: if message.is_deleted() { UserId::erased() } else { message.sender.clone() },
             ts_ms,
-            text: text.to_owned(),
+            text,
+            files,
             language,
         })
+    }
+
+    pub(crate) fn terms(&self) -> Terms {
+        let mut terms = Terms::new(&self.text, self.language);
+        terms.stems.extend(self.files.iter().flat_map(|kind| [" ", kind.term()]));
+        terms
+    }
+}
+
+/// Returns a message's body, unless it is empty, and its file names. `None` if it is encrypted.
+pub(crate) fn texts(draft: &Draft) -> Option<Vec<&str>> {
+    let names = draft.attachments.iter().map(|file| file.name.as_str());
+    Some(std::iter::once(draft.body.text()?).chain(names).filter(|it| !it.is_empty()).collect())
+}
+
+/// A value of the `has` filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FileKind {
+    /// Any attachment.
+    File,
+    Image,
+    Video,
+    Audio,
+}
+
+impl FileKind {
+    pub(crate) fn all_in(draft: &Draft) -> Vec<Self> {
+        let kinds = [
+            (Self::File, ""),
+            (Self::Image, "image/"),
+            (Self::Video, "video/"),
+            (Self::Audio, "audio/"),
+        ];
+        let has =
+            |prefix: &str| draft.attachments.iter().any(|it| it.content_type.starts_with(prefix));
+        kinds.into_iter().filter_map(|(kind, prefix)| has(prefix).then_some(kind)).collect()
+    }
+
+    /// Returns the indexed term. No word starts with a colon.
+    pub(crate) fn term(self) -> &'static str {
+        match self {
+            Self::File => ":file",
+            Self::Image => ":image",
+            Self::Video => ":video",
+            Self::Audio => ":audio",
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use wire::{ConversationId, UserId};
 
-use crate::document::{Document, Floor};
+use crate::document::{Document, FileKind, Floor};
 use crate::query::Query;
 
 /// The largest number that both engines support.
@@ -84,6 +84,7 @@ pub struct Request {
     /// The conversations to search, by [`tag`](crate::document::tag).
     pub scope: HashMap<u64, Readable>,
     pub sender: Option<UserId>,
+    pub has: Option<FileKind>,
     pub blocked: Vec<UserId>,
     pub sent_ms: RangeInclusive<u64>,
     pub order: Order,

@@ -42,6 +42,8 @@ pub(crate) struct Progress {
     pub(crate) behind_until: Option<Instant>,
     /// The generation that must replace this index.
     pub(crate) successor: Option<u64>,
+    /// Whether the index was built with other settings, so that queries can miss its terms.
+    pub(crate) has_outdated_terms: bool,
     /// The documents that were replaced before this time have been purged.
     pub(crate) purged_as_of: Option<Instant>,
     /// When the index was started, in Unix milliseconds, if it [is
@@ -72,6 +74,7 @@ impl Index {
             self.wait_for(|progress| progress.has_caught_up).await && self.flush(STALE_AFTER).await
         };
         timeout(REFRESH_TIMEOUT, current).await == Ok(true)
+            && !self.progress.borrow().has_outdated_terms
             && self.progress.borrow().behind_until.is_none_or(|until| until < Instant::now())
     }
 

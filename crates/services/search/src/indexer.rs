@@ -55,12 +55,18 @@ pub(crate) async fn open(
             .map_err(|_| EngineError::Damaged("its checkpoint is unreadable".into()))?,
         None => Checkpoint::new(generation, fingerprint.clone(), unix_ms()),
     };
-    checkpoint.check_fingerprint(&fingerprint);
+    let has_outdated_terms = !checkpoint.check_fingerprint(&fingerprint);
     let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));
     let (followed, successor) = (followed.collect(), checkpoint.successor);
     let tainted_since_ms = checkpoint.is_tainted.then_some(checkpoint.begun_ms);
-    let progress =
-        Progress { followed, pending_since, successor, tainted_since_ms, ..Progress::default() };
+    let progress = Progress {
+        followed,
+        pending_since,
+        successor,
+        has_outdated_terms,
+        tainted_since_ms,
+        ..Progress::default()
+    };
     let progress = watch::Sender::new(progress);
     let index = Arc::new(Index::new(generation, reader, progress.subscribe()));
     let catching_up = catch_up(feed.clone(), Arc::clone(&index), progress.clone());

@@ -11,9 +11,11 @@ use serde::Serialize;
 use service::ServiceContext;
 use tokio::time::{Instant, timeout};
 use wire::change::Recorded;
+use wire::client::AttachmentPayload;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ConversationId, ErrorCode, UserId};
 
+use crate::document::{FileKind, texts};
 use crate::engine::{Rank, Request};
 use crate::index::{Index, search_unavailable};
 use crate::rights::OWNER_TIMEOUT;
@@ -48,6 +50,9 @@ struct Hit {
     ts_ms: u64,
     #[serde(flatten)]
     snippet: Snippet,
+    /// The message's files. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<AttachmentPayload>,
 }
 
 /// Messages by tag and seq.
@@ -73,7 +78,7 @@ impl Page {
         let mut request = Arc::new(request);
         let mut rounds = 0;
         while rounds < ROUNDS_MAX && started.elapsed() < OWNER_TIMEOUT * 2 {
-            if request.scope.is_empty() || request.query.clauses.is_empty() {
+            if request.scope.is_empty() {
                 return Ok(page);
             }
             let ranks = in_turn(zone, actor, busy, || index.search(Arc::clone(&request))).await?;
@@ -226,13 +231,23 @@ fn hit(request: &Request, rank: Rank, messages: &Messages) -> Option<Hit> {
     let is_match = message.seq >= request.scope.get(&rank.tag)?.from_seq
         && request.sent_ms.contains(&change.ts_ms)
         && request.sender.as_ref().is_none_or(|sender| *sender == message.sender)
+        && request.has.is_none_or(|kind| FileKind::all_in(&message.draft).contains(&kind))
         && !request.blocked.contains(&message.sender);
-    let text = message.draft.body.text().filter(|_| is_match)?;
+    let texts = texts(&message.draft).filter(|_| is_match)?;
+    let snippet_of = |text: &str| Some(Snippet::new(text, &request.query.find(text)?));
+    // Prefer the body or a single file name, if it matches by itself.
+    let single = texts.iter().copied().find_map(snippet_of);
     Some(Hit {
         conversation_id: change.conversation,
         seq: message.seq,
         sender: message.sender.clone(),
         ts_ms: change.ts_ms,
-        snippet: Snippet::new(text, &request.query.find(text)?),
+        snippet: single.or_else(|| snippet_of(&texts.join("\n")))?,
+        attachments: message
+            .draft
+            .attachments
+            .iter()
+            .map(AttachmentPayload::from_attachment)
+            .collect(),
     })
 }

@@ -1,8 +1,10 @@
 //! The syntax of `q`: words, `"phrases"` and `prefixes*`. A message must match all of them.
+//! The user may still be typing the last word, so that word also matches as a prefix.
 
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use service::folding::is_unspaced;
 use wire::ErrorCode;
 use wire::command::Refusal;
 
@@ -12,6 +14,8 @@ const CHARS_MAX: usize = 256;
 const CLAUSES_MAX: usize = 32;
 /// A shorter prefix would match much of the index, so it is treated as a plain word.
 const PREFIX_CHARS_MIN: usize = 2;
+/// A shorter last word, such as `go`, is more often a word than the beginning of one.
+const UNFINISHED_CHARS_MIN: usize = 3;
 /// Maximum number of prefixes that an engine expands for one query.
 const PREFIXES_INDEXED_MAX: usize = 3;
 const PREFIX_COST: usize = 4;
@@ -27,9 +31,17 @@ pub(crate) enum Clause {
     /// Matches one or more words exactly and in this order.
     Phrase(Vec<String>),
     Prefix(String),
+    /// Matches the phrase `before`, which may be empty, followed by `text` as a word or a prefix.
+    /// Engines do not check that the two are adjacent.
+    Unfinished {
+        before: Vec<String>,
+        text: String,
+        stem: String,
+    },
 }
 
-#[derive(Clone, Debug)]
+/// The default query matches every message.
+#[derive(Clone, Debug, Default)]
 pub struct Query {
     pub(crate) clauses: Vec<Clause>,
     language: Language,
@@ -50,14 +62,20 @@ impl Query {
         if text.trim().is_empty() || text.chars().count() > CHARS_MAX {
             return Err(invalid());
         }
-        let mut clauses = Vec::new();
+        let (mut clauses, mut is_quoted) = (Vec::new(), false);
         // Phone keyboards produce curly quotes.
         for (n, part) in text.split(['"', '“', '”', '„']).enumerate() {
-            if n % 2 == 1 {
-                clauses.extend(phrase(words::split(part, language)));
+            is_quoted = n % 2 == 1;
+            if is_quoted {
+                let words = words::split(part, language);
+                clauses.extend(dotted(&words).or_else(|| phrase(words)));
             } else {
                 clauses.extend(part.split_whitespace().flat_map(|it| unquoted(it, language)));
             }
+        }
+        if !is_quoted && ends_in_unfinished_word(text, language) {
+            let last = clauses.pop();
+            clauses.extend(last.map(Clause::into_unfinished));
         }
         if clauses.len() > CLAUSES_MAX { Err(invalid()) } else { Ok(Self { clauses, language }) }
     }
@@ -74,7 +92,7 @@ impl Query {
     pub(crate) fn indexed_clauses(&self) -> Vec<&Clause> {
         let length = |clause: &Clause| match clause {
             Clause::Prefix(prefix) => Some(prefix.chars().count()),
-            Clause::Word { .. } | Clause::Phrase(_) => None,
+            Clause::Word { .. } | Clause::Phrase(_) | Clause::Unfinished { .. } => None,
         };
         let (mut prefixes, mut indexed): (Vec<&Clause>, Vec<&Clause>) =
             self.clauses.iter().partition(|clause| length(clause).is_some());
@@ -88,6 +106,9 @@ impl Query {
     pub(crate) fn boosts(&self) -> Vec<Vec<String>> {
         let typed = self.clauses.iter().filter_map(|clause| match clause {
             Clause::Word { text, .. } | Clause::Prefix(text) => Some(vec![text.clone()]),
+            Clause::Unfinished { before, text, .. } => {
+                Some(before.iter().chain([text]).cloned().collect())
+            }
             Clause::Phrase(_) => None,
         });
         let mut boosts: Vec<Vec<String>> = typed.collect();
@@ -107,7 +128,10 @@ impl Query {
         for clause in &self.clauses {
             let before = found.len();
             let runs = words.windows(clause.word_count()).filter(|run| clause.matches(run));
-            found.extend(runs.map(|run| run[0].bytes.start..run[run.len() - 1].bytes.end));
+            let dot = |word: &Word| usize::from(clause.is_dotted() && word.dotted().is_some());
+            found.extend(
+                runs.map(|run| run[0].bytes.start - dot(&run[0])..run[run.len() - 1].bytes.end),
+            );
             if found.len() == before {
                 return None;
             }
@@ -129,19 +153,53 @@ impl Clause {
         match self {
             Self::Word { .. } | Self::Prefix(_) => 1,
             Self::Phrase(words) => words.len(),
+            Self::Unfinished { before, .. } => before.len() + 1,
+        }
+    }
+
+    fn is_dotted(&self) -> bool {
+        matches!(self, Self::Word { text, .. } | Self::Unfinished { text, .. } if text.starts_with('.'))
+    }
+
+    fn into_unfinished(self) -> Self {
+        match self {
+            Self::Word { text, stem } => Self::Unfinished { before: Vec::new(), text, stem },
+            Self::Phrase(mut before) => {
+                let text = before.pop().expect("a phrase has at least one word");
+                Self::Unfinished { before, stem: text.clone(), text }
+            }
+            Self::Prefix(_) | Self::Unfinished { .. } => self,
         }
     }
 
     fn matches(&self, run: &[Word]) -> bool {
-        let first = &run[0];
+        let Some((last, leading)) = run.split_last() else { return false };
         match self {
-            Self::Word { text, stem } => {
-                first.text == *text || first.text == *stem || first.stem.as_ref() == Some(stem)
-            }
+            Self::Word { text, stem } => last.terms().any(|term| term == text || term == stem),
             Self::Phrase(words) => run.iter().map(|word| &word.text).eq(words),
-            Self::Prefix(prefix) => first.text.starts_with(prefix),
+            Self::Prefix(prefix) => last.terms().any(|term| term.starts_with(prefix)),
+            Self::Unfinished { before, text, stem } => {
+                leading.iter().map(|word| &word.text).eq(before)
+                    && last.terms().any(|term| term.starts_with(text) || term == stem)
+            }
         }
     }
+}
+
+/// A number counts as finished, so that `bug-12` does not find `bug-123`.
+fn ends_in_unfinished_word(text: &str, language: Language) -> bool {
+    words::split(text, language).last().is_some_and(|last| {
+        last.bytes.end == text.len()
+            && last.text.chars().count() >= UNFINISHED_CHARS_MIN
+            && !last.text.starts_with(is_unspaced)
+            && !last.text.ends_with(|c: char| c.is_ascii_digit() || c == '+')
+    })
+}
+
+/// Returns the clause for a single word with a leading dot, such as `.net` or `.pdf`.
+fn dotted(words: &[Word]) -> Option<Clause> {
+    let [word] = words else { return None };
+    word.dotted().map(|text| Clause::Word { text: text.to_owned(), stem: text.to_owned() })
 }
 
 fn phrase(words: Vec<Word>) -> Option<Clause> {
@@ -154,12 +212,12 @@ fn unquoted(text: &str, language: Language) -> impl Iterator<Item = Clause> + us
     let mut words = words::split(text, language);
     let prefix =
         words.pop_if(|last| text.ends_with('*') && last.text.chars().count() >= PREFIX_CHARS_MIN);
-    let rest = match <[Word; 1]>::try_from(words) {
+    let rest = dotted(&words).or_else(|| match <[Word; 1]>::try_from(words) {
         Ok([Word { text, stem, .. }]) => {
             Some(Clause::Word { stem: stem.unwrap_or_else(|| text.clone()), text })
         }
         Err(words) => phrase(words),
-    };
+    });
     rest.into_iter().chain(prefix.map(|word| Clause::Prefix(word.text)))
 }
 
@@ -185,6 +243,53 @@ mod tests {
         assert_eq!(found("“big dogs” dog big", "big, dogs").unwrap(), "big, dogs");
         assert_eq!(found("\"big dog", "big dogs"), None);
         assert_eq!(found("本日", "日本語"), None);
+    }
+
+    #[test]
+    fn the_last_word_also_matches_as_a_prefix_until_it_is_finished() {
+        let text = "Thursday: see budget_final.xlsx in PROJ-1234 नमस्ते";
+        assert_eq!(found("see thurs", text).unwrap(), "Thursday|see");
+        assert_eq!(found("budget_fin", text).unwrap(), "budget_final");
+        assert_eq!(found("budget_final.xls", text).unwrap(), "budget_final.xlsx");
+        assert_eq!(found("नमस्", text).unwrap(), "नमस्ते");
+        for q in ["thurs ", "thurs see", "\"thurs\"", "th", "proj-123", "final_bud"] {
+            assert_eq!(found(q, text), None, "{q}");
+        }
+    }
+
+    #[test]
+    fn symbols_distinguish_the_names_of_languages() {
+        let text = "C, C++17, (C#), Ｃ＋＋, ASP.NET, a net...net, Notepad++ x+y";
+        for (q, expected) in [
+            ("c", "C"),
+            ("c++", "C++|Ｃ＋＋"),
+            ("c++17", "C++17"),
+            ("\"c#\"", "C#"),
+            (".net", ".NET"),
+            ("\".net\"", ".NET"),
+            ("asp.net", "ASP.NET"),
+            ("net", "NET|net|net"),
+            ("notepad ", "Notepad++"),
+            ("x", "x"),
+        ] {
+            assert_eq!(found(q, text).as_deref(), Some(expected), "{q}");
+        }
+    }
+
+    #[test]
+    fn a_match_covers_the_original_spelling() {
+        for (q, word) in [
+            ("ışık", "Işık"),
+            ("lodzi", "Łodzi"),
+            ("mueller", "Müller"),
+            ("donaudampfer", "Donau\u{ad}dampfer"),
+            ("м'ясо", "мʼясо"),
+            ("مدرسه", "بالمَدْرَسَة"),
+            ("שלום", "שָׁלוֹם"),
+            ("らーめん", "ﾗｰﾒﾝ"),
+        ] {
+            assert_eq!(found(q, &format!("İ ﬁ {word}!")).as_deref(), Some(word), "{q}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ const LEAD_CHARS: usize = 40;
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Snippet {
-    /// Up to 200 characters of the message as plain text.
+    /// Up to 200 characters of the message or its file names, as plain text.
     snippet: String,
     /// The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges
     /// are sorted and do not overlap.

@@ -2,18 +2,24 @@
 //!
 //! A word is a run of letters and digits. In scripts without spaces, each character is a word, and
 //! a query for several characters is a phrase. Any part of a Chinese or Thai sentence can therefore
-//! be found.
+//! be found. The symbols at the end of `c++` and `c#` belong to the word.
 
 use std::ops::Range;
 
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer};
+use service::folding;
 use tantivy::tokenizer::{self, RawTokenizer, Stemmer, TextAnalyzer};
 use unicode_normalization::UnicodeNormalization as _;
 use unicode_segmentation::UnicodeSegmentation as _;
 
 /// Longer words are truncated to this length.
 const WORD_CHARS_MAX: usize = 64;
+/// The Arabic definite article, alone and after a conjunction or a preposition.
+const ARABIC_ARTICLES: [&str; 6] = ["ال", "وال", "بال", "كال", "فال", "لل"];
+/// The German and Scandinavian spellings for keyboards that lack these letters.
+const DIGRAPHS: [(char, &str); 5] =
+    [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ø', "oe"), ('å', "aa")];
 
 /// The language used for stemming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +46,56 @@ impl<'de> Deserialize<'de> for Language {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Word {
-    /// The word in lower case, without accents or white space.
+    /// The [folded](folding::fold) word, without white space.
     pub(crate) text: String,
     /// `None` if the word is its own stem.
     pub(crate) stem: Option<String>,
+    /// Other terms that find this word, such as `.net` for the second word of `ASP.NET`.
+    aliases: Vec<String>,
     /// The word's byte range in the original text.
     pub(crate) bytes: Range<usize>,
+}
+
+impl Word {
+    /// Returns every term that finds this word, starting with its text.
+    pub(crate) fn terms(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.text).chain(&self.stem).chain(&self.aliases).map(String::as_str)
+    }
+
+    /// Returns the word with its leading dot, if it has one.
+    pub(crate) fn dotted(&self) -> Option<&str> {
+        self.terms().find(|term| term.starts_with('.'))
+    }
+
+    /// Adds the symbols around the word in `source` that make it a different name.
+    fn with_symbols(mut self, source: &str) -> Self {
+        if !self.text.starts_with(|c: char| c.is_ascii_alphabetic()) {
+            return self;
+        }
+        let (before, after) = (&source[..self.bytes.start], &source[self.bytes.end..]);
+        if before.ends_with('.') && !before.ends_with("..") {
+            self.aliases.push(format!(".{}", self.text));
+        }
+        let rest = after.trim_start_matches(['+', '#', '＋', '＃', '♯']);
+        let is_letter = self.text.len() == 1;
+        let suffix = match &after[..after.len() - rest.len()] {
+            "++" | "＋＋" => "++",
+            "#" | "＃" | "♯"
+                if is_letter && !rest.starts_with(|c: char| c.is_ascii_alphabetic()) =>
+            {
+                "#"
+            }
+            "+" | "＋" if is_letter && !rest.starts_with(|c: char| c.is_ascii_alphanumeric()) => {
+                "+"
+            }
+            _ => return self,
+        };
+        // `notepad` finds `notepad++`, but `c` does not find `c++`.
+        self.aliases.extend((!is_letter).then(|| self.text.clone()));
+        self.text.push_str(suffix);
+        (self.stem, self.bytes.end) = (None, source.len() - rest.len());
+        self
+    }
 }
 
 pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
@@ -53,14 +103,16 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
         TextAnalyzer::builder(RawTokenizer::default()).filter(Stemmer::new(language)).build()
     });
     let word = |bytes: Range<usize>| {
-        let lower = lower_case(&text[bytes.clone()]);
+        let lower = lower_case(&text[bytes.clone()], language);
         // Stem before folding, because stemmers need the accents. A word with a digit is treated as
         // a name and not stemmed.
         let has_stem = lower.len() > 3 && lower.chars().all(|c| !c.is_numeric());
         let stem = stemmer.as_mut().filter(|_| has_stem).and_then(|it| stem(it, &lower));
-        let text = fold(lower);
-        let stem = stem.map(fold).filter(|stem| !stem.is_empty() && *stem != text);
-        (!text.is_empty()).then_some(Word { text, stem, bytes })
+        let aliases = with_digraphs(&lower).map(fold).into_iter().collect();
+        let folded = fold(lower);
+        let stem = stem.map(fold).filter(|stem| !stem.is_empty() && *stem != folded);
+        let stem = stem.or_else(|| without_article(&folded));
+        (!folded.is_empty()).then(|| Word { text: folded, stem, aliases, bytes }.with_symbols(text))
     };
     let word_ranges = if text.is_ascii() {
         word_ranges(text.char_indices().map(|(offset, c)| (offset..offset + 1, c)))
@@ -77,6 +129,7 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
 /// The terms that an engine indexes: the words of a text and their stems, each joined by spaces.
 pub(crate) struct Terms {
     pub(crate) words: String,
+    /// Also contains the other terms that need no position: aliases and the kinds of attachments.
     pub(crate) stems: String,
     /// Higher for a text with fewer words.
     pub(crate) brevity: u64,
@@ -86,7 +139,7 @@ impl Terms {
     pub(crate) fn new(text: &str, language: Language) -> Self {
         let all = split(text, language);
         let words: Vec<&str> = all.iter().map(|word| word.text.as_str()).collect();
-        let stems: Vec<&str> = all.iter().filter_map(|word| word.stem.as_deref()).collect();
+        let stems: Vec<&str> = all.iter().flat_map(|word| word.terms().skip(1)).collect();
         let brevity = u64::from(u8::MAX).saturating_sub(words.len() as u64);
         Self { words: words.join(" "), stems: stems.join(" "), brevity }
     }
@@ -96,9 +149,10 @@ impl Terms {
 fn word_ranges(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Range<usize>> {
     let mut word_ranges: Vec<Range<usize>> = Vec::new();
     let mut is_open = false;
-    for (bytes, first) in graphemes {
-        let is_letter = first.is_alphanumeric();
-        let joins = is_letter && !is_unspaced(first);
+    for (bytes, first) in graphemes.filter(|(_, first)| !folding::is_invisible(*first)) {
+        // Unicode classifies some apostrophes as letters, but writers use `'` in their place.
+        let is_letter = first.is_alphanumeric() && !matches!(first, '\u{2b9}'..='\u{2bf}');
+        let joins = is_letter && !folding::is_unspaced(first) && !is_hangul(first);
         match word_ranges.last_mut() {
             Some(last) if is_open && joins => last.end = bytes.end,
             _ if is_letter || is_emoji(first) => word_ranges.push(bytes),
@@ -109,20 +163,20 @@ fn word_ranges(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Ran
     word_ranges
 }
 
-/// Returns `true` for Thai, Lao, Myanmar, Khmer, Hangul, Kana and Han.
-fn is_unspaced(c: char) -> bool {
-    matches!(
-        u32::from(c),
-        0x0e00..=0x0eff | 0x1000..=0x109f | 0x1100..=0x11ff | 0x1780..=0x17ff | 0x2e80..=0x9fff
-            | 0xac00..=0xd7ff | 0xf900..=0xfaff | 0xff66..=0xffdc | 0x2_0000..=0x3_ffff
-    )
+/// Korean attaches particles to its words, so it is searched by syllable.
+fn is_hangul(c: char) -> bool {
+    matches!(u32::from(c), 0x1100..=0x11ff | 0xac00..=0xd7ff | 0xffa0..=0xffdc)
 }
 
 fn is_emoji(c: char) -> bool {
-    matches!(u32::from(c), 0x2600..=0x27bf | 0x1_f000..=0x1_faff)
+    matches!(u32::from(c), 0x231a..=0x23ff | 0x2600..=0x27bf | 0x2b05..=0x2b55 | 0x1_f000..=0x1_faff)
 }
 
-fn lower_case(word: &str) -> String {
+fn lower_case(word: &str, language: Language) -> String {
+    // The Turkish stemmer distinguishes the dotted from the dotless i.
+    if language.0 == Some(tokenizer::Language::Turkish) {
+        return lower_case(&word.replace('I', "ı").replace('İ', "i"), Language(None));
+    }
     if word.is_ascii() {
         return word[..word.len().min(WORD_CHARS_MAX)].to_ascii_lowercase();
     }
@@ -134,16 +188,24 @@ fn stem(stemmer: &mut TextAnalyzer, word: &str) -> Option<String> {
     stream.next().filter(|stem| stem.text != word).map(|stem| stem.text.clone())
 }
 
-/// Removes accents, Arabic vowel marks and variation selectors.
+fn without_article(word: &str) -> Option<String> {
+    let noun = ARABIC_ARTICLES.iter().find_map(|article| word.strip_prefix(article))?;
+    (noun.chars().count() > 2).then(|| noun.to_owned())
+}
+
+fn with_digraphs(word: &str) -> Option<String> {
+    let replace = |word: String, (letter, digraph): &(char, &str)| word.replace(*letter, digraph);
+    (!word.is_ascii())
+        .then(|| DIGRAPHS.iter().fold(word.to_owned(), replace))
+        .filter(|it| it != word)
+}
+
+/// Folds a word that is already in lower case. Some ligatures expand to several words.
 fn fold(word: String) -> String {
     if word.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return word;
     }
-    let is_dropped = |c: char| {
-        c.is_whitespace() || matches!(u32::from(c), 0x300..=0x36f | 0x64b..=0x652 | 0xfe00..=0xfe0f)
-    };
-    let stripped: String = word.nfd().filter(|c| !is_dropped(*c)).nfc().collect();
-    stripped.replace('ß', "ss").replace('ς', "σ")
+    folding::fold(&word).split_whitespace().collect()
 }
 
 #[cfg(test)]
@@ -158,18 +220,18 @@ mod tests {
     fn case_accents_and_width_are_ignored() {
         let found = terms("Café, CAFE\u{301}; ｃａｆｅ Straße a.b_c ❤\u{fe0f}", "none");
         assert_eq!(found.words, "cafe cafe cafe strasse a b c ❤");
-        assert_eq!(found.stems, "");
+        assert_eq!(found.stems, ".b");
     }
 
     #[test]
     fn each_character_of_a_script_without_spaces_is_a_word() {
-        assert_eq!(terms("Rustで日本語。ｶﾞ 한국", "none").words, "rust で 日 本 語 ガ 한 국");
+        assert_eq!(terms("Rustで日本語。ｶﾞ 한국", "none").words, "rust で 日 本 語 が 한 국");
     }
 
     #[test]
     fn stemming_follows_the_language_and_skips_words_with_digits() {
         assert_eq!(terms("running dogs run b4dogs", "english").stems, "run dog");
-        assert_eq!(terms("Häuser", "german").stems, "haus");
+        assert_eq!(terms("Häuser", "german").stems, "haus haeuser");
         assert!(serde_json::from_value::<Language>("klingon".into()).is_err());
     }
 

@@ -19,7 +19,7 @@ use crate::engine::{EngineError, Order, Rank, Reader, Request, blocking};
 use crate::query::Clause;
 
 /// Maximum number of terms, over all segments, to which a prefix is expanded. A broader prefix is
-/// checked only against the text of the candidates.
+/// checked only against the text of the candidates, and an unfinished word counts as finished.
 pub(super) const PREFIX_TERMS_MAX: usize = 16_384;
 
 #[async_trait]
@@ -37,9 +37,7 @@ impl Reader for IndexDir {
 fn top_ranks(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>> {
     let mut clauses = Vec::new();
     for candidate in request.query.indexed_clauses() {
-        if !is_too_broad(searcher, candidate)? {
-            clauses.push(clause(candidate));
-        }
+        clauses.extend(clause(searcher, candidate)?);
     }
     let filter = filter(request, clauses);
     let weight = match request.order {
@@ -86,22 +84,6 @@ fn matches_filters(request: &Request, rank: Rank) -> bool {
         && request.scope.get(&rank.tag).is_some_and(|readable| rank.seq >= readable.from_seq)
 }
 
-fn is_too_broad(searcher: &Searcher, clause: &Clause) -> tantivy::Result<bool> {
-    let Clause::Prefix(prefix) = clause else { return Ok(false) };
-    let (last, mut count) = (format!("{prefix}{}", char::MAX), 0);
-    for segment in searcher.segment_readers() {
-        let words = segment.inverted_index(FIELDS.words)?;
-        let mut terms = words.terms().range().ge(prefix).le(&last).into_stream()?;
-        while terms.advance() {
-            count += 1;
-            if count > PREFIX_TERMS_MAX {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
-}
-
 fn scored(request: &Request, filter: BooleanQuery) -> BooleanQuery {
     let one = |query| Box::new(ConstScoreQuery::new(query, 1.0)) as Box<dyn Query>;
     let mut clauses = vec![(Occur::Must, one(Box::new(filter)))];
@@ -114,6 +96,7 @@ fn filter(request: &Request, clauses: Vec<Box<dyn Query>>) -> BooleanQuery {
     let tags = request.scope.keys().map(|tag| Term::from_field_u64(FIELDS.tag, *tag));
     all.push((Occur::Must, Box::new(TermSetQuery::new(tags))));
     all.extend(request.sender.iter().map(|it| (Occur::Must, term(FIELDS.sender, it.as_str()))));
+    all.extend(request.has.map(|kind| (Occur::Must, term(FIELDS.stems, kind.term()))));
     if !request.blocked.is_empty() {
         let users = request.blocked.iter();
         let senders = users.map(|user| Term::from_field_text(FIELDS.sender, user.as_str()));
@@ -122,19 +105,47 @@ fn filter(request: &Request, clauses: Vec<Box<dyn Query>>) -> BooleanQuery {
     BooleanQuery::new(all)
 }
 
-fn clause(clause: &Clause) -> Box<dyn Query> {
-    match clause {
-        Clause::Word { text, stem } => {
-            let mut forms = vec![term(FIELDS.words, text), term(FIELDS.stems, stem)];
-            forms.extend((stem != text).then(|| term(FIELDS.words, stem)));
-            Box::new(BooleanQuery::union(forms))
+/// Returns the queries that a candidate for this clause must match.
+fn clause(searcher: &Searcher, clause: &Clause) -> tantivy::Result<Vec<Box<dyn Query>>> {
+    Ok(match clause {
+        Clause::Word { text, stem } => vec![word(text, stem)],
+        Clause::Phrase(words) => vec![phrase(words)],
+        Clause::Prefix(text) => prefix(searcher, text)?.into_iter().collect(),
+        Clause::Unfinished { before, text, stem } => {
+            let last = any(prefix(searcher, text)?.into_iter().chain([word(text, stem)]));
+            if before.is_empty() { vec![last] } else { vec![phrase(before), last] }
         }
-        Clause::Phrase(words) => phrase(words),
-        Clause::Prefix(prefix) => {
-            let bound = |text: &str| Bound::Included(Term::from_field_text(FIELDS.words, text));
-            Box::new(RangeQuery::new(bound(prefix), bound(&format!("{prefix}{}", char::MAX))))
+    })
+}
+
+fn word(text: &str, stem: &str) -> Box<dyn Query> {
+    let forms = std::iter::once(text).chain((stem != text).then_some(stem));
+    any(forms.flat_map(|form| [term(FIELDS.words, form), term(FIELDS.stems, form)]))
+}
+
+/// Returns `None` if the prefix is too broad to expand.
+fn prefix(searcher: &Searcher, first: &str) -> tantivy::Result<Option<Box<dyn Query>>> {
+    let (last, mut count) = (format!("{first}{}", char::MAX), 0);
+    let mut ranges: Vec<Box<dyn Query>> = Vec::new();
+    for field in [FIELDS.words, FIELDS.stems] {
+        for segment in searcher.segment_readers() {
+            let index = segment.inverted_index(field)?;
+            let mut terms = index.terms().range().ge(first).le(&last).into_stream()?;
+            while terms.advance() {
+                count += 1;
+                if count > PREFIX_TERMS_MAX {
+                    return Ok(None);
+                }
+            }
         }
+        let bound = |text: &str| Bound::Included(Term::from_field_text(field, text));
+        ranges.push(Box::new(RangeQuery::new(bound(first), bound(&last))));
     }
+    Ok(Some(any(ranges)))
+}
+
+fn any(queries: impl IntoIterator<Item = Box<dyn Query>>) -> Box<dyn Query> {
+    Box::new(BooleanQuery::union(queries.into_iter().collect()))
 }
 
 fn phrase(words: &[String]) -> Box<dyn Query> {

@@ -7,6 +7,7 @@ use super::schema::FIELDS;
 use super::*;
 use crate::document::{Document, Floor, tag, version};
 use crate::engine::{NUMBER_MAX, Order, Readable, Request};
+use crate::index::{Index, Progress};
 use crate::query::Query;
 use crate::words::Language;
 
@@ -31,6 +32,7 @@ async fn commit(index: &mut Opened, changes: &[(u64, u64, u64, &str)]) -> Result
         sender: UserId::new("ann").unwrap(),
         ts_ms: seq,
         text: text.to_owned(),
+        files: Vec::new(),
         language: Language::default(),
     });
     index.writer.commit(batch.collect(), "cursors".into()).await
@@ -42,6 +44,7 @@ async fn seqs(index: &Opened, q: &str) -> Vec<u64> {
         query: Query::parse(q, Language::default()).unwrap(),
         scope: [(tag(conversation), Readable { conversation, from_seq: 1 })].into(),
         sender: None,
+        has: None,
         blocked: Vec::new(),
         sent_ms: 0..=NUMBER_MAX,
         order: Order::Newest,
@@ -124,6 +127,14 @@ async fn a_prefix_with_too_many_terms_is_not_expanded() {
 }
 
 #[tokio::test]
+async fn an_unfinished_word_with_too_many_completions_matches_as_a_whole_word() {
+    let (_dir, _, mut index) = fresh().await;
+    let words: String = (0..=reader::PREFIX_TERMS_MAX).map(|n| format!("xyz{n} ")).collect();
+    commit(&mut index, &[(1, 1, 1, &words), (2, 1, 2, "xyz"), (3, 1, 3, "lamp")]).await.unwrap();
+    assert_eq!([seqs(&index, "xyz").await, seqs(&index, "lam").await], [[2], [3]]);
+}
+
+#[tokio::test]
 async fn a_floor_deletes_only_the_earlier_messages_of_its_conversation() {
     let (_dir, _, mut index) = fresh().await;
     commit(&mut index, &[(1, 1, 1, "lamp"), (256, 1, 256, "lamp")]).await.unwrap();
@@ -136,4 +147,15 @@ async fn a_floor_deletes_only_the_earlier_messages_of_its_conversation() {
     index.writer.raise_floor(Floor { conversation: conversation(), first_seq: 3 });
     commit(&mut index, &[(2, 1, 2, "lamp"), (3, 1, 3, "lamp")]).await.unwrap();
     assert_eq!(seqs(&index, "lamp").await, [256, 3]);
+}
+
+#[tokio::test]
+async fn an_index_with_outdated_terms_is_not_current() {
+    let (_dir, _, opened) = fresh().await;
+    let (progress, receiver) =
+        tokio::sync::watch::channel(Progress { has_caught_up: true, ..Progress::default() });
+    let index = Index::new(0, opened.reader, receiver);
+    assert!(index.refresh().await);
+    progress.send_modify(|it| it.has_outdated_terms = true);
+    assert!(!index.refresh().await);
 }

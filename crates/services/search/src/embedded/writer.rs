@@ -15,7 +15,6 @@ use super::folder::IndexDir;
 use super::schema::FIELDS;
 use crate::document::{Document, Floor, tag};
 use crate::engine::{EngineError, Purge, Writer, blocking};
-use crate::words::Terms;
 
 pub(super) struct DirWriter {
     dir: IndexDir,
@@ -126,7 +125,7 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
             }
             writer.delete_term(term);
         }
-        let terms = Terms::new(&document.text, document.language);
+        let terms = document.terms();
         let mut fields = TantivyDocument::with_capacity(terms.words.len() * 2 + 128);
         fields.add_bytes(FIELDS.key, &key);
         fields.add_u64(FIELDS.version, document.version);

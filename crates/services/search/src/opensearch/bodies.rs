@@ -39,8 +39,8 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
 
 /// Returns the two lines that index a document in a bulk request.
 pub(super) fn bulk(document: &Document) -> String {
-    let Document { conversation, seq, version, sender, ts_ms, text, language } = document;
-    let Terms { words, stems, brevity } = Terms::new(text, *language);
+    let Document { conversation, seq, version, sender, ts_ms, .. } = document;
+    let Terms { words, stems, brevity } = document.terms();
     let id = format!("{conversation}:{seq}");
     let action = json!({"index": {"_id": id, "version": version, "version_type": "external"}});
     let fields = json!({
@@ -77,6 +77,7 @@ fn filter(request: &Request) -> Value {
     let (from, to) = (request.sent_ms.start(), request.sent_ms.end());
     all.extend([scope(request), json!({"range": {"ts_ms": {"gte": from, "lte": to}}})]);
     all.extend(request.sender.iter().map(|sender| json!({"term": {"sender": sender}})));
+    all.extend(request.has.map(|kind| json!({"term": {"stems": kind.term()}})));
     json!({"bool": {"filter": all, "must_not": {"terms": {"sender": request.blocked}}}})
 }
 
@@ -85,22 +86,39 @@ fn scope(request: &Request) -> Value {
     all.sort_unstable_by(|a, b| b.cmp(a));
     let (bounded, unbounded) = all.split_at(all.partition_point(|it| it.0 > 1).min(BOUNDED_MAX));
     let unbounded: Vec<u64> = unbounded.iter().map(|(_, tag)| *tag).collect();
-    let mut any = vec![json!({"terms": {"tag": unbounded}})];
-    any.extend(bounded.iter().map(|(seq, tag)| {
+    let mut scopes = vec![json!({"terms": {"tag": unbounded}})];
+    scopes.extend(bounded.iter().map(|(seq, tag)| {
         json!({"bool": {"filter": [{"term": {"tag": tag}}, {"range": {"seq": {"gte": seq}}}]}})
     }));
-    json!({"bool": {"should": any, "minimum_should_match": 1}})
+    any(&scopes)
 }
 
 fn clause(clause: &Clause) -> Value {
     match clause {
-        Clause::Word { text, stem } => {
-            let forms = json!([{"terms": {"words": [text, stem]}}, {"term": {"stems": stem}}]);
-            json!({"bool": {"should": forms, "minimum_should_match": 1}})
-        }
+        Clause::Word { text, stem } => word(text, stem),
         Clause::Phrase(words) => phrase(words),
-        Clause::Prefix(prefix) => json!({"prefix": {"words": prefix}}),
+        Clause::Prefix(text) => prefix(text),
+        Clause::Unfinished { before, text, stem } => {
+            let last = any(&[word(text, stem), prefix(text)]);
+            if before.is_empty() {
+                last
+            } else {
+                json!({"bool": {"filter": [phrase(before), last]}})
+            }
+        }
     }
+}
+
+fn word(text: &str, stem: &str) -> Value {
+    any(&["words", "stems"].map(|field| json!({"terms": {field: [text, stem]}})))
+}
+
+fn prefix(text: &str) -> Value {
+    any(&["words", "stems"].map(|field| json!({"prefix": {field: text}})))
+}
+
+fn any(queries: &[Value]) -> Value {
+    json!({"bool": {"should": queries, "minimum_should_match": 1}})
 }
 
 fn phrase(words: &[String]) -> Value {
