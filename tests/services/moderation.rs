@@ -2,6 +2,8 @@
 
 #[path = "moderation/classifier.rs"]
 mod classifier;
+#[path = "moderation/files.rs"]
+mod files;
 #[path = "moderation/reports.rs"]
 mod reports;
 #[path = "moderation/rules.rs"]

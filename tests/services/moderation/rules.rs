@@ -28,7 +28,7 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
 
     let foreign = pinned.send(&other_group, "a toxic scam of another tenant").await;
     let clean = ann.send(&group, "scampi").await;
-    let flagged = ann.send(&group, "darn, this breaks the classifier").await;
+    let flagged = ann.send(&group, "d**a**rn, this breaks the classifier").await;
     let edited = ann.send(&group, "harmless").await;
     ann.edit(&group, edited, "a SCÁM").await;
     assert_eq!(ann.until_deleted(&group, edited).await["deleted_by"], "moderation");

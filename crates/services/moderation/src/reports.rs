@@ -4,6 +4,7 @@
 pub(crate) mod actions;
 pub(crate) mod erasure;
 pub(crate) mod evidence;
+pub(crate) mod files;
 pub(crate) mod intake;
 
 use std::collections::BTreeSet;
@@ -113,6 +114,9 @@ struct Row {
     is_approved: bool,
     #[serde(default)]
     erased: Erased,
+    /// The ids of the [files] that the media service keeps for this report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    files: Vec<String>,
 }
 
 /// The effect of erasures on a report.
@@ -167,9 +171,16 @@ impl<'a> Reports<'a> {
         report: &Report,
         evidence: &Evidence,
     ) -> Result<EntryId, Refusal> {
+        let files =
+            if report.state() == State::Open { evidence.media_ids().to_vec() } else { Vec::new() };
         let evidence = self.evidence.append(report.ts_ms, name, evidence).await?;
-        let row =
-            Row { report: report.clone(), evidence, is_approved: false, erased: Erased::default() };
+        let row = Row {
+            report: report.clone(),
+            evidence,
+            is_approved: false,
+            erased: Erased::default(),
+            files,
+        };
         self.rows.append(report.ts_ms, name, &row).await
     }
 

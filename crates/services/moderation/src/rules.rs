@@ -1,14 +1,18 @@
 //! A tenant's automatic rules: their format, their limits and their evaluation. Performs no I/O.
 
 mod links;
+mod lookalikes;
+mod markup;
 pub(crate) mod rates;
 mod words;
+
+use std::cell::LazyCell;
 
 use http::{HeaderValue, Uri};
 use serde::{Deserialize, Serialize};
 
 use self::links::Links;
-use self::words::Words;
+use self::words::{Folded, Words};
 
 pub(crate) const RULES_MAX: usize = 32;
 const NAME_BYTES: usize = 64;
@@ -114,8 +118,8 @@ pub(crate) struct RuleError {
 
 /// The properties of a message or an edit that rules evaluate.
 pub(crate) struct Subject<'a> {
-    /// Empty if the message is end-to-end encrypted.
-    pub(crate) text: &'a str,
+    /// The body, which is empty if it is end-to-end encrypted, followed by the file names.
+    pub(crate) texts: &'a [&'a str],
     pub(crate) ts_ms: u64,
     /// Timestamps of the sender's earlier messages; see [`rates::RecentSends::record`]. Empty for
     /// an edit.
@@ -174,10 +178,16 @@ impl RuleSet {
 
     /// Returns the strictest rule that the message violates. Does not call the classifier.
     pub(crate) fn violated_by(&self, subject: &Subject<'_>) -> Option<&Rule> {
-        let folded = std::cell::LazyCell::new(|| words::fold(subject.text));
+        let views = LazyCell::new(|| views(subject.texts));
+        let folded = LazyCell::new(|| views.iter().map(|it| Folded::new(it)).collect::<Vec<_>>());
         let violated = self.in_force(subject.ts_ms).filter(|(_, matcher)| match matcher {
-            Matcher::Words(words) => words.occur_in(&folded),
-            Matcher::Links(links) => links.forbid(subject.text),
+            Matcher::Words(words) => folded.iter().any(|text| words.occur_in(text)),
+            Matcher::Links(links) => {
+                subject.texts.first().is_some_and(|body| links.forbid(body))
+                    || views
+                        .iter()
+                        .any(|text| links.deny_any(&text.replace(markup::OPTIONAL_BREAK, "")))
+            }
             Matcher::Rate { messages, window_ms } => {
                 rates::count_within(subject.earlier_ms, subject.ts_ms, *window_ms) >= *messages
             }
@@ -199,6 +209,14 @@ impl RuleSet {
         all.filter(move |(dated, _)| dated.since_ms <= ts_ms)
             .map(|(dated, matcher)| (&dated.rule, matcher))
     }
+}
+
+/// Returns each text as it was written and, if that differs, as it is displayed.
+fn views(texts: &[&str]) -> Vec<String> {
+    let mut views: Vec<String> =
+        texts.iter().flat_map(|text| [(*text).to_owned(), markup::displayed(text)]).collect();
+    views.dedup();
+    views
 }
 
 impl Matcher {
@@ -250,7 +268,7 @@ mod tests {
     }
 
     fn verdict(set: &RuleSet, text: &str, ts_ms: u64, earlier_ms: &[u64]) -> Option<Verdict> {
-        set.violated_by(&Subject { text, ts_ms, earlier_ms }).map(|rule| rule.action)
+        set.violated_by(&Subject { texts: &[text], ts_ms, earlier_ms }).map(|rule| rule.action)
     }
 
     #[test]
@@ -262,6 +280,40 @@ mod tests {
         assert_eq!(verdict(&set, "darn", 1_000, &[]), Some(Verdict::Flag));
         assert_eq!(verdict(&set, "darn", 1_000, &[1, 2]), Some(Verdict::Hold));
         assert_eq!(verdict(&set, "darn scam", 1_000, &[1, 2]), Some(Verdict::Delete));
+    }
+
+    #[test]
+    fn rules_match_the_text_that_readers_see() {
+        let links = rule("flag", json!({"kind": "links", "deny": ["evil.example"]}));
+        let set =
+            RuleSet::compile(with_start_times(&[word("flag", "scam"), links], &[], 0)).unwrap();
+        for text in [
+            "s**c**am",
+            "s*c*`a`~~m~~",
+            "a_scam_b",
+            "a_s`c`am_",
+            "x|s`c`am|y",
+            "\\s`c`am\\x",
+            "x[s`c`am [a](http://b.c)",
+            "s[ca](https://a.example/x_(y))m",
+            "sc[](https://a.example \"title\")am",
+            "[a](not a link but a s**c**am)",
+            "sc\u{61c}\u{180e}\u{3164}a\u{1dc0}\u{20dd}\u{e31}m",
+            "a\u{3164}scam™",
+            "a \u{202e}macs\u{202c} here",
+            "s**\u{441}**am",
+            "ev**il**.example",
+            "[evil\\.exam\u{2063}ple](https://good.example)",
+            "[here](https://%65vil.example)",
+            "https://evil。example/",
+            "https://evil.example\\@good.example",
+        ] {
+            assert_eq!(verdict(&set, text, 0, &[]), Some(Verdict::Flag), "{text}");
+        }
+        for text in ["s**c**ampi", "it's **cam**", "s_cam", "macs", "]( ](() [", "**not**.example"]
+        {
+            assert_eq!(verdict(&set, text, 0, &[]), None, "{text}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use wire::command::{Actor, Refusal};
 use wire::{ConversationId, UserId};
 
 use crate::reports::evidence::Evidence;
-use crate::reports::{Report, Reports, actions};
+use crate::reports::{Report, Reports, actions, files};
 use crate::rules::{Rule, RuleSet, Subject, Verdict};
 use crate::tenants::Tenant;
 use crate::tenants::checks::count_unchecked;
@@ -49,7 +49,9 @@ impl Check {
     async fn violated_rule<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
         let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
         let text = message.draft.body.text().unwrap_or_default();
-        let violated = rules.violated_by(&Subject { text, ts_ms: *ts_ms, earlier_ms });
+        let names = message.draft.attachments.iter().map(|file| file.name.as_str());
+        let texts: Vec<&str> = std::iter::once(text).chain(names).collect();
+        let violated = rules.violated_by(&Subject { texts: &texts, ts_ms: *ts_ms, earlier_ms });
         let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return violated };
         if text.is_empty() || violated.is_some_and(|violated| violated.action >= rule.action) {
             return violated;
@@ -84,11 +86,14 @@ impl Check {
         };
         let evidence = Evidence::new(message, ts_ms, &[], None);
         let id = reports.insert(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
+        // The message is removed even while the media service is down.
+        let kept = Box::pin(files::keep(context, &tenant.id, &id, &evidence)).await;
         if verdict >= Verdict::Hold {
             let user = UserId::new(RULES_USER).expect("the constant is a valid user id");
             let actor = Actor { tenant: tenant.id.clone(), user, device: None };
             actions::remove(context, actor, &report).await?;
         }
+        kept?;
         let (action, mut detail) = (format!("rule.{}", verdict.as_str()), report.detail(&id));
         detail["rule"] = json!(rule.name);
         audit::append(context, &tenant.id, &audit::Entry { ts_ms, by: None, action, detail })

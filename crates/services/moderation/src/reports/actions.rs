@@ -9,10 +9,10 @@ use service::{ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::change::Message;
 use wire::command::{Actor, Command, MeshCommand, Refusal, UserCommand};
-use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
+use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, UserId};
 
 use super::evidence::Evidence;
-use super::{Action, Decision, Report, ReportView, Reports, Row, erasure};
+use super::{Action, Decision, Report, ReportView, Reports, Row, erasure, files};
 use crate::rules::Verdict;
 use crate::suspensions::{self, SuspendUser};
 
@@ -69,7 +69,7 @@ pub(crate) async fn resolve(
             "report.suspend_user"
         }
         Action::Release => {
-            release(context, moderator, &id, &row).await?;
+            Box::pin(release(context, moderator, &id, &row)).await?;
             "report.release"
         }
     };
@@ -82,7 +82,7 @@ pub(crate) async fn resolve(
         }
         row.anonymize_if_resolved();
     };
-    let row = reports.update(&id, mark).await?;
+    let row = Box::pin(files::release(context, &moderator.tenant, (&id, &row), mark)).await?;
     // An erasure may have kept the report since it was read.
     erasure::release(context, &moderator.tenant, &id, &row).await?;
     reports.view(id, row).await
@@ -124,7 +124,12 @@ async fn release(
     let name = ClientMsgId::new(format!("{RELEASE_PREFIX}{id}"))
         .expect("an entry id fits into a client_msg_id");
     let sender = Actor { user: report.sender.clone(), device: None, ..moderator.clone() };
-    let draft = evidence.into_draft(name);
+    let message = MessageId::derive(&report.conversation_id, &sender.user, &name);
+    let mut draft = evidence.into_draft(name);
+    // An earlier decision has released the files.
+    if row.files.is_empty() {
+        draft.attachments.clear();
+    }
     // A hook is not a member, so it needs a different command.
     let send: Command = if sender.user.is_hook() {
         MeshCommand::Post(draft).into()
@@ -135,7 +140,8 @@ async fn release(
         Err(refusal) if !refusal.code.is_retryable() => {
             Err(conflict(&format!("the sender can no longer post this message ({})", refusal.code)))
         }
-        sent => sent.map(drop),
+        Err(refusal) => Err(refusal),
+        Ok(_) => Box::pin(files::repost(context, &moderator.tenant, row, message)).await,
     }
 }
 
@@ -158,8 +164,12 @@ pub(crate) async fn is_release(
     let Some(row) = row else { return Ok(false) };
     let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
     // The evidence may have been erased since the release. A release never covers an edit.
+    let approved = evidence.map(|evidence| evidence.into_draft(name.clone()));
     Ok(message.revision.is_none()
-        && evidence.is_none_or(|it| it.into_draft(name.clone()).body == message.draft.body))
+        && approved.is_none_or(|approved| {
+            approved.body == message.draft.body
+                && message.draft.attachments.iter().all(|it| approved.attachments.contains(it))
+        }))
 }
 
 pub(crate) async fn erase_evidence(
@@ -172,6 +182,7 @@ pub(crate) async fn erase_evidence(
     if row.erased.includes_sender {
         row.report.sender = UserId::erased();
     }
+    Box::pin(files::release(context, &by.tenant, (id, &row), |_: &mut Row| {})).await?;
     reports.evidence.delete(&row.evidence).await?;
     audit::record(context, by, "report.erase_evidence", row.report.detail(id)).await
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use wire::change::{Message, Recorded};
+use wire::client::AttachmentPayload;
 use wire::message::Draft;
 use wire::{ClientMsgId, UserId};
 
@@ -40,9 +41,13 @@ struct MessageCopy {
     /// The message's `meta` as JSON text, because it may be nested too deeply for a parser.
     #[serde(skip_serializing_if = "Option::is_none")]
     meta_json: Option<String>,
-    /// The ids of the attachments. The files themselves are not copied.
+    /// The ids of the attachments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     media_ids: Vec<String>,
+    /// The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while
+    /// the report is open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<AttachmentPayload>,
 }
 
 impl Evidence {
@@ -56,7 +61,13 @@ impl Evidence {
             let message = change.event.message().filter(|message| !message.is_deleted())?;
             let copy = MessageCopy::new(message, change.ts_ms);
             let body = copy.body.chars().take(CONTEXT_CHARS).collect();
-            Some(MessageCopy { body, mentions: Vec::new(), meta_json: None, ..copy })
+            Some(MessageCopy {
+                body,
+                mentions: Vec::new(),
+                meta_json: None,
+                attachments: Vec::new(),
+                ..copy
+            })
         });
         let mut this =
             Self { message: MessageCopy::new(reported, ts_ms), context: context.collect(), note };
@@ -71,6 +82,10 @@ impl Evidence {
 
     pub(super) fn sender(&self) -> &UserId {
         &self.message.sender
+    }
+
+    pub(super) fn media_ids(&self) -> &[String] {
+        &self.message.media_ids
     }
 
     pub(super) fn without_note(self) -> Self {
@@ -88,8 +103,18 @@ impl Evidence {
 
     /// Converts the evidence to a draft, so that the message can be posted again.
     pub(super) fn into_draft(self, client_msg_id: ClientMsgId) -> Draft {
-        let MessageCopy { body, reply_to, thread, mentions, meta_json, .. } = self.message;
-        Draft { reply_to, thread, mentions, meta: meta_json, ..Draft::text(client_msg_id, body) }
+        let MessageCopy { body, reply_to, thread, mentions, meta_json, attachments, .. } =
+            self.message;
+        let attachments =
+            attachments.into_iter().filter_map(AttachmentPayload::into_attachment).collect();
+        Draft {
+            reply_to,
+            thread,
+            mentions,
+            meta: meta_json,
+            attachments,
+            ..Draft::text(client_msg_id, body)
+        }
     }
 }
 
@@ -106,6 +131,7 @@ impl MessageCopy {
             mentions: draft.mentions.clone(),
             meta_json: draft.meta.clone(),
             media_ids: draft.attachments.iter().map(|it| it.media_id.to_string()).collect(),
+            attachments: draft.attachments.iter().map(AttachmentPayload::from_attachment).collect(),
         }
     }
 }

@@ -9,7 +9,7 @@ use wire::ErrorCode;
 use wire::command::{Actor, Answer, Query, Refusal};
 
 use super::evidence::Evidence;
-use super::{Report, Reports};
+use super::{Report, Reports, files};
 use crate::text::check_reason;
 
 const NOTE_BYTES: usize = 2_048;
@@ -75,6 +75,7 @@ pub(crate) async fn submit(
     let evidence = Evidence::new(message, last.ts_ms, preceding, note);
     let id =
         Reports::new(context, tenant).insert(&format!("{name}/{user}"), &report, &evidence).await?;
+    Box::pin(files::keep(context, tenant, &id, &evidence)).await?;
     let (action, detail) = ("report.create".to_owned(), report.detail(&id));
     audit::append(context, tenant, &audit::Entry { ts_ms, by, action, detail }).await?;
     metrics::counter!("hearth_moderation_reports_total").increment(1);

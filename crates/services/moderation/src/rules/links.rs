@@ -19,23 +19,44 @@ impl Links {
 
     /// Returns whether the text contains a forbidden link.
     pub(super) fn forbid(&self, text: &str) -> bool {
-        let mut finder = LinkFinder::new();
-        finder.kinds(&[LinkKind::Url]).url_must_have_scheme(false);
-        // Split at Markdown links. One that directly follows another link would otherwise be parsed
-        // as part of its path.
-        let mut links = text.split("](").flat_map(|part| finder.links(part));
-        links.any(|link| self.forbids_link(link.as_str()))
+        let is_allowed =
+            |host: &str| self.allow.as_ref().is_none_or(|allow| is_listed(host, allow));
+        // A bare name such as `main.rs` looks like a host, so only `deny` applies to it.
+        linked_hosts(text).iter().any(|(host, is_explicit)| {
+            is_listed(host, &self.deny) || (*is_explicit && !is_allowed(host))
+        })
     }
 
-    fn forbids_link(&self, link: &str) -> bool {
-        let with_scheme = Url::parse(link).ok().filter(Url::has_host);
-        // A bare name such as `main.rs` looks like a host, so only `deny` applies to it.
-        let is_explicit = with_scheme.is_some() || link.starts_with("www.");
-        let url = with_scheme.or_else(|| Url::parse(&format!("https://{link}")).ok());
-        let host = url.as_ref().and_then(Url::host_str).unwrap_or_default().trim_end_matches('.');
-        is_listed(host, &self.deny)
-            || (is_explicit && self.allow.as_ref().is_some_and(|allow| !is_listed(host, allow)))
+    /// Returns whether the text names a denied host. Use it for displayed text, in which an allowed
+    /// host may run into the next word.
+    pub(super) fn deny_any(&self, text: &str) -> bool {
+        linked_hosts(text).iter().any(|(host, _)| is_listed(host, &self.deny))
     }
+}
+
+/// Returns the hosts in a text, each with whether it is certainly meant as a link.
+fn linked_hosts(text: &str) -> Vec<(String, bool)> {
+    let host_of =
+        |link: &str| Some(Url::parse(link).ok()?.host_str()?.trim_end_matches('.').to_owned());
+    let mut finder = LinkFinder::new();
+    finder.kinds(&[LinkKind::Url]).url_must_have_scheme(false);
+    let mut hosts = Vec::new();
+    // Split at Markdown links. One that directly follows another link would otherwise be parsed
+    // as part of its path.
+    for (n, part) in text.split("](").enumerate() {
+        for link in finder.links(part).map(|link| link.as_str()) {
+            let host = host_of(link);
+            let is_explicit = host.is_some() || link.starts_with("www.");
+            let host = host.or_else(|| host_of(&format!("https://{link}")));
+            hosts.push((host.unwrap_or_default(), is_explicit));
+        }
+        // Browsers accept hosts that the finder does not, such as percent-encoded ones.
+        for (m, word) in part.split(|c: char| c.is_whitespace() || "()<>".contains(c)).enumerate() {
+            let is_destination = n > 0 && m == 0;
+            hosts.extend(host_of(word).map(|host| (host, is_destination)));
+        }
+    }
+    hosts
 }
 
 /// Normalizes host names to the form used in URLs: lower case and Punycode.
@@ -75,7 +96,12 @@ mod tests {
     fn an_allow_list_forbids_other_links_but_not_file_names() {
         let links = Links::new(&[], Some(&["good.example".to_owned()])).unwrap();
         assert!(!links.forbid("main.rs is at https://git.good.example/main.rs"));
-        for text in ["https://good.example.evil.example", "www.evil.example", "http://10.0.0.1/"] {
+        for text in [
+            "https://good.example.evil.example",
+            "www.evil.example",
+            "http://10.0.0.1/",
+            "[a](https://%65vil.example)",
+        ] {
             assert!(links.forbid(text), "{text}");
         }
     }

@@ -1,47 +1,113 @@
-//! Matches words and phrases, ignoring case, accents, character width and punctuation.
+//! Matches words and phrases, ignoring case, accents, punctuation and look-alike letters.
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind};
-use unicode_normalization::UnicodeNormalization as _;
+use aho_corasick::Anchored;
+use aho_corasick::automaton::Automaton as _;
+use aho_corasick::nfa::contiguous::NFA;
+use service::folding::{self, is_unspaced};
 use unicode_normalization::char::is_combining_mark;
 
-pub(super) struct Words(AhoCorasick);
+use super::lookalikes::{is_disguised, to_latin};
+use super::markup::OPTIONAL_BREAK;
+
+/// Characters that end a word on the screen, but that folding would remove or turn into letters:
+/// the blank Hangul fillers and some signs.
+const SEPARATORS: [char; 7] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}', '™', '℠', '№'];
+/// Bounds the work per byte. Each reading is a different partial match, so real lists need only a few.
+const READINGS_MAX: usize = 32;
+
+pub(super) struct Words {
+    plain: Box<NFA>,
+    /// The same words after [`to_latin`].
+    latin: Box<NFA>,
+}
+
+/// A text that is prepared for matching.
+pub(super) struct Folded {
+    plain: String,
+    /// The text after [`to_latin`], if it [is disguised](is_disguised).
+    latin: Option<String>,
+}
 
 impl Words {
     /// Compiles a word list. A word that ends in `*` matches every word with that prefix.
     pub(super) fn new(words: &[String]) -> Result<Self, &'static str> {
-        let pattern = |word: &String| {
-            let folded = fold(word);
-            if word.ends_with('*') { folded.trim_end().to_owned() } else { folded }
-        };
-        let patterns: Vec<String> = words.iter().map(pattern).collect();
-        if patterns.is_empty() || patterns.iter().any(|pattern| pattern.trim().is_empty()) {
+        if words.is_empty() || words.iter().any(|word| fold(word).trim().is_empty()) {
             return Err(
                 "words: requires at least one word, and each must contain a letter or a digit",
             );
         }
-        // The default may be a DFA, which needs hundreds of bytes per byte of pattern.
-        let kind = Some(AhoCorasickKind::ContiguousNFA);
-        AhoCorasick::builder().kind(kind).build(patterns).map(Self).map_err(|_| "words: too many")
+        let cases = words.iter().flat_map(|word| [word.to_lowercase(), word.to_uppercase()]);
+        let latin: Vec<String> = cases.map(|word| to_latin(&word)).collect();
+        Ok(Self { plain: compile(words)?, latin: compile(&latin)? })
     }
 
-    /// Returns whether any of the words occurs in `folded`, which must be the output of [`fold`].
-    pub(super) fn occur_in(&self, folded: &str) -> bool {
-        self.0.is_match(folded)
+    pub(super) fn occur_in(&self, text: &Folded) -> bool {
+        is_match(&self.plain, &text.plain)
+            || text.latin.as_ref().is_some_and(|latin| is_match(&self.latin, latin))
     }
 }
 
-/// Normalizes a text to its lower-case words, with one space before, between and after them.
-pub(super) fn fold(text: &str) -> String {
+impl Folded {
+    pub(super) fn new(text: &str) -> Self {
+        let joined = text.replace(OPTIONAL_BREAK, "");
+        Self { plain: fold(text), latin: is_disguised(&joined).then(|| fold(&to_latin(text))) }
+    }
+}
+
+fn compile(words: &[String]) -> Result<Box<NFA>, &'static str> {
+    let patterns = words.iter().map(|word| {
+        let folded = fold(word);
+        if word.ends_with('*') { folded.trim_end().to_owned() } else { folded }
+    });
+    // A DFA would need hundreds of bytes per byte of pattern.
+    NFA::builder().prefilter(false).build(patterns).map(Box::new).map_err(|_| "words: too many")
+}
+
+/// Runs the automaton on every reading of the text, in which each optional break is either a space
+/// or nothing. Readings that reach the same state are merged.
+fn is_match(words: &NFA, text: &str) -> bool {
+    let start = words.start_state(Anchored::No).expect("an NFA supports unanchored searches");
+    // A reading is a state, and whether its last byte was a space.
+    let mut readings = vec![(start, false)];
+    let step = |(state, after_space), byte| match after_space && byte == b' ' {
+        true => (state, true),
+        false => (words.next_state(Anchored::No, state, byte), byte == b' '),
+    };
+    text.bytes().any(|byte| {
+        if char::from(byte) == OPTIONAL_BREAK {
+            let ended: Vec<_> = readings.iter().map(|reading| step(*reading, b' ')).collect();
+            readings.extend(ended);
+            readings.sort_unstable();
+            readings.dedup();
+            readings.truncate(READINGS_MAX);
+        } else {
+            readings.iter_mut().for_each(|reading| *reading = step(*reading, byte));
+        }
+        readings.iter().any(|(state, _)| words.is_match(*state))
+    })
+}
+
+/// Normalizes a text to its folded words, with one space before, between and after them.
+fn fold(text: &str) -> String {
     let mut folded = String::from(" ");
     let end_word = |folded: &mut String| {
         if !folded.ends_with(' ') {
             folded.push(' ');
         }
     };
-    // Convert to upper case first, which unifies `ß` with `ss` and the two forms of sigma.
-    let letters = text.nfkd().filter(|c| !is_ignored(*c)).nfc().flat_map(char::to_uppercase);
-    for c in letters.flat_map(char::to_lowercase) {
-        if !c.is_alphanumeric() && !is_combining_mark(c) {
+    for c in folding::fold(&text.replace(SEPARATORS, " ")).chars() {
+        let is_mark = is_combining_mark(c);
+        // Another script's vowel sign on a Latin letter is only decoration.
+        if is_mark
+            && folded
+                .trim_end_matches(OPTIONAL_BREAK)
+                .ends_with(|last: char| last.is_ascii_alphabetic())
+        {
+            continue;
+        }
+        if c == OPTIONAL_BREAK {
+            folded.extend((!folded.ends_with([c, ' '])).then_some(c));
+        } else if !c.is_alphanumeric() && !is_mark {
             end_word(&mut folded);
         } else if is_unspaced(c) {
             end_word(&mut folded);
@@ -54,26 +120,12 @@ pub(super) fn fold(text: &str) -> String {
     folded
 }
 
-/// Returns `true` for accents and zero-width characters, but not for the vowel signs of Indic
-/// scripts.
-fn is_ignored(c: char) -> bool {
-    matches!(c, '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{200b}'..='\u{200f}' | '\u{feff}')
-        || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
-        || matches!(c, '\u{fe00}'..='\u{fe0f}' | '\u{e0000}'..='\u{e0fff}')
-}
-
-/// Returns `true` for Thai, Lao, kana and Han. These scripts have no spaces between words, so each
-/// character counts as a word.
-fn is_unspaced(c: char) -> bool {
-    matches!(c, '\u{e00}'..='\u{eff}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn occurs(word: &str, text: &str) -> bool {
-        Words::new(&[word.to_owned()]).unwrap().occur_in(&fold(text))
+        Words::new(&[word.to_owned()]).unwrap().occur_in(&Folded::new(text))
     }
 
     #[test]
@@ -85,6 +137,20 @@ mod tests {
         assert!(occurs("free money", "Free,\n money"));
         assert!(occurs("straße", "STRASSE"));
         assert!(occurs("诈骗", "这是诈骗吗"));
+    }
+
+    #[test]
+    fn look_alike_letters_are_found_except_in_text_of_their_own_script() {
+        for text in ["s\u{441}\u{430}m", "ЅСАМ", "ѕсам 你好", "scαm", "ꜱᴄᴀᴍ", "🆂🅲🅰🅼", "это же sсam"]
+        {
+            assert!(occurs("scam", text), "{text}");
+        }
+        assert!(occurs("bitcoin", "B\u{406}TCO\u{399}N"));
+        assert!(occurs("мошенник", "Moшeнник"));
+        for (word, text) in [("pot", "открой рот пошире"), ("рот", "a café pot"), ("bum", "burn α")]
+        {
+            assert!(!occurs(word, text), "{text}");
+        }
     }
 
     #[test]
