@@ -24,6 +24,7 @@ for (const { name, file, from, to } of mutants) {
       outDir: process.argv[2],
       emptyOutDir: false,
       minify: false,
+      rolldownOptions: { output: { codeSplitting: false } },
     },
   });
 }

@@ -101,8 +101,13 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
 fn upgrade_request(url: &str, token: &str) -> Result<Request<()>, DialError> {
     let edge =
         authority(url).map_err(|reason| DialError::Unreachable(format!("{url} {reason}")))?;
-    let mut bearer = HeaderValue::try_from(format!("Bearer {token}"))
-        .map_err(|_| TokenError("the token contains invalid characters".into()))?;
+    let mut bearer =
+        HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| DialError::Refused {
+            code: ErrorCode::Unauthenticated,
+            detail: "the token contains invalid characters".into(),
+            alternatives: Vec::new(),
+            retry_after: None,
+        })?;
     bearer.set_sensitive(true);
     // The first frame of every session is a `resume` or a `sync`.
     Request::get(format!("ws://{}/v1/stream?resume=1", edge.text))

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
 use wire::ConversationId;
 use wire::change::Role;
@@ -20,6 +20,7 @@ use wire::client::event::{
 };
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
 
+use crate::Position;
 use crate::handle::Shared;
 
 /// An event delivered to the application.
@@ -74,14 +75,16 @@ pub enum Event {
         /// The conversation to reload.
         conversation: ConversationId,
     },
-    /// The user joined a conversation while the client was disconnected. Its latest messages follow,
-    /// at most 100, which may include some from before the user joined.
+    /// The user joined a conversation while the client was disconnected. All messages since the
+    /// join follow.
     Discovered {
         /// The new conversation.
         conversation: ConversationId,
         /// The `seq` of its latest message, or 0 if there is none.
         head_seq: u64,
     },
+    /// An edge has listed the user's conversations, which may have extended [`Events::position`].
+    Listed,
     /// A user started or stopped typing. Delivery is best effort.
     Typing {
         /// The conversation in which the user is typing.
@@ -148,7 +151,8 @@ pub enum Event {
     },
     /// An error that is not the response to a request from this client.
     Error(ErrorPayload),
-    /// The client has stopped permanently. This is the last event.
+    /// The client has stopped permanently, for example because its token is invalid. This is the
+    /// last event.
     Closed {
         /// Human-readable reason.
         why: String,
@@ -171,6 +175,8 @@ pub(crate) struct Queue {
 #[derive(Debug, Default)]
 struct Inner {
     events: VecDeque<Event>,
+    /// Covers the messages that have left the queue.
+    position: Position,
     messages: usize,
     overflowed: bool,
     reader_gone: bool,
@@ -199,7 +205,8 @@ impl Queue {
         }
         let mut event = event;
         match &mut event {
-            Event::Message { .. } => {
+            Event::Message { conversation, message } => {
+                inner.position.limit(*conversation, message.seq.saturating_sub(1));
                 if inner.messages >= self.capacity {
                     inner.overflowed = true;
                     return Err(Full);
@@ -227,6 +234,11 @@ impl Queue {
         Ok(())
     }
 
+    /// Locks the queue and returns the reader's position.
+    pub(crate) fn position(&self) -> MappedMutexGuard<'_, Position> {
+        MutexGuard::map(self.inner.lock(), |inner| &mut inner.position)
+    }
+
     /// Marks the end of the event stream.
     pub(crate) fn end(&self) {
         self.inner.lock().ended = true;
@@ -241,7 +253,8 @@ impl Queue {
     fn pop(&self) -> Option<Event> {
         let mut inner = self.inner.lock();
         let event = inner.events.pop_front();
-        if matches!(event, Some(Event::Message { .. })) {
+        if let Some(Event::Message { conversation, message }) = &event {
+            inner.position.advance(*conversation, message.seq, message.epoch);
             inner.messages -= 1;
             if inner.overflowed && inner.messages <= self.capacity / 2 {
                 inner.overflowed = false;
@@ -278,6 +291,7 @@ impl Inner {
                 Event::Connected(_) | Event::Disconnected { .. },
             )
             | (Event::RateLimited { .. }, Event::RateLimited { .. })
+            | (Event::Listed, Event::Listed)
             | (Event::Error(_), Event::Error(_)) => false,
             _ => true,
         });
@@ -356,6 +370,13 @@ impl Events {
             }
             self.queue.readable.notified().await;
         }
+    }
+
+    /// Returns the position after the events that have been read. To handle every message at least
+    /// once across restarts, store it after handling a message and after [`Event::Listed`].
+    #[must_use]
+    pub fn position(&self) -> Position {
+        self.queue.position().clone()
     }
 
     /// Returns the next event if one is available, without waiting.

@@ -192,7 +192,7 @@ impl Client {
     }
 
     /// Delivers this conversation's messages with a `seq` greater than `after`, both existing and
-    /// future ones. Without this call, delivery starts at the first live message. Messages that
+    /// future ones. Without this call, delivery starts at [`Options::position`]. Messages that
     /// were already delivered are not repeated.
     ///
     /// # Errors

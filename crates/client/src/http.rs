@@ -36,7 +36,7 @@ use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
 use crate::{Ack, Endpoints, Options, Tokens, Trust};
-pub use hooks::{Bot, Hook, Subscription, SubscriptionTest};
+pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
 pub use media::TransferError;
 pub use moderation::{Evidence, Report, ReportAction, ReportPage};
 pub use push::{PushAddress, WebPushKeys, WebPushSubscription};

@@ -5,8 +5,8 @@
 //! edge redirects it, the client connects to the next edge with jittered backoff. There it presents
 //! the previous session's ticket (`resume`), requests the events it missed, and resends
 //! unacknowledged messages unchanged. [`Events`] therefore yields the same stream as without the
-//! interruption: every message of a conversation once, in `seq` order and without gaps, along with
-//! the changes to earlier messages.
+//! interruption: every message of every conversation once, in `seq` order and without gaps, along
+//! with the changes to earlier messages.
 //!
 //! The modules, in the order in which a message passes through them:
 //!
@@ -22,6 +22,7 @@
 //! | `service` | the task that owns the connection |
 //! | `order` | `seq` order per conversation: drops duplicates and repairs gaps |
 //! | `changes` | edits, deletions, reactions and membership changes, in `ver` order |
+//! | [`Position`] | how far the application has read each conversation, for use after a restart |
 //! | `events` | [`Events`], the stream that the application reads |
 //! | [`http`](mod@http) | groups, members, history, inbox, push, search, files, hooks and reports |
 //!
@@ -58,6 +59,7 @@ mod nearest;
 mod options;
 mod order;
 mod outbox;
+mod position;
 mod presence;
 mod rotation;
 mod service;
@@ -69,6 +71,7 @@ pub use handle::{Client, Pending, SendError};
 pub use http::{Http, HttpError};
 pub use nearest::Nearest;
 pub use options::{Options, Read};
+pub use position::Position;
 pub use service::State;
 pub use trust::{Trust, TrustError};
 pub use wire::client::event::AckPayload as Ack;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use wire::{ConversationId, DeviceId};
 
-use crate::{Endpoints, Tokens, Trust};
+use crate::{Endpoints, Position, Tokens, Trust};
 
 /// Selects the frames that a client processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +34,10 @@ pub struct Options {
     pub device: Option<DeviceId>,
     /// The last known `seq` of each conversation. Delivery resumes after it.
     pub cursors: BTreeMap<ConversationId, u64>,
+    /// The position that an earlier client of this user has reached. Every later message is
+    /// delivered, also from conversations that the user has joined since. Entries of `cursors`
+    /// take precedence.
+    pub position: Position,
     /// Selects the frames to process.
     pub read: Read,
     /// Maximum number of unacknowledged messages in flight per conversation. With 1, messages get
@@ -81,6 +85,7 @@ impl Options {
             tokens,
             device: None,
             cursors: BTreeMap::new(),
+            position: Position::default(),
             read: Read::Everything,
             window: 1,
             outbox_messages: 1_024,

@@ -61,6 +61,11 @@ impl<M> MessageOrder<M> {
         }
     }
 
+    /// Continues after a message of a single-region conversation that an earlier client delivered.
+    pub(crate) fn restored(last: u64, epoch: u64) -> Self {
+        Self { epoch: Some(epoch), ..Self::new(Durability::Region, Some(last)) }
+    }
+
     /// Returns the last delivered `seq`.
     pub(crate) fn last(&self) -> Option<u64> {
         self.last

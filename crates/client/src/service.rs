@@ -25,6 +25,7 @@ use crate::events::{Event, Queue};
 use crate::http::{Http, should_retry};
 use crate::order::MessageOrder;
 use crate::outbox::Outbox;
+use crate::position::FirstSession;
 use crate::presence::Presences;
 use crate::rotation::Rotation;
 use crate::{Ack, Options, SendError};
@@ -34,6 +35,8 @@ use session::SessionEnd;
 /// Number of consecutive permanent rejections that stop the client. A single one may be a spurious
 /// error from an edge that is still starting.
 const REJECTIONS_MAX: u32 = 3;
+/// Time in which the token source must replace an expired token, before the first session and later.
+const EXPIRED_GRACE: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(60)];
 /// Minimum duration of a session that counts as stable and resets the backoff.
 const STABLE_MIN: Duration = Duration::from_secs(1);
 /// Upper bound on the retry delay that an edge can request.
@@ -163,25 +166,29 @@ pub(crate) struct Service {
     pending_changes: BTreeMap<ConversationId, u64>,
     /// The ticket with which the next session resumes the previous one.
     ticket: Option<String>,
-    /// The last known `seq` of the user's conversations from which nothing has been delivered.
-    /// `None` until an edge has listed them.
-    quiet: Option<HashMap<ConversationId, u64>>,
+    /// When edges began to reject the token as expired.
+    expired_since: Option<Instant>,
+    created_at: Instant,
+    first_session: Option<FirstSession>,
 }
 
 impl Service {
     pub(crate) fn new(
-        options: Options,
+        mut options: Options,
         http: Http,
         events: Arc<Queue>,
         inputs: Inputs,
         state: watch::Sender<State>,
         rng: SmallRng,
     ) -> Self {
-        let orders = options
-            .cursors
-            .iter()
-            .map(|(id, last)| (*id, MessageOrder::new(id.shard.durability, Some(*last))))
-            .collect();
+        let mut position = std::mem::take(&mut options.position);
+        let restore = |(id, seq, epoch)| (id, MessageOrder::restored(seq, epoch));
+        let mut orders: BTreeMap<_, _> = position.unverified().map(restore).collect();
+        for (&id, &last) in &options.cursors {
+            orders.insert(id, MessageOrder::new(id.shard.durability, Some(last)));
+            position.limit(id, last);
+        }
+        *events.position() = position;
         Self {
             rotation: Rotation::new(options.backoff_min, options.backoff_max),
             outbox: Outbox::new(options.window),
@@ -201,7 +208,9 @@ impl Service {
             changes: HashMap::new(),
             pending_changes: BTreeMap::new(),
             ticket: None,
-            quiet: None,
+            expired_since: None,
+            created_at: Instant::now(),
+            first_session: None,
         }
     }
 
@@ -227,7 +236,12 @@ impl Service {
     /// Runs one session until it ends. An error stops the client.
     async fn run_session(&mut self, session: Session) -> Result<(), String> {
         let (url, started) = (session.url.clone(), Instant::now());
-        self.rejections = 0;
+        (self.rejections, self.expired_since) = (0, None);
+        // An edge delays `hello` while a home is down.
+        let age_ms = u64::try_from(self.created_at.elapsed().as_millis()).unwrap_or(0);
+        let created_ms = session.hello.server_time_ms.saturating_sub(age_ms);
+        let at_ms = self.first_session.map_or(created_ms, |first| first.at_ms);
+        self.first_session = Some(FirstSession { at_ms, is_current: self.first_session.is_none() });
         let region = session.hello.region.clone();
         tracing::debug!(edge = %url, %region, "session started");
         self.state.send_replace(State::Connected { region, edge: url.clone() });
@@ -306,7 +320,10 @@ impl Service {
             return Ok(Duration::ZERO);
         };
         self.rotation.suggest(url, alternatives);
-        if !should_retry(*code, alternatives) || *code == ErrorCode::WrongZone {
+        let grace = EXPIRED_GRACE[usize::from(self.ticket.is_some())];
+        let stays_expired = *code == ErrorCode::TokenExpired
+            && self.expired_since.get_or_insert_with(Instant::now).elapsed() >= grace;
+        if stays_expired || !should_retry(*code, alternatives) || *code == ErrorCode::WrongZone {
             self.rejections += 1;
             if self.rejections >= REJECTIONS_MAX {
                 return Err(format!("rejected by {url}: {error}"));
@@ -371,12 +388,21 @@ impl Service {
     /// Schedules syncs for the conversations followed since the last call.
     fn follow(&mut self) {
         for (conversation, after) in self.inputs.follows.take() {
-            self.orders
-                .entry(conversation)
-                .or_insert_with(|| MessageOrder::new(conversation.shard.durability, Some(after)))
-                .retry_repair();
+            self.order_after(conversation, after).retry_repair();
             self.pending_syncs.insert(conversation);
         }
+    }
+
+    /// Returns the order of a conversation. If it has none, delivery starts after `seq`.
+    fn order_after(
+        &mut self,
+        conversation: ConversationId,
+        seq: u64,
+    ) -> &mut MessageOrder<Box<MessagePayload>> {
+        self.orders.entry(conversation).or_insert_with(|| {
+            self.events.position().limit(conversation, seq);
+            MessageOrder::new(conversation.shard.durability, Some(seq))
+        })
     }
 
     fn allocate_id(&mut self) -> u64 {

@@ -8,7 +8,7 @@ import { Receipts } from "./core/receipts.ts";
 import { Syncs } from "./core/sync.ts";
 import { Emitter } from "./emitter.ts";
 import { type Failure, HearthError } from "./error.ts";
-import type { ClientEvent, EventOf, State } from "./events.ts";
+import type { ClientEvent, EventOf, Events, State } from "./events.ts";
 import { Http } from "./http.ts";
 import { type Options, withDefaults } from "./options.ts";
 import { type SendOptions, Sends, type Sent } from "./sends.ts";
@@ -30,16 +30,13 @@ export class Client {
   readonly #service: Service;
 
   constructor(options: Options) {
-    if (!options.WebSocket && !globalThis.WebSocket) {
-      throw new TypeError("this runtime has no WebSocket: pass the one from the `ws` package");
-    }
     const settings = withDefaults(options);
     const emitter = new Emitter(settings.eventMessages, () => this.#wake());
     this.#parts = {
       settings,
       emitter,
       sends: new Sends(settings, emitter),
-      syncs: new Syncs(emitter),
+      syncs: new Syncs(emitter, settings.catchUpMessages),
       receipts: new Receipts(),
       presence: new Presence(),
     };
@@ -47,6 +44,7 @@ export class Client {
     this.#service = new Service(this.#parts, this.http);
     this.on("outbox", () => this.#wake());
     this.on("rewound", ({ conversation, seq }) => this.#parts.receipts.rewind(conversation, seq));
+    if (options.position) this.#parts.syncs.restore(options.position);
     for (const [id, cursor] of Object.entries(options.cursors ?? {})) this.follow(id, cursor);
   }
 
@@ -63,11 +61,14 @@ export class Client {
     return this.on("state", ({ state }) => listener(state));
   }
 
-  /** Resolves when a session is established. Rejects if the client closes first. */
+  /**
+   * Resolves when a session is established and the edge has responded to its first request, which
+   * determines where delivery starts. Rejects if the client closes first.
+   */
   ready(): Promise<void> {
     const { promise, resolve, reject } = deferred();
     const unsubscribe = this.subscribe(({ phase, error = CLOSED }) => {
-      if (phase === "online") resolve();
+      if (phase === "online") void this.#parts.syncs.firstResponse.promise.then(resolve);
       if (phase === "closed") reject(new HearthError(error));
     });
     return promise.finally(unsubscribe);
@@ -91,10 +92,11 @@ export class Client {
   /**
    * Iterates over all events from now on, until the signal aborts or the client closes. A slow
    * reader loses no changes, because delivery pauses, for listeners too. A reader that has stopped
-   * reading fails with `overloaded`.
+   * reading fails with `overloaded`. If the client closes for any reason other than `close`, such
+   * as an invalid token, the reader throws that error after the last event.
    */
-  events({ signal }: { signal?: AbortSignal } = {}): AsyncIterableIterator<ClientEvent> {
-    return this.#parts.emitter.read(signal);
+  events({ signal }: { signal?: AbortSignal } = {}): Events {
+    return this.#parts.emitter.read(this.#parts.syncs, signal);
   }
 
   send(conversation: string, payload: MessageContent, options?: SendOptions): Sent {
@@ -155,7 +157,7 @@ export class Client {
 
   /**
    * Delivers all changes after the cursor, including any that were already delivered. Without this
-   * call, delivery of a conversation starts at its first live event.
+   * call, delivery of a conversation starts at `Options.position`.
    */
   follow(conversation: string, cursor: Cursor): void {
     this.#parts.syncs.follow(conversation, cursor);

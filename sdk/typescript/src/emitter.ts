@@ -1,7 +1,8 @@
 /** Dispatches events to listeners and readers, and holds the client's state. */
 
+import { excludeUnread, type Position } from "./core/position.ts";
 import { HearthError } from "./error.ts";
-import type { ClientEvent, State } from "./events.ts";
+import type { ClientEvent, Events, State } from "./events.ts";
 import { deferred } from "./waiting.ts";
 
 /**
@@ -59,12 +60,15 @@ export class Emitter {
   }
 
   /** Returns a reader. Events are queued from this call on, even before the first read. */
-  read(signal?: AbortSignal): AsyncIterableIterator<ClientEvent> {
+  read(source: { position(): Position }, signal?: AbortSignal): Events {
     const queue: ClientEvent[] = [];
+    let last: Position | undefined;
+    const position = () => last ?? excludeUnread(source.position(), queue);
     let readable = deferred();
     let ended: "stopped" | "overflowed" | undefined;
     const end = (reason: typeof ended) => {
       ended ??= reason;
+      last = position();
       queue.length = 0;
       unlisten();
       signal?.removeEventListener("abort", stop);
@@ -88,9 +92,18 @@ export class Emitter {
       }
       const value = queue.shift();
       this.#updateFull(queue);
-      return value ? { value } : stop();
+      if (value) return { value };
+      const error = ended ? undefined : this.state.error;
+      const done = stop();
+      if (error && error.code !== "closed") throw new HearthError(error);
+      return done;
     };
-    const reader = { next, return: async () => stop(), [Symbol.asyncIterator]: () => reader };
+    const reader = {
+      next,
+      position,
+      return: async () => stop(),
+      [Symbol.asyncIterator]: () => reader,
+    };
     return reader;
   }
 

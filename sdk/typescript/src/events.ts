@@ -4,7 +4,9 @@
  */
 
 import type { OutboxEntry } from "./core/outbox.ts";
+import type { Position } from "./core/position.ts";
 import type { Failure } from "./error.ts";
+import type { Transport } from "./options.ts";
 import type * as wire from "./types.gen.ts";
 
 export interface State {
@@ -16,6 +18,8 @@ export interface State {
   region?: string;
   /** The URL of that session's edge. */
   edge?: string;
+  /** The transport of that session. */
+  transport?: Transport;
   /** Whether missed events are still being fetched. */
   behind: boolean;
   /** Set from a `goaway` or the discovery of a nearer edge until the next session starts. */
@@ -46,10 +50,12 @@ export type ClientEvent =
    */
   | { type: "outdated"; conversation: string }
   /**
-   * The user joined a conversation while the client was disconnected. Its latest messages follow, at
-   * most 100, which may include some from before the user joined.
+   * The user joined a conversation while the client was disconnected. The messages since the join
+   * follow.
    */
   | { type: "discovered"; conversation: string; headSeq: number }
+  /** An edge has listed the user's conversations, which may have extended `Events.position`. */
+  | { type: "listed" }
   /**
    * Messages were lost with a region or by a restore from backup. Discard all messages after `seq`;
    * their replacements follow.
@@ -73,5 +79,14 @@ export type ClientEvent =
   | { type: "outbox"; entry: OutboxEntry }
   /** An error that is not related to an outbox entry. */
   | { type: "error"; conversation?: string; error: Failure };
+
+/** A reader of a client's events. */
+export interface Events extends AsyncIterableIterator<ClientEvent> {
+  /**
+   * Returns the position after the events that this reader has returned. To handle every message at
+   * least once across restarts, store it after handling a message and after `listed`.
+   */
+  position(): Position;
+}
 
 export type EventOf<Type extends ClientEvent["type"]> = Extract<ClientEvent, { type: Type }>;

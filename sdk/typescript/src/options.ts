@@ -1,6 +1,7 @@
 /** The client options and their defaults. */
 
 import type { Cursor } from "./core/order.ts";
+import type { Position } from "./core/position.ts";
 import type { Store } from "./store.ts";
 
 /**
@@ -11,6 +12,8 @@ import type { Store } from "./store.ts";
 export type TokenSource = (request: {
   reason: "connect" | "request" | "renew" | "refused";
 }) => string | Promise<string>;
+
+export type Transport = "websocket" | "sse" | "poll";
 
 export interface Bounds {
   /**
@@ -23,7 +26,7 @@ export interface Bounds {
    * once there is room.
    */
   eventMessages: number;
-  /** Timeout for one connection attempt, covering the token, the upgrade and `hello`. */
+  /** Timeout for each step of a connection attempt: the token, and each transport until `hello`. */
   dialTimeoutMs: number;
   /** Maximum delay after the first failed round over all edges. It doubles with each round. */
   backoffMinMs: number;
@@ -68,12 +71,24 @@ export interface Options extends HttpOptions {
   /** This device's id, used if the token contains none. */
   device?: string;
   /**
+   * A stored result of `Events.position`. Every later message is delivered, also from conversations
+   * that the user has joined since. By default, delivery starts at the first connection.
+   */
+  position?: Position;
+  /**
+   * Delivers at most this many of the missed messages in a conversation that has no cursor yet.
+   * Unlimited by default. Intended for user interfaces that load history when it is displayed.
+   */
+  catchUpMessages?: number;
+  /** The transports to try at each edge, in order. The default is `websocket`, `sse`, `poll`. */
+  transports?: Transport[];
+  /**
    * The positions that the application has already reached, by conversation. See `Client.follow`.
    */
   cursors?: Record<string, Cursor>;
   /**
    * A WebSocket constructor for runtimes without a global one. On Node 20, pass the one from the
-   * `ws` package.
+   * `ws` package. Without any, the client uses the other transports.
    */
   WebSocket?: new (
     url: string,

@@ -4,6 +4,7 @@ import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type Failure, isPermanent, isTokenRejected } from "./error.ts";
 import type { Http } from "./http.ts";
 import { Nearest } from "./nearest.ts";
+import type { Transport } from "./options.ts";
 import { type Connection, dial } from "./session/dial.ts";
 import type { ClientParts } from "./session/receive.ts";
 import { Session } from "./session.ts";
@@ -14,6 +15,14 @@ import { sleep, withTimeout } from "./waiting.ts";
  * is starting up.
  */
 const REJECTIONS_MAX = 3;
+/** Time in which the token source must replace an expired token. */
+const EXPIRED_GRACE_MS = 60_000;
+const EXPIRED_GRACE_AT_START_MS = 3_000;
+/**
+ * The next transport is tried after this many consecutive sessions without a response. Some proxies
+ * allow an upgrade and then drop the frames.
+ */
+const UNANSWERED_MAX = 2;
 /** A shorter session counts as a failed attempt. */
 const STABLE_MIN_MS = 1_000;
 /** Upper bound on any delay that an edge requests. */
@@ -34,6 +43,13 @@ export class Service {
   readonly #nearest: Nearest;
   readonly #rotation: Rotation;
   readonly #stop = new AbortController();
+  readonly #transports: Transport[];
+  /** The index of the transport to try first. */
+  #transport = 0;
+  #unanswered = 0;
+  #isLookingUp = false;
+  #expiredUntil: number | undefined;
+  readonly #createdAt: number;
   #ticket: string | undefined;
   #isTokenRejected = false;
   #rejections = 0;
@@ -42,12 +58,15 @@ export class Service {
   constructor(parts: ClientParts, http: Http) {
     this.#parts = parts;
     this.#http = http;
+    this.#createdAt = parts.settings.now();
+    this.#transports = parts.settings.transports ?? ["websocket", "sse", "poll"];
     this.#nearest = new Nearest(parts.settings);
     this.#rotation = new Rotation(parts.settings);
     const { signal } = this.#stop;
     for (const type of WAKE_EVENTS) {
       globalThis.addEventListener?.(type, () => this.session?.probe(), { signal });
     }
+    parts.emitter.listen(({ type }) => type === "listed" && this.#lookUpStarts(signal));
     void this.#run(signal);
     void this.#watchForNearerEdge(signal);
   }
@@ -77,7 +96,9 @@ export class Service {
     let retryAfterMs = 0;
     for (const edge of this.#rotation.round(this.#nearest.edges)) {
       try {
-        const session = await this.#dial(edge);
+        const session = await this.#dial(edge, this.#transportsInTurn(), (connection) =>
+          this.#startSession(connection),
+        );
         return this.#onSessionEnd(session, await session.ended);
       } catch (thrown) {
         const rejection = asHearthError(thrown);
@@ -86,10 +107,8 @@ export class Service {
         if (error.code !== "unreachable") this.#rotation.avoid(edge, rejection.alternatives);
         if (error.code === "wrong_zone") this.#nearest.exclude(edge);
         this.#isTokenRejected ||= isTokenRejected(error);
-        if (
-          error.code === "erased" ||
-          (isPermanent(rejection) && ++this.#rejections >= REJECTIONS_MAX)
-        )
+        const isFinal = isPermanent(rejection) || this.#staysExpired(error);
+        if (error.code === "erased" || (isFinal && ++this.#rejections >= REJECTIONS_MAX))
           void this.close(error);
       }
     }
@@ -97,14 +116,41 @@ export class Service {
     return Math.max(this.#rotation.nextBackoff(settings.random()), retryAfterMs);
   }
 
-  #dial(edge: string): Promise<Session> {
-    const { settings } = this.#parts;
-    return withTimeout(settings.dialTimeoutMs, this.#stop.signal, async (signal) => {
-      const token = await settings.token({ reason: this.#isTokenRejected ? "refused" : "connect" });
-      this.#isTokenRejected = false;
-      return dial(settings, { edge, token, signal }, (connection) =>
-        this.#startSession(connection),
-      );
+  /** Returns whether the token source has had enough time to replace an expired token. */
+  #staysExpired({ code }: Failure): boolean {
+    if (code !== "token_expired") return false;
+    const now = this.#parts.settings.now();
+    this.#expiredUntil ??= now + (this.#ticket ? EXPIRED_GRACE_MS : EXPIRED_GRACE_AT_START_MS);
+    return now >= this.#expiredUntil;
+  }
+
+  async #dial<Value>(
+    edge: string,
+    transports: Transport[],
+    adopt: (connection: Connection) => Value,
+  ): Promise<Value> {
+    const [{ settings }, stop] = [this.#parts, this.#stop.signal];
+    const reason = this.#isTokenRejected ? "refused" : "connect";
+    const token = await withTimeout(settings.dialTimeoutMs, stop, async () =>
+      settings.token({ reason }),
+    );
+    this.#isTokenRejected = false;
+    return dial(this.#parts, { edge, token, transports, stop }, adopt);
+  }
+
+  /** Returns the transports to try, starting with the one that worked last. */
+  #transportsInTurn(): Transport[] {
+    return [...new Set([...this.#transports.slice(this.#transport), ...this.#transports])];
+  }
+
+  /** Moves a session from a fallback to a better transport if that works again. */
+  async #upgrade(session: Session): Promise<void> {
+    const better = this.#transports.slice(0, this.#transport);
+    if (better.length === 0) return;
+    await this.#dial(session.edge, better, ({ link, transport }) => {
+      link.close();
+      this.#transport = this.#transports.indexOf(transport);
+      session.moveTo([session.edge], 0);
     });
   }
 
@@ -116,14 +162,19 @@ export class Service {
       stallMaxMs: settings.stallMaxMs * 2 ** Math.min(this.#stalls, STALL_DOUBLINGS_MAX),
       regionOf: (edge) => this.#nearest.regionOf(edge),
     });
+    // An edge delays `hello` while a home is down.
+    syncs.onConnect(hello.server_time_ms - Math.round(settings.now() - this.#createdAt));
     this.#ticket = resume;
     this.#rejections = 0;
+    this.#expiredUntil = undefined;
+    this.#transport = this.#transports.indexOf(connection.transport);
     this.#http.prefer(connection.edge);
     if (!this.#nearest.isMeasured) void this.#measure();
     emitter.update({
       phase: "online",
       region: hello.region,
       edge: connection.edge,
+      transport: connection.transport,
       behind: syncs.isBehind,
       moving: undefined,
       error: undefined,
@@ -133,19 +184,46 @@ export class Service {
   }
 
   /** Handles the end of a session. Returns the delay before the next round. */
-  #onSessionEnd({ edge, move, startedAt, acknowledged }: Session, error: Failure): number {
+  #onSessionEnd(
+    { edge, move, startedAt, acknowledged, responded }: Session,
+    error: Failure,
+  ): number {
     const { now, random, backoffMinMs } = this.#parts.settings;
     const isStable = now() - startedAt >= STABLE_MIN_MS;
     const isStalled = error.code === "home_unavailable";
     this.session = undefined;
+    this.#unanswered = responded || error.code !== "unreachable" ? 0 : this.#unanswered + 1;
+    if (this.#unanswered >= UNANSWERED_MAX) this.#transport++;
     this.#isTokenRejected = isTokenRejected(error);
     this.#stalls = (acknowledged ? 0 : this.#stalls) + Number(isStalled);
     if (error.code === "session_ended" || error.code === "erased") void this.close(error);
     else this.#parts.emitter.update({ phase: "connecting", behind: false, error });
     if (isStable) this.#rotation.resetBackoff();
-    if (move || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);
+    const isLeaving = move && !move.alternatives.includes(edge);
+    if (isLeaving || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);
     if (move) return move.at - now();
     return isStable ? backoffMinMs * random() : this.#rotation.nextBackoff(random());
+  }
+
+  /** Finds where delivery starts in conversations whose head was unknown at the first connection. */
+  async #lookUpStarts(signal: AbortSignal): Promise<void> {
+    if (this.#isLookingUp) return;
+    this.#isLookingUp = true;
+    const { syncs, settings } = this.#parts;
+    while (syncs.lookup && !signal.aborted) {
+      const { id, atMs } = syncs.lookup;
+      try {
+        const input = { path: { id }, query: { at_ms: atMs, limit: 1 }, signal };
+        const page = await this.#http.get("/v1/conversations/{id}/messages", input);
+        const [nearest] = page.messages;
+        syncs.onLookup(id, nearest ? nearest.seq - Number(nearest.ts_ms >= atMs) : page.head_seq);
+        this.session?.wake();
+      } catch (error) {
+        if (["not_a_member", "not_found"].includes(asHearthError(error).code)) syncs.onLookup(id);
+        else await sleep(settings.backoffMaxMs, signal);
+      }
+    }
+    this.#isLookingUp = false;
   }
 
   async #measure(): Promise<void> {
@@ -160,6 +238,7 @@ export class Service {
       await this.#measure();
       const nearer = this.session && this.#nearest.nearerThan(this.session.edge);
       if (nearer) this.session?.moveTo([nearer], 0);
+      else if (this.session) await this.#upgrade(this.session).catch(() => {});
     }
   }
 }

@@ -1,22 +1,19 @@
 /**
- * One session. It owns its socket and timer, and sends the frames that the `core` modules report as
+ * One session. It owns its link and timer, and sends the frames that the `core` modules report as
  * due.
  */
 
-import { type ClientFrame, frameOf, parse } from "./core/frames.ts";
+import { type ClientFrame, frameOf, type ServerFrame } from "./core/frames.ts";
 import { Liveness } from "./core/liveness.ts";
 import { Typing } from "./core/typing.ts";
 import type { Failure } from "./error.ts";
-import { type Connection, closeSocket } from "./session/dial.ts";
+import type { Connection } from "./session/dial.ts";
+import type { Link } from "./session/link.ts";
 import { type ClientParts, receive } from "./session/receive.ts";
 import { renewals } from "./session/renewal.ts";
 import { deferred } from "./waiting.ts";
 
 const HEARTBEAT_MIN_MS = 1_000;
-const CLOSE_CODES: Record<number, Failure["code"]> = {
-  4001: "token_expired",
-  4003: "session_ended",
-};
 
 /** The edges to which the client moves next, and the time of the move. */
 export interface Move {
@@ -37,9 +34,11 @@ export class Session {
   move: Move | undefined;
   /** Whether any operation was acknowledged in this session. */
   acknowledged = false;
+  /** Whether the edge has responded to any frame. */
+  responded = false;
   readonly #parts: ClientParts;
   readonly #options: SessionOptions;
-  readonly #socket: WebSocket;
+  readonly #link: Link;
   readonly #liveness: Liveness;
   readonly #typing = new Typing();
   readonly #stop = new AbortController();
@@ -64,13 +63,9 @@ export class Session {
       { heartbeatMs, silenceMaxMs, stallMaxMs: options.stallMaxMs },
       now(),
     );
-    this.#socket = connection.socket;
-    this.#socket.onmessage = ({ data }) => this.#read(data);
-    this.#socket.onclose = ({ code, reason }) =>
-      this.end(
-        CLOSE_CODES[code] ?? "unreachable",
-        this.#forbiddenReason ?? `connection closed: ${code} ${reason}`.trim(),
-      );
+    this.#link = connection.link;
+    this.#link.onFrame = (frame) => this.#read(frame);
+    this.#link.onClose = ({ code, message }) => this.end(code, this.#forbiddenReason ?? message);
     this.#send(options.ticket ? parts.syncs.resume(options.ticket) : parts.syncs.open());
     this.wake();
     void this.#renew(connection);
@@ -117,7 +112,7 @@ export class Session {
     if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
     this.#stop.abort();
     clearTimeout(this.#timer);
-    closeSocket(this.#socket);
+    this.#link.close();
     syncs.onDisconnect();
     receipts.onDisconnect(this.#lastReceivedAt);
     presence.onDisconnect();
@@ -125,8 +120,8 @@ export class Session {
     this.#ended.resolve({ code, message });
   }
 
-  #read(text: string): void {
-    const frame = parse(text);
+  #read(frame: ServerFrame | undefined): void {
+    this.responded ||= Boolean(frame?.re) || frame?.type === "pong";
     this.#lastReceivedAt = this.#parts.settings.now();
     this.#liveness.onFrame();
     if (frame?.type === "message.ack") {
@@ -179,7 +174,7 @@ export class Session {
   }
 
   #send(...frames: ClientFrame[]): void {
-    if (this.#socket.readyState !== this.#socket.OPEN) return;
-    for (const frame of frames) this.#socket.send(JSON.stringify(frame));
+    if (this.#stop.signal.aborted) return;
+    for (const frame of frames) this.#link.send(frame);
   }
 }

@@ -122,6 +122,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/groups/{id}/permissions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Check whether the caller may post in a group */
+        get: operations["readPermissions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/groups/{id}/bans": {
         parameters: {
             query?: never;
@@ -799,6 +816,24 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/unsubscribe/{ticket}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Show the form behind the unsubscribe link of an email digest */
+        get: operations["readUnsubscribeForm"];
+        put?: never;
+        /** Turn email digests off with one click (RFC 8058) */
+        post: operations["unsubscribeFromDigests"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/search": {
         parameters: {
             query?: never;
@@ -1099,6 +1134,26 @@ export interface paths {
         };
         /** List events that could not be delivered */
         get: operations["listDeadLetters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/messages/{seq}/preview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a preview of the first link in a message
+         * @description The server fetches the page and its image, subject to the egress rules of the tenant's zone.
+         */
+        get: operations["getLinkPreview"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1779,6 +1834,16 @@ export interface components {
             topic?: string | null;
         };
         /**
+         * @description Response to `GET /v1/groups/{id}/permissions`.
+         * @example {
+         *       "may_post": true
+         *     }
+         */
+        PermissionsResponse: {
+            /** @description False if the caller is muted, or if `post_policy` excludes their role. */
+            may_post: boolean;
+        };
+        /**
          * @description Response to `GET /v1/groups/{id}/bans`.
          * @example {
          *       "bans": [
@@ -1982,7 +2047,7 @@ export interface components {
             edited_ts_ms?: number;
             /** @description The epoch in which the change was committed. Never decreases within a conversation. */
             epoch: number;
-            /** @description Ids of the mentioned users. */
+            /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
             mentions?: string[];
             /** @description The message id. It is the same for every retry. */
             message_id: string;
@@ -2027,13 +2092,15 @@ export interface components {
             bytes?: number;
             /** @description The media type, detected from the content. */
             content_type?: string;
-            /** @description Image height in pixels. */
+            /** @description The duration of audio or video in milliseconds. */
+            duration_ms?: number;
+            /** @description The displayed height of an image or video in pixels. */
             height?: number;
             /** @description The file's id. `GET /v1/media/{id}` returns its URL. */
             media_id: string;
             /** @description The file name given by the uploader. */
             name?: string;
-            /** @description Image width in pixels. */
+            /** @description The displayed width of an image or video in pixels. */
             width?: number;
         };
         /**
@@ -2265,7 +2332,7 @@ export interface components {
             client_msg_id: string;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
-            /** @description Ids of the mentioned users. */
+            /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
             mentions?: string[];
             /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
             meta?: unknown;
@@ -2314,6 +2381,8 @@ export interface components {
          *     }
          */
         InboxEntry: {
+            /** @description The media id of the group's avatar. Absent if none is set. */
+            avatar_media_id?: string;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
             /** @description The other user in a direct conversation. */
@@ -2497,6 +2566,7 @@ export interface components {
          *       "avatar_media_id": null,
          *       "display_name": "Alice Moreau",
          *       "settings": {
+         *         "email_digest": false,
          *         "push_preview": "sender",
          *         "read_receipts": true,
          *         "show_last_seen": false,
@@ -2523,6 +2593,7 @@ export interface components {
         /**
          * @description The user's privacy and notification settings.
          * @example {
+         *       "email_digest": false,
          *       "push_preview": "sender",
          *       "read_receipts": true,
          *       "show_last_seen": false,
@@ -2530,6 +2601,8 @@ export interface components {
          *     }
          */
         UserSettingsPayload: {
+            /** @description Whether unread direct messages and mentions are mailed while the user is offline. */
+            email_digest: boolean;
             /** @description The amount of detail shown in push notifications. */
             push_preview: components["schemas"]["PushPreview"];
             /** @description Whether the user sends and receives read receipts. */
@@ -2581,6 +2654,8 @@ export interface components {
          *     }
          */
         PatchUserSettings: {
+            /** @description Whether unread direct messages and mentions are mailed while the user is offline. */
+            email_digest?: boolean | null;
             /** @description The amount of detail shown in push notifications. */
             push_preview?: components["schemas"]["PushPreview"] | null;
             /** @description Whether the user sends and receives read receipts. */
@@ -2734,6 +2809,8 @@ export interface components {
             conversations_per_minute: number;
             /** @description Number of conversations at which a user can no longer open another. */
             conversations_per_user: number;
+            /** @description The reactions that the tenant allows in addition to emoji, each as `:name:`. */
+            custom_reactions?: string[];
             /** @description Maximum size of a client text frame, in bytes. */
             frame_bytes: number;
             /** @description Frames other than messages per second. */
@@ -2792,6 +2869,8 @@ export interface components {
         ConfigResponse: {
             /** @description Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client. */
             dev_login: boolean;
+            /** @description The tenants that the development login offers, with the default first. Absent without it. */
+            dev_tenants?: string[];
             /** @description The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`. */
             edges: components["schemas"]["EdgeEntry"][];
             /** @description The optional features that the mesh currently supports, such as `receipts`. */
@@ -2849,6 +2928,8 @@ export interface components {
          *     }
          */
         DevTokenRequest: {
+            /** @description The `email` claim of the token. */
+            email?: string | null;
             /** @description The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`. */
             roles?: string[];
             /** @description The user's tenant. Defaults to the first tenant in the world file. */
@@ -2933,12 +3014,14 @@ export interface components {
          *     }
          */
         SearchHit: {
+            /** @description The message's files. Absent if it has none. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
             conversation_id: components["schemas"]["ConversationId"];
             /** @description The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap. */
             highlights: number[][];
             sender: string;
             seq: number;
-            /** @description Up to 200 characters of the message as plain text. */
+            /** @description Up to 200 characters of the message or its file names, as plain text. */
             snippet: string;
             /** @description When the message was sent, in Unix milliseconds. */
             ts_ms: number;
@@ -3038,9 +3121,11 @@ export interface components {
             bytes: number;
             /** @description The media type. Once the file is ready, this is detected from the content. */
             content_type: string;
+            /** @description The duration of audio or video in milliseconds. */
+            duration_ms?: number;
             /** @description When the URLs expire, in Unix milliseconds. */
             expires_at_ms?: number;
-            /** @description Image height in pixels. */
+            /** @description The displayed height of an image or video in pixels. */
             height?: number;
             /** @description The file's id. */
             media_id: string;
@@ -3052,11 +3137,11 @@ export interface components {
             sha256?: string;
             /** @description The processing state. Only a ready file has URLs. */
             state: components["schemas"]["MediaState"];
-            /** @description For an image, the URL of a thumbnail of at most 480 pixels per side. */
+            /** @description For a decoded image, the URL of a thumbnail of at most 480 pixels per side. */
             thumbnail_url?: string;
             /** @description A signed URL that needs no token. */
             url?: string;
-            /** @description Image width in pixels. */
+            /** @description The displayed width of an image or video in pixels. */
             width?: number;
         };
         /**
@@ -3152,7 +3237,7 @@ export interface components {
          * @description An event type that a subscription can receive.
          * @enum {string}
          */
-        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated" | "user.erased";
+        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated" | "user.erased" | "user.offline_digest";
         /**
          * @description An outgoing webhook.
          * @example {
@@ -3162,6 +3247,8 @@ export interface components {
          *       "events": [
          *         "message.new"
          *       ],
+         *       "lag_ms": 0,
+         *       "last_error": null,
          *       "state": "active",
          *       "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
          *       "url": "https://bot.example/events"
@@ -3174,6 +3261,10 @@ export interface components {
             /** @description When the subscription was created, in Unix milliseconds. */
             created_ms: number;
             events: components["schemas"]["WebhookEvent"][];
+            /** @description The age of the oldest undelivered event in milliseconds, or 0 if none is waiting. */
+            lag_ms: number;
+            /** @description The latest failed attempt to deliver an event. It remains after later attempts succeed. */
+            last_error: components["schemas"]["DeliveryError"] | null;
             /** @description The signing secret. Returned only on creation. */
             secret?: string;
             /**
@@ -3183,11 +3274,28 @@ export interface components {
              *     - `gone`: The receiver responded with status 410.
              *     - `left`: The creator can no longer read the conversation.
              *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.
+             *     - `failing`: An attempt has failed, and events are waiting for a retry.
              * @enum {string}
              */
-            state: "active" | "gone" | "left" | "demoted";
+            state: "active" | "gone" | "left" | "demoted" | "failing";
             subscription_id: string;
             url: string;
+        };
+        /**
+         * @description A failed attempt to deliver an event.
+         * @example {
+         *       "error": "status",
+         *       "failed_ms": 1767312000123,
+         *       "status": 503
+         *     }
+         */
+        DeliveryError: {
+            /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
+            error: string;
+            /** @description When the attempt failed, in Unix milliseconds. */
+            failed_ms: number;
+            /** @description The receiver's HTTP status, or null if there was no response. */
+            status: number | null;
         };
         /**
          * @description Response to `GET /v1/subscriptions`.
@@ -3200,6 +3308,8 @@ export interface components {
          *           "events": [
          *             "message.new"
          *           ],
+         *           "lag_ms": 0,
+         *           "last_error": null,
          *           "state": "active",
          *           "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
          *           "url": "https://bot.example/events"
@@ -3255,12 +3365,14 @@ export interface components {
          *     }
          */
         DeadLetter: {
-            /** @description Absent for `user.erased`. */
+            /** @description Absent for `user.erased` and `user.offline_digest`. Both versions are then 0. */
             conversation_id?: components["schemas"]["ConversationId"];
-            /** @description The erasure, if the event was `user.erased`. Both versions are then 0. */
+            /** @description The erasure, if the event was `user.erased`. */
             erasure_id?: string;
             /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
             error: string;
+            /** @description The `webhook-id`, if the event belongs to no conversation. */
+            event_id?: string;
             /** @description When delivery was abandoned, in Unix milliseconds. */
             failed_ms: number;
             /** @description The `ver` of the first event. */
@@ -3269,6 +3381,45 @@ export interface components {
             status: number | null;
             /** @description The `ver` of the last event. */
             to_ver: number;
+        };
+        /**
+         * @description Response to `GET /v1/conversations/{id}/messages/{seq}/preview`.
+         * @example {
+         *       "preview": null
+         *     }
+         */
+        LinkPreviewResponse: {
+            /** @description Null if the message has no link, or its target is forbidden, unreachable or has no title. */
+            preview: components["schemas"]["LinkPreview"] | null;
+        };
+        /**
+         * @description A summary of a linked page. The linked site controls its texts, so display them as plain text.
+         * @example {
+         *       "description": "A guide to oil lamps.",
+         *       "image": null,
+         *       "title": "Lamps",
+         *       "url": "https://example.com/lamps"
+         *     }
+         */
+        LinkPreview: {
+            description: string | null;
+            image: components["schemas"]["LinkPreviewImage"] | null;
+            title: string;
+            /** @description The link in the message, before any redirect. */
+            url: string;
+        };
+        /**
+         * @description The image of a link preview.
+         * @example {
+         *       "content_type": "image/gif",
+         *       "data": "R0lGODlhAQABAAAAADs="
+         *     }
+         */
+        LinkPreviewImage: {
+            /** @description `image/png`, `image/jpeg`, `image/gif` or `image/webp`. */
+            content_type: string;
+            /** @description The file, in base64. */
+            data: string;
         };
         /**
          * @description A bot user.
@@ -3412,9 +3563,11 @@ export interface components {
          *     }
          */
         MessageCopy: {
+            /** @description The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while the report is open. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
             /** @description The text. Empty if the server cannot read it. */
             body: string;
-            /** @description The ids of the attachments. The files themselves are not copied. */
+            /** @description The ids of the attachments. */
             media_ids?: string[];
             mentions?: string[];
             /** @description The message's `meta` as JSON text, because it may be nested too deeply for a parser. */
@@ -3911,7 +4064,7 @@ export interface components {
             body_kind?: string;
             /** @description The epoch in which the change was committed. */
             epoch: number;
-            /** @description Ids of the mentioned users. */
+            /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
             mentions?: string[];
             /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
             meta?: unknown;
@@ -4227,7 +4380,9 @@ export interface components {
             heads: {
                 [key: string]: number;
             };
-            /** @description The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only for the first `sync` or `resume` of a session. */
+            /** @description Present for the first `sync` or `resume` of a session, and for the next `sync` after a listing that was partial or had pending conversations. */
+            listing?: components["schemas"]["Listing"];
+            /** @description The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only if `listing` is present. */
             unknown: {
                 [key: string]: number;
             };
@@ -4235,6 +4390,26 @@ export interface components {
             vers: {
                 [key: string]: number;
             };
+        };
+        /**
+         * @description Describes the conversations in the `unknown` field of `sync.done`.
+         * @example {
+         *       "joined_seqs": {
+         *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17
+         *       },
+         *       "partial": false,
+         *       "pending": []
+         *     }
+         */
+        Listing: {
+            /** @description The user's `joined_seq` in each conversation in which it is greater than 1. */
+            joined_seqs: {
+                [key: string]: number;
+            };
+            /** @description Whether conversations may be missing, because the user's home has not responded yet. */
+            partial: boolean;
+            /** @description The conversations whose latest `seq` is not known, because their home has not responded yet. */
+            pending: components["schemas"]["ConversationId"][];
         };
         /**
          * @description Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one.
@@ -4361,7 +4536,7 @@ export interface components {
             attachments?: components["schemas"]["AttachmentPayload"][];
             /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
             body: string;
-            /** @description Ids of the mentioned users. */
+            /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
             mentions?: string[];
             /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
             meta?: unknown;
@@ -4558,6 +4733,8 @@ export interface components {
         Presence: "online" | "away" | "dnd" | "invisible";
         /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
         Watch: string;
+        /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
+        List: boolean;
     };
     requestBodies: never;
     headers: never;
@@ -4580,6 +4757,7 @@ export type Role = components['schemas']['Role'];
 export type PostPolicy = components['schemas']['PostPolicy'];
 export type CreateGroup = components['schemas']['CreateGroup'];
 export type ChangeSettings = components['schemas']['ChangeSettings'];
+export type PermissionsResponse = components['schemas']['PermissionsResponse'];
 export type BansResponse = components['schemas']['BansResponse'];
 export type BanEntry = components['schemas']['BanEntry'];
 export type RestrictionKind = components['schemas']['RestrictionKind'];
@@ -4653,10 +4831,14 @@ export type HookPost = components['schemas']['HookPost'];
 export type CreateSubscription = components['schemas']['CreateSubscription'];
 export type WebhookEvent = components['schemas']['WebhookEvent'];
 export type Subscription = components['schemas']['Subscription'];
+export type DeliveryError = components['schemas']['DeliveryError'];
 export type SubscriptionList = components['schemas']['SubscriptionList'];
 export type SubscriptionTest = components['schemas']['SubscriptionTest'];
 export type DeadLetterList = components['schemas']['DeadLetterList'];
 export type DeadLetter = components['schemas']['DeadLetter'];
+export type LinkPreviewResponse = components['schemas']['LinkPreviewResponse'];
+export type LinkPreview = components['schemas']['LinkPreview'];
+export type LinkPreviewImage = components['schemas']['LinkPreviewImage'];
 export type Bot = components['schemas']['Bot'];
 export type BotList = components['schemas']['BotList'];
 export type CreateReport = components['schemas']['CreateReport'];
@@ -4707,6 +4889,7 @@ export type TypingPayload = components['schemas']['TypingPayload'];
 export type ReceiptPayload = components['schemas']['ReceiptPayload'];
 export type BehindPayload = components['schemas']['BehindPayload'];
 export type SyncDonePayload = components['schemas']['SyncDonePayload'];
+export type Listing = components['schemas']['Listing'];
 export type SyncResetPayload = components['schemas']['SyncResetPayload'];
 export type GoawayPayload = components['schemas']['GoawayPayload'];
 export type ErrorPayload = components['schemas']['ErrorPayload'];
@@ -4740,6 +4923,7 @@ export type ParameterEmoji = components['parameters']['Emoji'];
 export type ParameterDevice = components['parameters']['Device'];
 export type ParameterPresence = components['parameters']['Presence'];
 export type ParameterWatch = components['parameters']['Watch'];
+export type ParameterList = components['parameters']['List'];
 export type $defs = Record<string, never>;
 export interface operations {
     createStreamToken: {
@@ -4915,6 +5099,28 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    readPermissions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller's current permissions. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PermissionsResponse"];
+                };
             };
         };
     };
@@ -5822,6 +6028,8 @@ export interface operations {
                 presence?: components["parameters"]["Presence"];
                 /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
                 watch?: components["parameters"]["Watch"];
+                /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
+                list?: components["parameters"]["List"];
             };
             header?: {
                 /** @description The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge. */
@@ -5852,6 +6060,8 @@ export interface operations {
                 presence?: components["parameters"]["Presence"];
                 /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
                 watch?: components["parameters"]["Watch"];
+                /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
+                list?: components["parameters"]["List"];
                 /** @description The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned. */
                 cursor?: string;
                 /** @description Maximum time to wait for the first event, in milliseconds. */
@@ -6085,11 +6295,57 @@ export interface operations {
             };
         };
     };
+    readUnsubscribeForm: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                ticket: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A form that posts to the same URL. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/html": unknown;
+                };
+            };
+        };
+    };
+    unsubscribeFromDigests: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                ticket: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The setting is off. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/html": unknown;
+                };
+            };
+        };
+    };
     searchMessages: {
         parameters: {
-            query: {
-                /** @description At most 32 words, `"phrases"` and `prefixes*`. A message must match all of them. */
-                q: string;
+            query?: {
+                /** @description At most 32 words, `"phrases"` and `prefixes*`. A message's text and file names must match all of them. The last word also matches as a prefix. Required unless `sender` or `has` is given. */
+                q?: string;
+                /** @description Only messages with such an attachment. */
+                has?: "file" | "image" | "video" | "audio";
                 conversation_id?: components["schemas"]["ConversationId"];
                 sender?: string;
                 /** @description An exclusive bound, in Unix milliseconds. */
@@ -6561,6 +6817,30 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["DeadLetterList"];
+                };
+            };
+        };
+    };
+    getLinkPreview: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `seq` of the message. */
+                seq: components["parameters"]["Seq"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The preview, if there is one. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LinkPreviewResponse"];
                 };
             };
         };

@@ -92,3 +92,23 @@ test("the state becomes offline and then closed, which ends readers and rejects 
   }
   expect([phases, await ready]).toEqual([["offline", "closed"], "closed"]);
 });
+
+test.each(["unauthenticated", "token_expired"])(
+  "a reader throws after repeated %s",
+  async (code) => {
+    let now = 0;
+    const fetch = async () => {
+      now += 1_000;
+      return Response.json({ code }, { status: 401 });
+    };
+    const read = async () => {
+      for await (const _ of offline({ fetch, now: () => now, random: () => 0 }).events());
+    };
+    await expect(read()).rejects.toMatchObject({ code });
+  },
+);
+
+test("a token that is not a valid header value is not retried forever", async () => {
+  const ready = offline({ token: () => "eyJ…", random: () => 0 }).ready();
+  await expect(ready).rejects.toMatchObject({ code: "unauthenticated" });
+});

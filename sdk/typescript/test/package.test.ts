@@ -1,31 +1,48 @@
 /** Tests the built package. Run `npm run build` first. */
 
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { gzipSync } from "node:zlib";
 import { minifySync } from "vite";
 import { expect, test } from "vitest";
 import * as source from "../src/index.ts";
 
-const BUDGET_BYTES = 15_000;
 const DIST = new URL("../dist/", import.meta.url);
 const require = createRequire(import.meta.url);
 
-test("all modules together, minified and gzipped, stay within the size budget", () => {
+test.each([
+  ["the client", false, 15_000],
+  ["the HTTP fallback", true, 4_000],
+])("%s, minified and gzipped, stays within its size budget", (part, isLazy, budgetBytes) => {
   const modules = readdirSync(DIST).filter((name) => name.endsWith(".js"));
-  expect(modules).toEqual(expect.arrayContaining(["index.js", "indexeddb.js"]));
+  expect(modules).toEqual(expect.arrayContaining(["index.js", "indexeddb.js", "fallback.js"]));
   let bytes = 0;
-  for (const name of modules) {
+  for (const name of modules.filter((name) => (name === "fallback.js") === isLazy)) {
     const { code, errors } = minifySync(name, readFileSync(new URL(name, DIST), "utf8"));
     expect(errors).toEqual([]);
     bytes += gzipSync(code).length;
   }
-  console.info(`@hearth/client: ${bytes} bytes`);
-  expect(bytes).toBeLessThanOrEqual(BUDGET_BYTES);
+  console.info(`${part}: ${bytes} bytes`);
+  expect(bytes).toBeLessThanOrEqual(budgetBytes);
 });
 
 test("the CommonJS build has the same exports, and the package has no dependencies", () => {
   expect(Object.keys(require("@hearth/client")).sort()).toEqual(Object.keys(source).sort());
   expect(require("@hearth/client/indexeddb")).toHaveProperty("IndexedDbStore");
   expect(require("../package.json")).not.toHaveProperty("dependencies");
+});
+
+test("the README links only to files in the package", () => {
+  const readme = readFileSync(new URL("../README.md", DIST), "utf8");
+  const links = [...readme.matchAll(/\]\(([^)#:]+)[)#]/g)].map(([, path = ""]) => path);
+  expect(links).toContain("examples/bot.js");
+  for (const path of links) {
+    expect(require("../package.json").files).toContain(path.split("/")[0]);
+    expect(existsSync(new URL(`../${path}`, DIST)), path).toBe(true);
+  }
+});
+
+test("building the package installs neither Bun nor Deno", () => {
+  const installed = Object.keys(require("../../../package-lock.json").packages);
+  expect(installed.filter((path) => /node_modules\/(bun|deno)$/.test(path))).toEqual([]);
 });

@@ -21,6 +21,16 @@ test("a repeated read receipt is sent again", () => {
   }
 });
 
+test("read receipts from before a conversation was marked as unread are not sent", () => {
+  const receipts = new Receipts();
+  receipts.add("sent", "read", 1);
+  receipts.due(0);
+  receipts.add("waiting", "read", 1);
+  for (const conversation of ["sent", "waiting"]) receipts.onMarkedUnread(conversation);
+  receipts.onDisconnect(500);
+  expect(receipts.due(5_000)).toEqual([]);
+});
+
 test("the next session resends only the receipts that may have been lost", () => {
   const receipts = new Receipts();
   receipts.add("old", "read", 1);

@@ -13,7 +13,7 @@ function setUp() {
 
 test("a slow reader pauses delivery, and missed changes are requested when it has room", async () => {
   const { emitter, delivered, syncs } = setUp();
-  const [reader, history] = [emitter.read(), historyOf(GROUP, messages(6))];
+  const [reader, history] = [emitter.read(syncs), historyOf(GROUP, messages(6))];
   for (const change of history) syncs.accept(change);
   expect([delivered.length, syncs.isBehind, [...syncs.due(0)]]).toEqual([4, true, []]);
   await Promise.all([reader.next(), reader.next()]);
@@ -24,8 +24,8 @@ test("a slow reader pauses delivery, and missed changes are requested when it ha
 });
 
 test("a stalled reader fails and unblocks the others", async () => {
-  const { emitter } = setUp();
-  const reader = emitter.read();
+  const { emitter, syncs } = setUp();
+  const reader = emitter.read(syncs);
   for (let n = 0; n < 9_000; n++) emitter.emit({ type: "outdated", conversation: GROUP });
   expect(emitter.hasCapacity).toBe(true);
   await expect(reader.next()).rejects.toMatchObject({ code: "overloaded" });
@@ -33,7 +33,8 @@ test("a stalled reader fails and unblocks the others", async () => {
 
 test("an abort ends a waiting reader", async () => {
   const stop = new AbortController();
-  const next = setUp().emitter.read(stop.signal).next();
+  const { emitter, syncs } = setUp();
+  const next = emitter.read(syncs, stop.signal).next();
   stop.abort();
   expect(await next).toMatchObject({ done: true });
 });
@@ -82,14 +83,17 @@ test("after a reconnect, conversations that began or were active meanwhile are f
   const { syncs, delivered } = setUp();
   syncs.open();
   syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 7 } }, 0);
-  expect([delivered, [...syncs.due(0)]]).toEqual([[], []]);
+  expect([delivered.splice(0), [...syncs.due(0)]]).toEqual([[{ type: "listed" }], []]);
   syncs.onDisconnect();
   syncs.resume("used");
   syncs.onRejected("#2", undefined, { code: "resume_invalid", message: "" }, 0);
   expect([...syncs.due(0)]).toMatchObject([{ id: "#3", type: "sync" }]);
   syncs.done("#3", { heads: {}, vers: {}, unknown: { [GROUP]: 9, [CHANNEL]: 150 } }, 0);
-  expect(delivered).toEqual([{ type: "discovered", conversation: CHANNEL, headSeq: 150 }]);
-  expect([...syncs.due(0)][0]).toHaveProperty("payload.after", { [GROUP]: 7, [CHANNEL]: 50 });
+  expect(delivered).toEqual([
+    { type: "discovered", conversation: CHANNEL, headSeq: 150 },
+    { type: "listed" },
+  ]);
+  expect([...syncs.due(0)][0]).toHaveProperty("payload.after", { [GROUP]: 7, [CHANNEL]: 0 });
 });
 
 test("delivery continues at first_seq when the missed messages have expired", () => {

@@ -33,6 +33,8 @@ export function driver({ Client, WebSocket, storeOf, report }) {
         token: () => token,
         store: storeOf(user),
         device: "driver-1",
+        // The scenarios inject their faults into WebSocket frames.
+        transports: ["websocket"],
         discovery: "off",
         dialTimeoutMs: TIMEOUT_MS,
         stallMaxMs: TIMEOUT_MS,

@@ -8,14 +8,12 @@ import { createInterface } from "node:readline";
 import { chromium } from "@playwright/test";
 
 const MODULES = {
-  "/client.js": "@hearth/client",
-  "/indexeddb.js": "@hearth/client/indexeddb",
+  "/client.js": "../../../edge/web/dist/sdk/hearth.js",
   "/commands.js": "./commands.js",
 };
 
 const PAGE = `<!doctype html><script type="module">
-  import { Client } from "/client.js";
-  import { IndexedDbStore } from "/indexeddb.js";
+  import { Client, IndexedDbStore } from "/client.js";
   import { driver } from "/commands.js";
   const report = (event) => writeLine(JSON.stringify(structuredClone(event)));
   window.run = driver({ Client, storeOf: (user) => new IndexedDbStore(user), report });

@@ -31,6 +31,22 @@ pub struct Subscription {
     pub conversation_id: Option<ConversationId>,
     /// The key that signs deliveries. Returned only at creation.
     pub secret: Option<String>,
+    /// The latest failed attempt. It remains after later attempts succeed.
+    pub last_error: Option<DeliveryError>,
+    /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
+    #[serde(default)]
+    pub lag_ms: u64,
+}
+
+/// A failed attempt to deliver an event.
+#[derive(Clone, Debug, Deserialize)]
+pub struct DeliveryError {
+    /// When the attempt failed, in Unix milliseconds.
+    pub failed_ms: u64,
+    /// The receiver's HTTP status, if it responded.
+    pub status: Option<u16>,
+    /// The cause: `status`, `unreachable` or `address_forbidden`.
+    pub error: String,
 }
 
 /// The result of sending a test event.

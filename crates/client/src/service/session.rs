@@ -2,6 +2,7 @@
 //! missing messages, [`liveness`] decides when to abandon an edge, and [`renewal`] refreshes the
 //! token.
 
+mod late;
 mod liveness;
 mod receive;
 mod renewal;
@@ -57,6 +58,7 @@ struct SessionState {
     /// The previous session's resume ticket, until it has been sent.
     ticket: Option<String>,
     renewals: BoxStream<'static, String>,
+    late_starts: late::Starts,
     /// A renewed token that has yet to be sent.
     fresh_token: Option<String>,
 }
@@ -80,6 +82,7 @@ impl Service {
                 &session.identity,
                 session.hello.server_time_ms,
             ),
+            late_starts: futures_util::stream::pending().boxed(),
             fresh_token: None,
             ticket: self.ticket.replace(session.hello.resume).filter(|ticket| !ticket.is_empty()),
         };
@@ -199,6 +202,10 @@ impl Service {
                 None => return Err(SessionEnd::Closed),
             },
             Some(token) = state.renewals.next() => state.fresh_token = Some(token),
+            Some((conversation, start)) = state.late_starts.next() => match start {
+                Some(after) => follows.add(conversation, after),
+                None => events.position().remove(conversation),
+            },
             () = follows.changed.notified() => self.follow(),
             () = typing.changed.notified() => {}
             () = receipts.changed.notified() => {}
@@ -219,6 +226,7 @@ impl Service {
 
     fn wakes_at(&self, state: &SessionState) -> Instant {
         let sync = (self.may_sync() || state.syncs.needs_opening).then_some(state.syncs.not_before);
+        let sync = sync.or(state.syncs.list_at.map(|at| at.max(state.syncs.not_before)));
         let goaway_at = state.goaway.as_ref().map(|(at, _)| *at);
         let receipts = self.inputs.receipts.wakes_at(Instant::now());
         let wakes = [sync, goaway_at, self.outbox.wakes_at(), receipts].into_iter().flatten();

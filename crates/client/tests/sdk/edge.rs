@@ -12,6 +12,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 use wire::ConversationId;
+use wire::client::event::Listing;
 
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -157,6 +158,15 @@ impl Conn {
                 return frame;
             }
         }
+    }
+
+    /// Expects an empty `sync`, and responds with the heads in `unknown`.
+    pub async fn list(&mut self, unknown: Value, listing: Listing) {
+        let frame = tokio::time::timeout(TIMEOUT, self.0.next()).await.expect("a request");
+        let frame: Value = serde_json::from_slice(&frame.unwrap().unwrap().into_data()).unwrap();
+        assert_eq!(frame["payload"], json!({"after": {}}));
+        let payload = json!({"heads": {}, "unknown": unknown, "listing": listing});
+        self.send_frame(json!({"type": "sync.done", "re": frame["id"], "payload": payload})).await;
     }
 
     /// Expects a `sync` as the next frame. Returns the frame and the `seq` that it syncs after.

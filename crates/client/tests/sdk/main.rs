@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod edge;
+mod position;
 mod renewal;
 
 use std::time::Duration;

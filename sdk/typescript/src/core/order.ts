@@ -88,6 +88,11 @@ export class ChangeOrder {
     return this.#repair === "needed";
   }
 
+  /** Sets where the delivery of messages starts, unless it has already started. */
+  startAfter(seq: number): void {
+    if (seq < Infinity) this.#position.seq ??= seq;
+  }
+
   /** Accepts a change in arrival order, and yields the changes that can now be delivered. */
   *accept(change: Change): Generator<ClientEvent> {
     const { ver, epoch } = change.payload;
@@ -129,6 +134,7 @@ export class ChangeOrder {
   nextRequest(): SyncRequest {
     const { seq = 0, ver = 0 } = this.#position;
     this.#repair = "requested";
+    this.#bySeq ||= this.#position.ver === undefined;
     if (this.#buffer.overflowed) this.#buffer.clear();
     if (this.#probe) return { by: "seq", after: this.#probe.afterSeq };
     return this.#bySeq ? { by: "seq", after: seq } : { by: "ver", after: ver };

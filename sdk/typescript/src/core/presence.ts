@@ -15,6 +15,10 @@ export class Presence {
   #choice: PresenceChoice | undefined;
   #sentChoice: PresenceChoice | undefined;
 
+  get choice(): PresenceChoice | undefined {
+    return this.#choice;
+  }
+
   set(choice: PresenceChoice): void {
     this.#choice = choice;
   }

@@ -49,6 +49,13 @@ export class Receipts {
     }
   }
 
+  /** Drops an earlier read receipt, which would clear `marked_unread` if it were sent now. */
+  onMarkedUnread(conversation: string): void {
+    const receipt = this.#receipts.get(`read${conversation}`);
+    if (receipt) this.#unsent.delete(receipt);
+    this.#receipts.delete(`read${conversation}`);
+  }
+
   onDisconnect(lastReceivedAt: number): void {
     for (const receipt of this.#receipts.values()) {
       if ((receipt.sentAt ?? Infinity) + DURABLE_AFTER_MS > lastReceivedAt)

@@ -8,11 +8,14 @@ import type { Change, ClientEvent } from "../events.ts";
 import type {
   JoinedPayload,
   LeftPayload,
+  Listing,
   SyncDonePayload,
   SyncResetPayload,
 } from "../types.gen.ts";
+import { type Deferred, deferred } from "../waiting.ts";
 import type { ClientFrame } from "./frames.ts";
 import { ChangeOrder, type Cursor } from "./order.ts";
+import { type Position, QuietConversations } from "./position.ts";
 
 /**
  * Maximum number of conversations per frame. Kept small, so that a rejected frame is cheap to
@@ -25,10 +28,7 @@ const RETRY_MS = 200;
 /** Prefix of `sync` frame ids. No `client_msg_id` can start with it. */
 const ID_PREFIX = "#";
 
-/** Maximum number of messages delivered from a conversation that the client was not following. */
-const DISCOVERED_MESSAGES_MAX = 100;
-
-type Done = Pick<SyncDonePayload, "heads" | "vers"> & Partial<Pick<SyncDonePayload, "unknown">>;
+type Done = Pick<SyncDonePayload, "heads" | "vers"> & Partial<SyncDonePayload>;
 
 /** The destination of events. */
 export interface Sink {
@@ -37,6 +37,7 @@ export interface Sink {
 }
 
 export class Syncs {
+  readonly firstResponse: Deferred<void> = deferred();
   readonly #sink: Sink;
   readonly #orders = new Map<string, ChangeOrder>();
   /** The conversations that have a gap to repair. */
@@ -47,22 +48,60 @@ export class Syncs {
   readonly #memberships = new Map<string, number>();
   /** The last `seq` that a `behind` frame has announced. */
   readonly #announced = new Map<string, number>();
-  /**
-   * The last known `seq` of the user's conversations that are not followed. It is infinite after
-   * `unfollow`, so that a reconnect does not follow the conversation again.
-   */
-  readonly #quiet = new Map<string, number>();
-  /** Whether an edge has ever listed the user's conversations. */
-  #isListed = false;
+  readonly #quiet: QuietConversations;
+  readonly #catchUpMessages: number;
   /** The session's first request. Its response lists the conversations that it did not name. */
-  #opening: "rejected" | "sent" | "answered" = "answered";
+  #opening: "due" | "sent" | "answered" = "answered";
   #frames = 0;
   #resumeId: string | undefined;
   #batch = BATCH_MAX;
   #notBefore = 0;
 
-  constructor(sink: Sink) {
+  constructor(sink: Sink, catchUpMessages: number = Infinity) {
     this.#sink = sink;
+    this.#catchUpMessages = catchUpMessages;
+    this.#quiet = new QuietConversations(catchUpMessages < Infinity);
+  }
+
+  /** Returns the position after all events that have been emitted. */
+  position(): Position {
+    const conversations: Position["conversations"] = {};
+    for (const id of new Set([...this.#quiet.seqs.keys(), ...this.#orders.keys()])) {
+      const seq = this.#quiet.seqs.get(id);
+      const quiet = seq === undefined ? null : { seq };
+      conversations[id] = this.cursor(id) ?? (seq === Infinity ? "unfollowed" : quiet);
+    }
+    return { listed: this.#quiet.isListed, sinceMs: this.#quiet.sinceMs, conversations };
+  }
+
+  restore({ listed, sinceMs, conversations }: Position): void {
+    this.#quiet.isListed = listed;
+    this.#quiet.sinceMs = sinceMs;
+    for (const [id, cursor] of Object.entries(conversations)) {
+      if (cursor === "unfollowed") this.unfollow(id);
+      else if (cursor?.ver === undefined) this.#quiet.seqs.set(id, cursor?.seq);
+      else this.follow(id, cursor);
+    }
+  }
+
+  onConnect(serverTimeMs: number): void {
+    this.#quiet.onConnect(serverTimeMs);
+  }
+
+  /** The next conversation in which the last message before `atMs` must be looked up. */
+  get lookup(): { id: string; atMs: number } | undefined {
+    const [id] = this.#quiet.late.keys();
+    return id ? { id, atMs: this.#quiet.sinceMs ?? 0 } : undefined;
+  }
+
+  /** Handles the result of a lookup. `seq` is absent if the user has left the conversation. */
+  onLookup(id: string, seq?: number): void {
+    const { late, seqs } = this.#quiet;
+    if (seq === undefined) seqs.delete(id);
+    else if (!this.cursor(id) && seqs.has(id) && seqs.get(id) === undefined) {
+      this.follow(id, { seq: Math.max(seq, late.get(id) ?? 0) });
+    }
+    late.delete(id);
   }
 
   get isBehind(): boolean {
@@ -88,13 +127,22 @@ export class Syncs {
 
   unfollow(conversation: string): void {
     for (const map of [this.#orders, this.#repairing, this.#announced]) map.delete(conversation);
-    this.#quiet.set(conversation, Infinity);
+    this.#quiet.seqs.set(conversation, Infinity);
   }
 
   accept(change: Change): void {
     const { conversation } = change;
     const known = this.#orders.get(conversation);
+    if (!known && this.#quiet.awaitsStart(conversation)) {
+      // The messages are requested once the start is known.
+      this.#quiet.listSoon();
+      return;
+    }
     const order = known ?? new ChangeOrder(conversation);
+    if (change.type === "message") {
+      const { seq } = change.payload;
+      order.startAfter(Math.min(this.#startOf(conversation, seq), seq - 1));
+    }
     this.#orders.set(conversation, order);
     // The first change is always delivered, because without it there is no cursor to resume from.
     const isDropped = known && !this.#sink.hasCapacity;
@@ -117,7 +165,7 @@ export class Syncs {
   left(conversation: string, payload: LeftPayload): void {
     if (!this.#recordMembership(conversation, payload.ver)) return;
     this.unfollow(conversation);
-    this.#quiet.delete(conversation);
+    this.#quiet.seqs.delete(conversation);
     this.#sink.emit({ type: "left", conversation, payload });
   }
 
@@ -149,15 +197,19 @@ export class Syncs {
   }
 
   *due(now: number): Generator<ClientFrame> {
-    if (this.#opening === "rejected" && this.#notBefore <= now) yield this.open();
+    if (this.#quiet.listAt <= now) {
+      this.#quiet.onRequested(now);
+      this.#opening = "due";
+    }
+    if (this.#opening === "due" && this.#notBefore <= now) yield this.open();
     while (this.nextDeadline() <= now) yield { type: "sync", ...this.#buildRequest() };
   }
 
   nextDeadline(): number {
-    if (this.#opening === "rejected") return this.#notBefore;
+    if (this.#opening === "due") return this.#notBefore;
     return this.#inFlight.size < IN_FLIGHT_MAX && this.#needingSync().length > 0
       ? this.#notBefore
-      : Infinity;
+      : this.#quiet.listAt;
   }
 
   /** Returns whether `re` refers to one of these frames. */
@@ -165,7 +217,7 @@ export class Syncs {
     return re.startsWith(ID_PREFIX);
   }
 
-  done(re: string, { heads, vers, unknown = {} }: Done, now: number): void {
+  done(re: string, { heads, vers, unknown = {}, listing }: Done, now: number): void {
     for (const [conversation, order] of this.#close(re)) {
       const [seq, ver] = [heads[conversation], vers[conversation]];
       if (seq === undefined || ver === undefined) order.onSyncFailed();
@@ -173,8 +225,9 @@ export class Syncs {
       if (order.wantsSync) this.#notBefore = Math.max(this.#notBefore, now + RETRY_MS);
     }
     this.#opening = "answered";
-    for (const [conversation, seq] of Object.entries(unknown)) this.#onUnknown(conversation, seq);
-    this.#isListed = true;
+    // Edges of earlier versions send only `unknown`.
+    if (listing || Object.keys(unknown).length > 0) this.#onListing(unknown, listing ?? {}, now);
+    this.firstResponse.resolve();
   }
 
   /**
@@ -185,7 +238,8 @@ export class Syncs {
     const isTicketError = re === this.#resumeId && subject === undefined;
     const canRetry = isRetryable(error) || mayBeTransient(error);
     const isFinal = !canRetry && !isTicketError;
-    if (!isFinal && subject === undefined && this.#opening === "sent") this.#opening = "rejected";
+    const mayReopen = !isFinal || requested.length > 0;
+    if (mayReopen && subject === undefined && this.#opening === "sent") this.#opening = "due";
     if (canRetry) this.#notBefore = now + (error.retryAfterMs ?? RETRY_MS);
     // Request conversations one at a time, to find the one that caused the frame to be rejected.
     if (isFinal && requested.length > 1) this.#batch = 1;
@@ -197,6 +251,7 @@ export class Syncs {
 
   /** Handles a lost connection. The next session requests everything that may have been missed. */
   onDisconnect(): void {
+    this.#quiet.onDisconnect();
     this.#inFlight.clear();
     this.#announced.clear();
     this.#batch = BATCH_MAX;
@@ -204,15 +259,23 @@ export class Syncs {
     for (const conversation of this.#orders.keys()) this.#resync(conversation);
   }
 
-  /** Follows a conversation that began or received messages since the previous session. */
-  #onUnknown(conversation: string, headSeq: number): void {
-    if (this.#orders.has(conversation)) return;
-    const known = this.#quiet.get(conversation);
-    this.#quiet.set(conversation, Math.max(known ?? 0, headSeq));
-    if (!this.#isListed) return;
-    const seq = Math.max(known ?? 0, headSeq - DISCOVERED_MESSAGES_MAX);
-    if (seq < headSeq) this.follow(conversation, { seq });
-    if (known === undefined) this.#sink.emit({ type: "discovered", conversation, headSeq });
+  /** Follows the conversations that began or received messages since the client's position. */
+  #onListing(heads: Record<string, number>, listing: Partial<Listing>, now: number): void {
+    const isFollowed = (id: string) => this.cursor(id) !== undefined;
+    const { discovered, behind } = this.#quiet.onListing(heads, listing, isFollowed, now);
+    for (const id of behind) this.follow(id, { seq: this.#startOf(id, heads[id]) });
+    for (const conversation of discovered) {
+      this.#sink.emit({ type: "discovered", conversation, headSeq: heads[conversation] ?? 0 });
+    }
+    this.#sink.emit({ type: "listed" });
+  }
+
+  /** Returns the `seq` after which a quiet conversation starts. It is infinite if unknown. */
+  #startOf(conversation: string, headSeq = 0): number {
+    return Math.max(
+      this.#quiet.seqs.get(conversation) ?? Infinity,
+      headSeq - this.#catchUpMessages,
+    );
   }
 
   #needingSync(): [string, ChangeOrder][] {
@@ -226,6 +289,7 @@ export class Syncs {
     const requested = new Map(this.#needingSync().slice(0, this.#batch));
     const maps: Record<"seq" | "ver", Record<string, number>> = { seq: {}, ver: {} };
     for (const [conversation, order] of requested) {
+      order.startAfter(this.#startOf(conversation));
       const { by, after } = order.nextRequest();
       maps[by][conversation] = after;
     }
@@ -250,9 +314,13 @@ export class Syncs {
   }
 
   #giveUp(conversation: string, error: Failure): void {
+    const seq = this.cursor(conversation)?.seq;
     this.unfollow(conversation);
+    // Unless the conversation is gone, the next session or message tries again from here.
+    if (error.code === "not_found") this.#quiet.seqs.delete(conversation);
+    else this.#quiet.seqs.set(conversation, seq);
     if (error.code === "not_a_member") {
-      this.#quiet.delete(conversation);
+      this.#quiet.seqs.delete(conversation);
       this.#sink.emit({ type: "left", conversation });
     } else this.#sink.emit({ type: "error", conversation, error });
   }

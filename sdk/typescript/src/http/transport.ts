@@ -7,6 +7,7 @@ export interface Attempt {
   url: string;
   method?: string;
   token?: string;
+  headers?: Record<string, string>;
   body?: unknown;
   signal: AbortSignal;
 }
@@ -16,13 +17,22 @@ export async function request<ResponseBody>(
   send: typeof fetch,
   attempt: Attempt,
 ): Promise<ResponseBody> {
+  const response = await fetchOk(send, attempt);
+  return response.status === 204 ? (undefined as ResponseBody) : response.json();
+}
+
+/** Like `request`, but does not read the body of a successful response. */
+export async function fetchOk(send: typeof fetch, attempt: Attempt): Promise<Response> {
   const { url, method = "GET", token, body, signal } = attempt;
-  const headers: Record<string, string> = {};
+  const headers = { ...attempt.headers };
+  // `fetch` would fail as it does without a network, and the request would be retried.
+  if (token && /[^ -~]/.test(token.trimEnd())) {
+    throw new HearthError({ code: "unauthenticated", message: "the token is malformed" });
+  }
   if (token) headers.authorization = `Bearer ${token}`;
   if (body) headers["content-type"] = "application/json";
   const response = await send(url, { method, headers, body: JSON.stringify(body), signal });
-  if (response.status === 204) return undefined as ResponseBody;
-  if (response.ok) return response.json();
+  if (response.ok) return response;
   // An intermediate proxy may respond without a problem document.
   const problem: Problem | undefined = await response.json().catch(() => undefined);
   const headerMs = Number(response.headers.get("retry-after")) * 1_000 || undefined;

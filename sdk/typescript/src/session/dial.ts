@@ -1,18 +1,23 @@
 /**
- * One connection attempt to one edge: stream token, upgrade, `hello`.
+ * One connection attempt to one edge: a stream token, then each transport until one yields `hello`.
  *
  * A browser cannot see why a WebSocket upgrade was rejected. `POST /v1/ws/token` performs the same
- * checks and returns a problem document, so it is always called first.
+ * checks and returns a problem document, so it is always called first. If it succeeds and the
+ * upgrade fails, the network probably blocks WebSockets.
  */
 
-import { parse } from "../core/frames.ts";
+import { asHearthError, HearthError } from "../error.ts";
 import { request } from "../http/transport.ts";
-import type { Settings } from "../options.ts";
+import type { Transport } from "../options.ts";
 import type { Hello, StreamTokenResponse } from "../types.gen.ts";
+import { withTimeout } from "../waiting.ts";
+import { type Link, openWebSocket } from "./link.ts";
+import type { ClientParts } from "./receive.ts";
 
 export interface Connection {
   edge: string;
-  socket: WebSocket;
+  transport: Transport;
+  link: Link;
   hello: Hello;
   /** The identity token with which the session started. */
   token: string;
@@ -23,33 +28,38 @@ export interface Connection {
  * may arrive before a promise resolves.
  */
 export async function dial<Session>(
-  settings: Settings,
-  { edge, token, signal }: { edge: string; token: string; signal: AbortSignal },
+  { settings, presence }: ClientParts,
+  attempt: { edge: string; token: string; transports: Transport[]; stop: AbortSignal },
   adopt: (connection: Connection) => Session,
 ): Promise<Session> {
-  const body = { device_id: settings.device };
-  const attempt = { url: `${edge}/v1/ws/token`, method: "POST", token, body, signal };
-  const stream = await request<StreamTokenResponse>(settings.fetch, attempt);
-  if (signal.aborted) throw signal.reason;
-  const Socket = settings.WebSocket ?? WebSocket;
-  // The first frame of every session is a `resume` or a `sync`.
-  const url = `${edge.replace(/^http/, "ws")}/v1/stream?resume=1`;
-  const socket = new Socket(url, ["hearth.v1", `hearth.token.${stream.token}`]) as WebSocket;
-  return new Promise((resolve, reject) => {
-    signal.addEventListener("abort", () => closeSocket(socket));
-    socket.onerror = socket.onclose = () => reject(new Error("the upgrade failed"));
-    socket.onmessage = ({ data }) => {
-      const frame = parse(data);
-      if (frame?.type === "hello") resolve(adopt({ edge, socket, hello: frame.payload, token }));
-    };
-  });
-}
-
-/**
- * Closes the socket without waiting for the closing handshake, which never completes on a half-open
- * connection.
- */
-export function closeSocket(socket: WebSocket): void {
-  socket.onmessage = socket.onclose = null;
-  socket.close(1000);
+  const { edge, token, transports, stop } = attempt;
+  const [url, body] = [`${edge}/v1/ws/token`, { device_id: settings.device }];
+  const stream = await withTimeout(settings.dialTimeoutMs, stop, (signal) =>
+    request<StreamTokenResponse>(settings.fetch, { url, method: "POST", token, body, signal }),
+  );
+  const open = async (transport: Transport, signal: AbortSignal) => {
+    const fallback = transport !== "websocket" && (await import("../fallback.ts"));
+    if (signal.aborted) throw signal.reason;
+    const link: Link = fallback
+      ? new fallback.HttpLink(settings, edge, transport, presence.choice)
+      : openWebSocket(settings, edge, stream.token);
+    signal.addEventListener("abort", () => link.close());
+    return new Promise<Session>((resolve, reject) => {
+      link.onClose = (error) => reject(new HearthError(error));
+      link.onFrame = (frame) => {
+        if (frame?.type !== "hello") return;
+        resolve(adopt({ edge, transport, link, hello: frame.payload, token }));
+      };
+    });
+  };
+  let failure: unknown = "`transports` is empty";
+  for (const transport of transports) {
+    try {
+      return await withTimeout(settings.dialTimeoutMs, stop, (signal) => open(transport, signal));
+    } catch (thrown) {
+      failure = thrown;
+      if (asHearthError(thrown).code !== "unreachable") break;
+    }
+  }
+  throw failure;
 }

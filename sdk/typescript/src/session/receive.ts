@@ -52,6 +52,7 @@ export function receive(parts: ClientParts, frame: ServerFrame, now: number): un
     case "presence":
       return emitter.emit({ type, payload });
     case "conversation.settings":
+      if (payload.marked_unread) parts.receipts.onMarkedUnread(conversation);
       return emitter.emit({ type: "settings", conversation, payload });
     case "user.updated":
       return emitter.emit(

@@ -17,7 +17,6 @@ use crate::changes::ChangeVersion;
 use crate::events::Event;
 use crate::handle::SendError;
 use crate::options::Read;
-use crate::order::MessageOrder;
 use crate::outbox::RejectOutcome;
 use crate::service::Service;
 
@@ -64,7 +63,7 @@ impl Service {
         };
         match frame {
             Frame::Ack(ack) => self.receive_ack(&envelope, ack, state),
-            Frame::Message(message) => self.receive_message(&envelope, message),
+            Frame::Message(message) => self.receive_message(&envelope, message, state),
             Frame::Edited(edit) => {
                 let at = ChangeVersion { epoch: edit.epoch, ver: edit.ver };
                 let edit = Box::new(edit);
@@ -139,13 +138,22 @@ impl Service {
         }
     }
 
-    fn receive_message(&mut self, envelope: &Envelope<()>, message: MessagePayload) {
+    fn receive_message(
+        &mut self,
+        envelope: &Envelope<()>,
+        message: MessagePayload,
+        state: &mut SessionState,
+    ) {
         let Some(conversation) = conversation_of(envelope) else { return };
         if !self.orders.contains_key(&conversation) {
             // A cursor set by the application takes precedence over the first message to arrive.
             self.follow();
-            let durability = conversation.shard.durability;
-            self.orders.entry(conversation).or_insert_with(|| MessageOrder::new(durability, None));
+            if self.events.position().awaits_start(conversation, state.syncs.is_listed) {
+                // This message is requested again once the start is known.
+                return state.syncs.list_soon();
+            }
+            let known = self.events.position().seq(conversation).unwrap_or(u64::MAX);
+            self.order_after(conversation, known.min(message.seq.saturating_sub(1)));
         }
         let version = ChangeVersion { epoch: message.epoch, ver: message.ver };
         self.changes.entry(conversation).or_default().record_message(version, message.seq);
@@ -184,11 +192,7 @@ impl Service {
         }
         let joined_after = joined.joined_seq.saturating_sub(1);
         self.follow();
-        let durability = conversation.shard.durability;
-        let order = self
-            .orders
-            .entry(conversation)
-            .or_insert_with(|| MessageOrder::new(durability, Some(joined_after)));
+        let order = self.order_after(conversation, joined_after);
         if order.last().is_some_and(|last| last < joined.head_seq) {
             order.retry_repair();
             self.pending_syncs.insert(conversation);
@@ -200,9 +204,7 @@ impl Service {
         let Some(conversation) = conversation_of(envelope) else { return };
         if self.is_new_membership_change(conversation, left.ver) {
             self.orders.remove(&conversation);
-            if let Some(quiet) = &mut self.quiet {
-                quiet.remove(&conversation);
-            }
+            self.events.position().remove(conversation);
             self.pending_syncs.remove(&conversation);
             self.pending_changes.remove(&conversation);
             self.changes.remove(&conversation);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use wire::client::event::{
-    Envelope, ErrorPayload, MessagePayload, SyncDonePayload, SyncResetPayload,
+    Envelope, ErrorPayload, Listing, MessagePayload, SyncDonePayload, SyncResetPayload,
 };
 use wire::client::request::{Request, RequestBody, SyncAfter};
 use wire::{ConversationId, ErrorCode};
 
-use super::SessionState;
+use super::{SessionState, late};
 use crate::changes::SyncOutcome;
 use crate::events::Event;
 use crate::options::Read;
@@ -21,9 +21,9 @@ use crate::service::Service;
 const BATCH_MAX: usize = 64;
 /// Delay before a gap is requested again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
-
-/// Maximum number of messages delivered from a conversation that the client was not following.
-const DISCOVERED_MESSAGES_MAX: u64 = 100;
+/// Bounds of the growing delay before an incomplete listing is requested again.
+const LIST_DELAY_MIN: Duration = Duration::from_millis(500);
+const LIST_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The `sync` requests of one session.
 pub(super) struct Syncs {
@@ -37,6 +37,11 @@ pub(super) struct Syncs {
     /// first response lists the user's other conversations.
     pub(super) needs_opening: bool,
     has_response: bool,
+    /// Whether the edge has listed every conversation with its head.
+    pub(super) is_listed: bool,
+    /// When to send a request for another listing, if the last one was incomplete.
+    pub(super) list_at: Option<Instant>,
+    list_delay: Duration,
 }
 
 impl Syncs {
@@ -48,7 +53,15 @@ impl Syncs {
             resume: None,
             needs_opening: true,
             has_response: false,
+            is_listed: false,
+            list_at: None,
+            list_delay: LIST_DELAY_MIN,
         }
+    }
+
+    /// Brings the next listing forward, because a home has started to respond.
+    pub(super) fn list_soon(&mut self) {
+        self.list_at = self.list_at.map(|at| at.min(Instant::now() + LIST_DELAY_MIN));
     }
 
     pub(super) fn has_outstanding(&self) -> bool {
@@ -64,12 +77,18 @@ impl Service {
     }
 
     /// Builds the frame that opens a session and requests the missed messages. In a follow-up
-    /// session it is a `resume`, which also ends the previous session, on any edge.
+    /// session it is a `resume`, which also ends the previous session, on any edge. It is repeated
+    /// as a `sync` while the listing in its response is incomplete.
     pub(super) fn next_opening(
         &mut self,
         state: &mut SessionState,
         now: Instant,
     ) -> Option<Request> {
+        if state.syncs.list_at.is_some_and(|at| at <= now) {
+            state.syncs.list_delay = LIST_DELAY_MAX.min(state.syncs.list_delay * 3 / 2);
+            state.syncs.list_at = Some(now + state.syncs.list_delay);
+            state.syncs.needs_opening = true;
+        }
         if now < state.syncs.not_before || !std::mem::take(&mut state.syncs.needs_opening) {
             return None;
         }
@@ -143,35 +162,38 @@ impl Service {
             state.syncs.not_before = Instant::now() + RETRY_BACKOFF;
         }
         state.syncs.has_response = true;
-        self.on_unknown(&done.unknown);
+        // Edges of earlier versions send only `unknown`.
+        if self.options.read != Read::Acks && (done.listing.is_some() || !done.unknown.is_empty()) {
+            let listing = done.listing.clone().unwrap_or_default();
+            state.syncs.is_listed = listing.is_complete();
+            state.syncs.list_at =
+                (!listing.is_complete()).then(|| Instant::now() + state.syncs.list_delay);
+            self.on_listing(&done.unknown, &listing, state);
+        }
     }
 
-    /// Handles the heads of the conversations that the session's first request did not name. Those
-    /// that began or received messages since the previous session are followed.
-    fn on_unknown(&mut self, unknown: &BTreeMap<ConversationId, u64>) {
-        let is_first = self.quiet.is_none();
-        let mut quiet = self.quiet.take().unwrap_or_default();
-        for (&conversation, &head_seq) in unknown {
-            if self.orders.contains_key(&conversation) || self.options.read == Read::Acks {
-                continue;
-            }
-            let known = quiet.get(&conversation).copied();
-            quiet.insert(conversation, head_seq.max(known.unwrap_or(0)));
-            if is_first {
-                continue;
-            }
-            if known.is_none() {
-                self.emit(Event::Discovered { conversation, head_seq });
-            }
-            let after = known.unwrap_or(0).max(head_seq.saturating_sub(DISCOVERED_MESSAGES_MAX));
-            if after < head_seq {
-                self.inputs.follows.add(conversation, after);
-            }
+    /// Follows the conversations that began or received messages since the client's position.
+    fn on_listing(
+        &mut self,
+        heads: &BTreeMap<ConversationId, u64>,
+        listing: &Listing,
+        state: &mut SessionState,
+    ) {
+        let start = self.first_session.unwrap_or_default();
+        let missed = self
+            .events
+            .position()
+            .on_listing(heads, listing, start, |id| self.orders.contains_key(id));
+        let since_ms = self.events.position().since_ms().unwrap_or(start.at_ms);
+        state.late_starts = late::starts(self.http.clone(), missed.late, since_ms);
+        for (conversation, head_seq) in missed.discovered {
+            self.emit(Event::Discovered { conversation, head_seq });
         }
-        self.quiet = Some(quiet);
-        if !is_first && !unknown.is_empty() {
-            self.follow();
+        for (conversation, after) in missed.behind {
+            self.inputs.follows.add(conversation, after);
         }
+        self.follow();
+        self.emit(Event::Listed);
     }
 
     /// Handles `sync.reset`: the edge cannot continue from the requested position.
@@ -192,6 +214,7 @@ impl Service {
                 return;
             }
             order.rewind_to(reset.head_seq);
+            self.events.position().limit(conversation, reset.head_seq);
         }
         self.changes.remove(&conversation);
         self.emit(Event::Outdated { conversation });
@@ -249,6 +272,9 @@ impl Service {
             for conversation in requested.keys() {
                 self.orders.remove(conversation);
                 self.changes.remove(conversation);
+                if matches!(error.code, ErrorCode::NotAMember | ErrorCode::NotFound) {
+                    self.events.position().remove(*conversation);
+                }
             }
             self.emit(Event::Error(error.clone()));
             return;

@@ -1,0 +1,130 @@
+//! The application's position in all conversations of its user. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use wire::client::event::Listing;
+use wire::{ConversationId, Durability};
+
+/// An application's read position in each conversation of its user. Obtain it from
+/// [`Events::position`](crate::Events::position), store it with `serde`, and pass it to the next
+/// client as [`Options::position`](crate::Options::position). It is valid at every edge and does
+/// not expire. The default starts at the time of the first connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// Whether an edge has listed all conversations, so that any other was joined later.
+    listed: bool,
+    /// The server time at which the first client started. `None` until the first listing.
+    since_ms: Option<u64>,
+    /// `None` for a conversation whose head at that time is not known yet.
+    conversations: BTreeMap<ConversationId, Option<Cursor>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Cursor {
+    seq: u64,
+    /// The epoch of that message, if it was delivered and can be lost with its region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    epoch: Option<u64>,
+}
+
+/// The first session of a client.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FirstSession {
+    pub(crate) at_ms: u64,
+    pub(crate) is_current: bool,
+}
+
+/// The differences between a position and a listing.
+#[derive(Debug, Default)]
+pub(crate) struct Missed {
+    /// The conversations that the user has joined, with their heads.
+    pub(crate) discovered: Vec<(ConversationId, u64)>,
+    /// The conversations to request, with the `seq` after which to start.
+    pub(crate) behind: Vec<(ConversationId, u64)>,
+    /// The conversations whose start must be looked up by time, with the last `seq` before the join.
+    pub(crate) late: Vec<(ConversationId, u64)>,
+}
+
+impl Position {
+    pub(crate) fn seq(&self, id: ConversationId) -> Option<u64> {
+        self.conversations.get(&id)?.map(|cursor| cursor.seq)
+    }
+
+    pub(crate) fn since_ms(&self) -> Option<u64> {
+        self.since_ms
+    }
+
+    /// Returns whether a listing or a lookup has yet to show where delivery starts.
+    pub(crate) fn awaits_start(&self, id: ConversationId, is_listing_complete: bool) -> bool {
+        let cursor = self.conversations.get(&id);
+        self.since_ms.is_some() && cursor.map_or(!is_listing_complete, Option::is_none)
+    }
+
+    /// Returns the `seq` and epoch of each last message that may have been replaced.
+    pub(crate) fn unverified(&self) -> impl Iterator<Item = (ConversationId, u64, u64)> {
+        self.conversations.iter().filter_map(|(&id, &at)| Some((id, at?.seq, at?.epoch?)))
+    }
+
+    /// Records that the messages after `seq` have yet to be read.
+    pub(crate) fn limit(&mut self, id: ConversationId, seq: u64) {
+        let cursor = self.conversations.entry(id).or_default();
+        if cursor.is_none_or(|cursor| cursor.seq > seq) {
+            *cursor = Some(Cursor { seq, epoch: None });
+        }
+    }
+
+    /// Records that the application has read a message.
+    pub(crate) fn advance(&mut self, id: ConversationId, seq: u64, epoch: u64) {
+        let epoch = (id.shard.durability == Durability::Region).then_some(epoch);
+        if let Some(cursor) = self.conversations.get_mut(&id) {
+            *cursor = Some(Cursor { seq, epoch });
+        }
+    }
+
+    pub(crate) fn remove(&mut self, id: ConversationId) {
+        self.conversations.remove(&id);
+    }
+
+    /// Compares the conversations that are not followed with their `heads`, and adds new ones.
+    pub(crate) fn on_listing(
+        &mut self,
+        heads: &BTreeMap<ConversationId, u64>,
+        listing: &Listing,
+        start: FirstSession,
+        is_followed: impl Fn(&ConversationId) -> bool,
+    ) -> Missed {
+        let mut heads: BTreeMap<_, _> = heads.iter().map(|(id, seq)| (*id, Some(*seq))).collect();
+        heads.extend(listing.pending.iter().map(|id| (*id, None)));
+        let mut missed = Missed::default();
+        let is_start = start.is_current && self.since_ms.is_none();
+        self.since_ms.get_or_insert(start.at_ms);
+        let joined_after = |id: ConversationId| {
+            listing.joined_seqs.get(&id).map_or(0, |seq| seq.saturating_sub(1))
+        };
+        for (&id, &head) in heads.iter().filter(|(id, _)| !is_followed(id)) {
+            if self.conversations.contains_key(&id) {
+                continue;
+            }
+            if !self.listed {
+                let seq = head.filter(|_| is_start).map(|seq| seq.max(joined_after(id)));
+                self.conversations.insert(id, seq.map(|seq| Cursor { seq, epoch: None }));
+            } else if let Some(head) = head {
+                self.limit(id, joined_after(id));
+                missed.discovered.push((id, head));
+            }
+        }
+        for (&id, &cursor) in self.conversations.iter().filter(|(id, _)| !is_followed(id)) {
+            let seq = cursor.map(|cursor| cursor.seq);
+            // Requesting an unlisted conversation shows whether the user was removed.
+            if heads.get(&id).map_or(!listing.partial, |head| head.is_some() && *head != seq) {
+                match seq {
+                    Some(seq) => missed.behind.push((id, seq)),
+                    None => missed.late.push((id, joined_after(id))),
+                }
+            }
+        }
+        self.listed |= !listing.partial;
+        missed
+    }
+}

@@ -1,0 +1,131 @@
+/**
+ * The position in all conversations of the user, including those from which nothing has been
+ * delivered. No I/O.
+ */
+
+import type { ClientEvent } from "../events.ts";
+import type { Listing } from "../types.gen.ts";
+import type { Cursor } from "./order.ts";
+
+/**
+ * An application's read position in each conversation. It can be stored as JSON, is valid at every
+ * edge, and does not expire.
+ */
+export interface Position {
+  /** Whether an edge has listed all conversations, so that any other was joined later. */
+  listed: boolean;
+  /** The server time at which the first client started. Absent until the first listing. */
+  sinceMs?: number;
+  /** `null` for a conversation whose head at that time is not known yet. */
+  conversations: Record<string, Cursor | "unfollowed" | null>;
+}
+
+/** Bounds of the growing delay before an incomplete listing is requested again. */
+const LIST_DELAY_MIN_MS = 500;
+const LIST_DELAY_MAX_MS = 30_000;
+
+/** The conversations that a session does not name. The edge lists their heads in one frame. */
+export class QuietConversations {
+  /**
+   * The `seq` after which delivery starts. It is `undefined` while the head at the first
+   * connection is unknown, and infinite after `unfollow`.
+   */
+  readonly seqs: Map<string, number | undefined> = new Map();
+  /** See `Position.listed`. */
+  isListed = false;
+  /** See `Position.sinceMs`. */
+  sinceMs: number | undefined;
+  /** The conversations whose start must be looked up by time, with the last `seq` before the join. */
+  readonly late: Map<string, number> = new Map();
+  /** Whether late conversations start at their head instead, which needs no lookup. */
+  readonly #skipsLate: boolean;
+  #connectedMs: number | undefined;
+  #isFirstSession = true;
+  /** When to request another listing. */
+  listAt: number = Infinity;
+  #delayMs = LIST_DELAY_MIN_MS;
+  /** Whether this session has received a listing with every head. */
+  #isComplete = false;
+
+  constructor(skipsLate: boolean) {
+    this.#skipsLate = skipsLate;
+  }
+
+  /** Returns whether a listing or a lookup has yet to show where delivery starts. */
+  awaitsStart(conversation: string): boolean {
+    if (this.sinceMs === undefined || this.seqs.get(conversation) !== undefined) return false;
+    if (this.#skipsLate && (!this.isListed || this.seqs.has(conversation))) return false;
+    return !this.#isComplete || this.late.has(conversation);
+  }
+
+  onConnect(serverTimeMs: number): void {
+    this.#connectedMs ??= serverTimeMs;
+  }
+
+  onDisconnect(): void {
+    this.#isFirstSession = false;
+    this.#isComplete = false;
+    this.listAt = Infinity;
+    this.#delayMs = LIST_DELAY_MIN_MS;
+  }
+
+  /** Schedules the next attempt, in case this request is rejected. */
+  onRequested(now: number): void {
+    this.#delayMs = Math.min(this.#delayMs * 1.5, LIST_DELAY_MAX_MS);
+    this.listAt = now + this.#delayMs;
+  }
+
+  /** Brings the next listing forward, because a home has started to respond. */
+  listSoon(): void {
+    this.listAt -= this.#delayMs - LIST_DELAY_MIN_MS;
+    this.#delayMs = LIST_DELAY_MIN_MS;
+  }
+
+  /** Returns the conversations that the user has joined, and those that must be requested. */
+  onListing(
+    heads: Record<string, number>,
+    { partial, pending, joined_seqs }: Partial<Listing>,
+    isFollowed: (conversation: string) => boolean,
+    now: number,
+  ): Record<"discovered" | "behind", string[]> {
+    const unanswered = new Set(pending);
+    const discovered = [];
+    const joinedAfter = (id: string) => (joined_seqs?.[id] ?? 1) - 1;
+    const startsAtHead = this.#skipsLate || (this.#isFirstSession && this.sinceMs === undefined);
+    this.sinceMs ??= this.#connectedMs ?? 0;
+    for (const [id, head] of Object.entries(heads)) {
+      if (isFollowed(id) || this.seqs.get(id) !== undefined) continue;
+      if (!this.isListed || this.seqs.has(id)) {
+        const isKnown = startsAtHead && !unanswered.has(id);
+        this.seqs.set(id, isKnown ? Math.max(head, joinedAfter(id)) : undefined);
+      } else if (!unanswered.has(id)) {
+        this.seqs.set(id, joinedAfter(id));
+        discovered.push(id);
+      }
+    }
+    this.isListed ||= !partial;
+    this.#isComplete = !partial && unanswered.size === 0;
+    this.listAt = this.#isComplete ? Infinity : now + this.#delayMs;
+    const behind = [];
+    for (const [id, seq] of this.seqs) {
+      if (seq === Infinity || isFollowed(id) || unanswered.has(id)) continue;
+      // Requesting an unlisted conversation shows whether the user was removed.
+      if (id in heads ? heads[id] === seq : partial) continue;
+      if (seq === undefined) this.late.set(id, joinedAfter(id));
+      else behind.push(id);
+    }
+    return { discovered, behind };
+  }
+}
+
+/** Moves a position back, so that it does not cover these events. */
+export function excludeUnread(position: Position, unread: ClientEvent[]): Position {
+  for (const event of unread) {
+    if (!("conversation" in event && "payload" in event)) continue;
+    const cursor = position.conversations[event.conversation];
+    if (!cursor || cursor === "unfollowed" || !event.payload || !("ver" in event.payload)) continue;
+    if (event.type === "message") cursor.seq = Math.min(cursor.seq, event.payload.seq - 1);
+    if (cursor.ver) cursor.ver = Math.min(cursor.ver, event.payload.ver - 1);
+  }
+  return position;
+}
