@@ -56,12 +56,19 @@ pub(crate) fn problem(status: StatusCode, message: &str) -> Response {
 /// Rejects requests with an unknown `Host`, to prevent DNS rebinding. A web page can point its own
 /// domain at this listener, but its requests still carry that domain. IP addresses cannot be
 /// rebound and are always allowed.
+///
+/// Also rejects the fetcher of link previews, which any chat user can point at an allowed network.
 pub(super) fn with_hosts(routes: Router, hosts: Vec<String>) -> Router {
     let hosts: Arc<[String]> = hosts.into();
     routes.route_layer(middleware::from_fn(move |request: Request, next: Next| {
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
         let is_allowed = host.is_some_and(|host| is_allowed_host(host, &hosts));
+        let agent = request.headers().get(header::USER_AGENT).and_then(|it| it.to_str().ok());
+        let is_preview = agent.is_some_and(|agent| agent.contains("HearthBot"));
         async move {
+            if is_preview {
+                return problem(StatusCode::FORBIDDEN, "admin listeners have no link previews");
+            }
             if is_allowed {
                 return next.run(request).await;
             }

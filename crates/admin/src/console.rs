@@ -11,8 +11,10 @@
 //! | [`report`] | the report that a node sends to a console, and its validation |
 //! | [`deployment`] | access to nodes, over the mesh or within this process |
 //! | [`collector`], [`history`] | the merged reports of all nodes |
+//! | [`model`], [`impact`] | quorums, writable shards and the effect on tenants |
 //! | [`view`] | the body of `/v1/mesh` |
-//! | [`request`], [`plan`] | admin command requests and their dry runs |
+//! | [`request`], [`plan`], [`orders`] | admin command requests, their dry runs and their history |
+//! | [`drill`] | demo traffic and the drill report |
 //! | [`service`], [`routes`], [`stream`] | the console's HTTP interface |
 //!
 //! Reports are only displayed and never drive a decision. Admin commands are never forwarded
@@ -21,9 +23,13 @@
 mod changes;
 mod collector;
 mod deployment;
+mod drill;
 mod histogram;
 mod history;
+mod impact;
 pub(crate) mod meters;
+mod model;
+mod orders;
 mod plan;
 mod recorder;
 mod report;
@@ -34,10 +40,16 @@ mod service;
 mod stream;
 mod view;
 
-pub use deployment::{Deployment, NoReport};
+pub use deployment::{Conversation, Deployment, Infrastructure, NoReport};
+pub use drill::{Traffic, TrafficCheck, TrafficGenerator, TrafficProgress};
+pub use impact::{Quorum, QuorumState};
 pub use meters::Meters;
+pub use orders::CommandLine;
 pub use recorder::Recorder;
-pub use report::{Cursor, Follower, Link, Observation, Presence, Report, Shard, Stage, State};
+pub use report::{
+    Cursor, Follower, Link, Observation, Presence, Replicas, Report, SERVICES, Service, Shard,
+    Stage, State,
+};
 pub use service::{Console, ConsoleOptions};
 
 #[cfg(test)]

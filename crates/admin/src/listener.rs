@@ -134,6 +134,7 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     let console = options.console.clone().map(|it| console::routes::router(it, tasks.stopping()));
     let views =
         console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
+    let control = options.control.clone().map(|it| operator::router(it, options.console.clone()));
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(move || async move { ready(readiness()) }))
@@ -144,7 +145,7 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
             }),
         )
         .merge(access::with_hosts(views, options.hosts.clone()))
-        .merge(options.control.clone().map(operator::router).unwrap_or_default())
+        .merge(control.unwrap_or_default())
 }
 
 fn ready(readiness: Readiness) -> impl IntoResponse {

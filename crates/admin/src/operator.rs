@@ -15,6 +15,7 @@ use topology::World;
 
 use crate::access::{self, Caller, problem};
 use crate::command::{CommandHandler, CommandRoutes};
+use crate::console::{CommandLine, Console};
 
 /// The lifecycle operations of a node.
 pub trait Operator: CommandHandler {
@@ -56,19 +57,36 @@ pub struct NodeControl {
     pub token: Option<String>,
 }
 
-/// Builds the authenticated routes.
-pub(super) fn router(control: NodeControl) -> Router {
+/// Builds the authenticated routes. Their commands appear in the history of `console`.
+pub(super) fn router(control: NodeControl, console: Option<Arc<Console>>) -> Router {
     let NodeControl { operator, world, token } = control;
-    let commands =
-        CommandRoutes { handler: operator.clone(), world, unknown_region: StatusCode::CONFLICT };
+    let mut handler: Arc<dyn CommandHandler> = operator.clone();
+    if let Some(console) = &console {
+        handler = Arc::new(CommandLine(Arc::clone(console)));
+    }
+    let commands = CommandRoutes { handler, world, unknown_region: StatusCode::CONFLICT };
     let routes = Router::new()
         .route("/drain", post(drain))
         .route("/undrain", post(undrain))
         .route("/reload", post(reload))
+        .route_layer(middleware::from_fn_with_state(console, add_to_history))
         .with_state(operator)
         .merge(commands.router())
         .route_layer(middleware::from_fn(audit));
     access::with_secret(routes, token.as_deref())
+}
+
+async fn add_to_history(
+    State(console): State<Option<Arc<Console>>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let kind = request.uri().path().trim_start_matches('/').to_owned();
+    let response = next.run(request).await;
+    if let Some(console) = console {
+        console.record_finished(&kind, None, response.status().is_success());
+    }
+    response
 }
 
 async fn audit(

@@ -80,7 +80,16 @@ fn documents(groups: &[ConversationId], count: usize) -> Result<Vec<Document>> {
     let documents = messages.cycle().take(count).enumerate().map(|(n, (sender, text))| {
         let (conversation, seq) = (groups[n % groups.len()], (n / groups.len() + 1) as u64);
         let (ts_ms, text, language) = (n as u64 * 7, text.to_owned(), Language::default());
-        Document { conversation, seq, version: seq, sender, ts_ms, text, language }
+        Document {
+            conversation,
+            seq,
+            version: seq,
+            sender,
+            ts_ms,
+            text,
+            files: Vec::new(),
+            language,
+        }
     });
     Ok(documents.collect())
 }
@@ -99,9 +108,11 @@ async fn hearth(all: &[Document], filter: &[ConversationId], words: &[&str]) -> 
             let readable =
                 |&conversation| (tag(conversation), Readable { conversation, from_seq: 1 });
             let request = Request {
-                query: Query::parse(word, Language::default())?,
+                // The space selects whole words, which is what the control searches for.
+                query: Query::parse(&format!("{word} "), Language::default())?,
                 scope: filter.iter().map(readable).collect(),
                 sender: None,
+                has: None,
                 blocked: Vec::new(),
                 sent_ms: 0..=NUMBER_MAX,
                 order,

@@ -9,7 +9,10 @@
 //! | [`senders`] | clients that send the messages |
 //! | [`watchers`] | one client per region that receives every conversation |
 //! | [`verdict`] | reads history from every region, checks the invariants and builds the summary |
+//!
+//! [`demo`] replays generated logs as the console's demo traffic.
 
+pub mod demo;
 mod ledger;
 pub mod log;
 mod plan;
@@ -27,6 +30,7 @@ use cli_io::out;
 use control_api::access::Access;
 use control_api::discovery::DataDir;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use tokio_util::sync::CancellationToken;
 
 use self::ledger::Ledger;
 use self::plan::Plan;
@@ -116,7 +120,7 @@ async fn send_and_wait(
     let watchers = watchers::Watchers::start(access, plan, ledger).await?;
     ledger.begin();
     tokio::select! {
-        done = senders::send_all(access, plan, ledger) => done?,
+        done = senders::send_all(access, plan, ledger, CancellationToken::new()) => done?,
         error = ledger.wait_for_stall() => return Err(error),
     }
     tokio::select! {

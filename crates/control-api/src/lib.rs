@@ -74,6 +74,20 @@ pub struct RegionStatus {
     /// The names of the regions to which its direct link is cut.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_from: Vec<String>,
+    /// The quorum of each of its zones.
+    #[serde(default)]
+    pub quorums: Vec<ZoneQuorum>,
+}
+
+/// The quorum of a zone.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ZoneQuorum {
+    pub zone: String,
+    /// `healthy`, `at-risk`, `impaired` or `lost`.
+    pub state: String,
+    /// A description for the operator, unless the quorum is healthy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The status of a region's store replica.
@@ -129,6 +143,9 @@ pub struct LinkStatus {
     pub b: String,
     /// Whether direct traffic between the two regions is dropped.
     pub cut: bool,
+    /// The quorum of every zone.
+    #[serde(default)]
+    pub quorums: Vec<ZoneQuorum>,
 }
 
 /// The result of moving a conversation.

@@ -100,7 +100,7 @@ impl Cli {
     /// Returns the command's error.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self.command {
-            Command::Up(options) => local_mesh::run(options),
+            Command::Up(options) => local_mesh::run(options, bench::replay::demo::run),
             Command::Token(options) => token::run(&options),
             Command::Chat(options) => tui::run(options),
             Command::Replay(options) => bench::replay::run(options),

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admin::Readiness;
+use admin::console::{Traffic, TrafficCheck};
 use admin::{Admin, AdminOptions};
 use anyhow::{Context as _, bail};
 use cli_io::out;
@@ -96,6 +97,10 @@ pub struct Options {
     supervised: bool,
 }
 
+/// Generates the console's demo traffic on the mesh in a data directory. The binary passes it in,
+/// so that this crate does not depend on the load generator.
+pub type DemoTraffic = fn(&Path, Traffic) -> anyhow::Result<TrafficCheck>;
+
 /// The running local mesh.
 struct LocalWorld {
     resources: Arc<Resources>,
@@ -106,7 +111,7 @@ struct LocalWorld {
 ///
 /// # Errors
 /// Fails if the mesh cannot start.
-pub fn run(options: Options) -> anyhow::Result<()> {
+pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let control =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     // Install the handlers before changing anything, so that a signal causes a graceful shutdown
@@ -146,7 +151,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
-        Ok(()) => control.block_on(serve(&mesh, &data, &options, &mut signals)),
+        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, &mut signals)),
         Err(error) => Err(error),
     };
     let stopped = control.block_on(mesh.stop());
@@ -175,6 +180,7 @@ async fn serve(
     mesh: &Arc<LocalWorld>,
     data: &Data,
     options: &Options,
+    traffic: DemoTraffic,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     let tasks = Tasks::new("up");
@@ -186,11 +192,11 @@ async fn serve(
     getrandom::fill(&mut secret)
         .map_err(|error| anyhow::anyhow!("cannot generate random bytes: {error}"))?;
     let token = format!("{:032x}", u128::from_be_bytes(secret));
-    let router = control::router(Arc::clone(mesh), token.clone());
+    let console = mesh.console(token.clone(), tasks.clone(), data.dir().to_owned(), traffic);
+    let router = control::router(Arc::clone(mesh), Arc::clone(&console), token.clone());
     tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
     let (store, world) = (Arc::clone(&mesh.resources.store), Arc::clone(&mesh.resources.world));
     tasks.spawn("copies", replica::export_metrics(store, world, tasks.stopping()));
-    let console = mesh.console(token.clone(), tasks.clone());
     for region in &mesh.regions {
         let bind = mesh.resources.ports.admin(&region.info.name);
         let listener =
@@ -203,15 +209,8 @@ async fn serve(
         });
         let handle = Arc::clone(region);
         let status = Arc::new(move || handle.admin_status());
-        let (steering, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
-        Admin::start(AdminOptions {
-            listener,
-            readiness,
-            status,
-            control: steering,
-            console,
-            hosts,
-        })?;
+        let (control, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
+        Admin::start(AdminOptions { listener, readiness, status, control, console, hosts })?;
     }
     tokio::select! {
         served = mesh.wait_until_served() => served?,

@@ -1,13 +1,17 @@
 //! Feeds observations of a running node to its [`Recorder`], both in a deployment and in
-//! `hearth up`.
+//! `hearth up`, and reads conversations for the console's lookup.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Readiness;
+use admin::console::{Conversation, Replicas, SERVICES, Service};
 use admin::console::{Follower, Link, Observation, Presence, Recorder, Shard, Stage, State};
-use core_region::{FollowerStatus, ShardStatus};
+use core_region::{ConsumerStatus, FollowerStatus, ShardStatus};
+use store::Store;
 use tasks::clock::unix_ms;
 use tokio::time::{Instant, timeout};
+use wire::ConversationId;
 
 use crate::assembly::{Component, Node};
 
@@ -23,11 +27,13 @@ pub(crate) async fn record(
     node: &Node,
     recorder: &Recorder,
     health: impl Fn() -> (State, Readiness),
+    replicas: impl Fn() -> Vec<Replicas>,
 ) {
     let mut membership = node.mesh.membership();
     let mut changed = Instant::now();
     loop {
-        recorder.observe(observe(Some(node), health()), unix_ms());
+        let observation = Observation { replicas: replicas(), ..observe(Some(node), health()) };
+        recorder.observe(observation, unix_ms());
         let interval_ms =
             if changed.elapsed() < TAKEOVER_WINDOW { TAKEOVER_INTERVAL_MS } else { INTERVAL_MS };
         // Align to the wall clock, so that the samples of all nodes cover the same intervals.
@@ -48,13 +54,44 @@ pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness
     observation.members = node.mesh.membership().borrow().nodes.keys().cloned().collect();
     observation.links = links(node);
     observation.sessions = node.sessions();
+    let mut consumers = Vec::<ConsumerStatus>::new();
     if let Component::Core(core) = &node.component {
         let status = core.status();
         observation.shards = status.shards.iter().filter_map(shard).collect();
         observation.followers = status.followers.iter().filter_map(follower).collect();
         observation.failed_over = core.failed_over();
+        consumers.extend(status.serving().flat_map(|shard| shard.consumers.iter().cloned()));
     }
+    let offered =
+        SERVICES.into_iter().filter(|name| node.mesh.offers(&node.id, name) == Some(true));
+    let services = offered.map(|name| {
+        // A consumer's name starts with the name of its service.
+        let own = || consumers.iter().filter(|consumer| consumer.name.starts_with(name));
+        let lag_frames = own().map(|consumer| consumer.lag_frames).max();
+        let is_failing = own().any(|consumer| consumer.is_failing);
+        Service { name: name.to_owned(), lag_frames, is_failing }
+    });
+    observation.services = services.collect();
     observation
+}
+
+/// Reads a conversation's metadata. Returns `None` if it was never created or has been erased.
+pub(crate) async fn conversation(
+    store: Arc<dyn Store>,
+    id: ConversationId,
+) -> Result<Option<Conversation>, String> {
+    let rows = store.conversation(id).await.map_err(|error| error.to_string())?;
+    let Some(rows) = rows.filter(|rows| rows.closed.is_none()) else { return Ok(None) };
+    let location = rows.location(id);
+    Ok(rows.facts.as_ref().map(|facts| Conversation {
+        shard: location.placement.shard,
+        kind: id.kind,
+        tenant: facts.tenant.clone(),
+        head_seq: rows.last_message.map_or(0, |last| last.seq),
+        last_message_ms: rows.last_message.map(|last| last.ts_ms),
+        moves: location.placement.generation,
+        moving: !location.arrived,
+    }))
 }
 
 /// Returns the presence counts, or `None` if the node is not an edge.

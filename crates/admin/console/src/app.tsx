@@ -8,6 +8,9 @@ import { isLive, isPaused, mesh } from "./mesh/live.ts";
 import { CommandDialog } from "./orders/dialog.tsx";
 import { adminToken, draft, lock } from "./orders/session.ts";
 import { Badge } from "./parts/basics.tsx";
+import { QuorumWarnings } from "./parts/quorum.tsx";
+import { Drill } from "./views/drill.tsx";
+import { Health } from "./views/health.tsx";
 import { Nodes } from "./views/nodes.tsx";
 import { Commands } from "./views/orders.tsx";
 import { Overview } from "./views/overview.tsx";
@@ -15,7 +18,16 @@ import { Shards } from "./views/shards.tsx";
 import { Timeline } from "./views/timeline.tsx";
 import { Traffic } from "./views/traffic.tsx";
 
-const VIEWS = Object.entries({ Overview, Nodes, Shards, Traffic, Timeline, Commands });
+const VIEWS = Object.entries({
+  Overview,
+  Health,
+  Nodes,
+  Shards,
+  Traffic,
+  Timeline,
+  Commands,
+  Drill,
+});
 // The Commands view has the same name in URLs as its API route, `/v1/orders`.
 const hashOf = (view: string) => (view === "Commands" ? "#/orders" : `#/${view.toLowerCase()}`);
 
@@ -46,6 +58,7 @@ export function App() {
             Reconnecting; you can also open the console of any other node.
           </p>
         )}
+        {snapshot && View !== Overview && <QuorumWarnings zones={snapshot.zones} />}
         {snapshot ? <View mesh={snapshot} /> : <p class="empty">Loading…</p>}
       </main>
       {draft.value && <CommandDialog draft={draft.value} />}

@@ -7,8 +7,9 @@ use serde::Serialize;
 use topology::World;
 use wire::NodeId;
 
-use super::deployment::NoReport;
+use super::deployment::{Infrastructure, NoReport};
 use super::history::History;
+use super::impact::{Quorum, QuorumState};
 use super::report::{Cursor, EVENTS_MAX, Event, Observation, Report};
 use super::ring::Ring;
 
@@ -16,7 +17,10 @@ use super::ring::Ring;
 pub(super) struct Collector {
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) history: History,
-    /// The console's own events, if it does not run on a node.
+    pub(super) infrastructure: Infrastructure,
+    /// The quorums after the latest round of collection, in the order of the world's zones.
+    pub(super) quorums: Vec<Quorum>,
+    /// The events that no node has recorded.
     own_events: Ring<Entry, EVENTS_MAX>,
     last_id: u64,
 }
@@ -46,7 +50,7 @@ pub(super) struct Entry {
     /// The node that reported the event.
     node: String,
     #[serde(flatten)]
-    event: Event,
+    pub(super) event: Event,
 }
 
 impl Collector {
@@ -75,6 +79,18 @@ impl Collector {
     pub(super) fn add_event(&mut self, node: String, event: Event) {
         self.last_id += 1;
         self.own_events.push(Entry { id: self.last_id, node, event });
+    }
+
+    /// Stores the quorums, and adds an event for each one whose state has changed.
+    pub(super) fn set_quorums(&mut self, console: &str, quorums: Vec<Quorum>, at_ms: u64) {
+        for (n, quorum) in quorums.iter().enumerate() {
+            if self.quorums.get(n).map_or(QuorumState::Healthy, |it| it.state) != quorum.state {
+                let state: &str = quorum.state.into();
+                let (kind, text) = (format!("quorum.{state}"), quorum.summary.clone());
+                self.add_event(console.to_owned(), Event { at_ms, kind, text, ..Event::default() });
+            }
+        }
+        self.quorums = quorums;
     }
 
     /// Returns the nodes that responded to the latest request, with their observations.

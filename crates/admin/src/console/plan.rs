@@ -1,13 +1,11 @@
-//! The result of a dry run. Applies the cores' placement rules to the state that the mesh would
-//! have after the command.
-
-use std::collections::BTreeSet;
+//! The result of a dry run: the difference between the [`Model`] before and after a command.
 
 use serde::Serialize;
 use serde_json::Value;
-use topology::placement::{LiveNodes, Owners};
-use wire::{NodeId, ShardId};
+use wire::ShardId;
 
+use super::impact::{Quorum, QuorumState, TenantImpact};
+use super::model::Model;
 use super::view::View;
 use crate::command::AdminCommand;
 
@@ -18,6 +16,10 @@ pub(super) struct Plan {
     sessions: u64,
     /// The possible data loss, if the command is a failover.
     failover: Option<Value>,
+    /// The zones whose quorum would change or remain lost.
+    zones: Vec<Quorum>,
+    /// The tenants whose availability would change.
+    tenants: Vec<TenantImpact>,
 }
 
 /// A shard whose owner would change. For a conversation move, the destination shard.
@@ -37,56 +39,32 @@ impl Plan {
             sessions =
                 leaving.filter_map(|(_, observed)| observed.sessions).fold(0, u64::saturating_add);
         }
-        Self { moves: moves(view, command), sessions, failover }
+        let before = view.model.settled();
+        let after = before.after(command);
+        let mut zones = after.quorums();
+        let unchanged = before.quorums();
+        zones.retain(|zone| zone.state == QuorumState::Lost || !unchanged.contains(zone));
+        let tenants = after.tenants().into_iter().zip(before.tenants());
+        let tenants = tenants.filter(|(after, before)| after != before).map(|(after, _)| after);
+        let moves = moves(&before, &after, command);
+        Self { moves, sessions, failover, zones, tenants: tenants.collect() }
     }
 }
 
-fn moves(view: &View<'_>, command: &AdminCommand) -> Vec<Move> {
-    let name = |node: Option<&NodeId>| node.map(|node| view.world.name_of(node));
-    let owner = |shard: &ShardId| view.owners.get(shard).map(|(owner, _)| *owner);
+fn moves(before: &Model<'_>, after: &Model<'_>, command: &AdminCommand) -> Vec<Move> {
+    let world = before.world;
+    let owner = |model: &Model<'_>, shard: &ShardId| {
+        model.owners.get(shard).map(|node| world.name_of(node))
+    };
     if let AdminCommand::Move { conversation, to } = command {
         let shard = ShardId { home: *to, ..conversation.shard };
-        return vec![Move { shard: shard.to_string(), from: None, to: name(owner(&shard)) }];
+        let to = owner(after, &shard).filter(|_| after.is_writable(&shard));
+        return vec![Move { shard: shard.to_string(), from: None, to }];
     }
-    let (before, after) = (placement(view, None), placement(view, Some(command)));
-    let shards = view.world.all_shards().into_iter();
-    let moved = shards.filter(|it| after.get(it) != before.get(it) && after.get(it) != owner(it));
-    let moves = moved.map(|shard| Move {
+    let moves = world.all_shards().into_iter().map(|shard| Move {
         shard: shard.to_string(),
-        from: name(owner(&shard)),
-        to: name(after.get(&shard)),
+        from: owner(before, &shard),
+        to: owner(after, &shard),
     });
-    moves.collect()
-}
-
-/// Computes the intended owner of each shard, either now or after `command`.
-fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
-    let staying =
-        view.node_reports.responsive().filter(|(_, observed)| !observed.state.is_leaving());
-    let mut nodes: BTreeSet<&NodeId> = staying.map(|(node, _)| node).collect();
-    let mut failed_over = view.failed_over.clone();
-    match command {
-        Some(AdminCommand::Drain(target) | AdminCommand::Kill(target)) => {
-            nodes.retain(|node| !target.contains(node));
-        }
-        Some(AdminCommand::Undrain(target) | AdminCommand::Restore(target)) => {
-            nodes.extend(view.node_reports.nodes.keys().filter(|node| target.contains(node)));
-        }
-        Some(AdminCommand::Failover { region, .. }) => {
-            let shared = view.world.zones_of(*region).filter(|zone| zone.regions.len() > 1);
-            failed_over.extend(shared.map(|zone| (zone.id, *region)));
-        }
-        Some(AdminCommand::Failback(region)) => failed_over.retain(|(_, home)| home != region),
-        Some(
-            AdminCommand::Move { .. }
-            | AdminCommand::Residency
-            | AdminCommand::EndSessions { .. }
-            | AdminCommand::Compliance { .. }
-            | AdminCommand::Cut(..)
-            | AdminCommand::Heal(..),
-        )
-        | None => {}
-    }
-    let live = LiveNodes::new(nodes.into_iter().cloned()).with_failed_over(failed_over);
-    Owners::compute(view.world, &live)
+    moves.filter(|it| it.from != it.to).collect()
 }

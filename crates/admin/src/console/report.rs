@@ -74,6 +74,36 @@ pub struct Observation {
     pub shards: Vec<Shard>,
     pub followers: Vec<Follower>,
     pub failed_over: FailedOver,
+    /// The database's replicas in each region. Deployed cores only.
+    pub replicas: Vec<Replicas>,
+    /// The services that the node runs.
+    pub services: Vec<Service>,
+}
+
+/// The store replicas in one region.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Replicas {
+    pub region: RegionId,
+    /// Number of replicas of a row that accept writes, in the worst case.
+    pub up: u8,
+    /// The replication factor within the region.
+    pub total: u8,
+    /// Free disk space. Embedded store only.
+    pub free_bytes: Option<u64>,
+    pub problem: Option<String>,
+}
+
+/// The names of the services whose health is reported.
+pub const SERVICES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
+
+/// The health of a service on one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Service {
+    pub name: String,
+    /// The lag of its slowest log consumer, or `None` if it has none on a shard of this node.
+    pub lag_frames: Option<u64>,
+    /// Whether one of those consumers has failed and is being retried.
+    pub is_failing: bool,
 }
 
 /// The lifecycle state of a node.
@@ -221,6 +251,8 @@ impl Report {
         let core_only_kinds = ["shard.", "salvage.", "failover."];
         self.events
             .retain(|it| is_core || !core_only_kinds.iter().any(|kind| it.kind.starts_with(kind)));
+        // Only the console itself derives these events.
+        self.events.retain(|it| !it.kind.starts_with("quorum."));
         for event in &mut self.events {
             event.at_ms = event.at_ms.min(now_ms);
             let names = event.region.iter_mut().chain(&mut event.shard).chain([&mut event.kind]);
@@ -251,6 +283,12 @@ impl Observation {
         self.reasons.truncate(LIST_MAX);
         self.reasons.iter_mut().for_each(|reason| shorten(reason, TEXT_CHARS_MAX));
         self.links.truncate(world.regions.len());
+        self.services.retain(|it| author.role != NodeRole::Edge && SERVICES.contains(&&*it.name));
+        self.services.truncate(SERVICES.len());
+        self.replicas.retain(|it| author.role == NodeRole::Core && it.up <= it.total);
+        self.replicas.truncate(world.regions.len());
+        let problems = self.replicas.iter_mut().filter_map(|it| it.problem.as_mut());
+        problems.for_each(|problem| shorten(problem, TEXT_CHARS_MAX));
         let is_core_of = |zone: ZoneId| {
             author.role == NodeRole::Core && world.zones_of(author.region).any(|own| own.id == zone)
         };

@@ -21,6 +21,9 @@ pub(super) struct Request {
     node: Option<String>,
     conversation: Option<String>,
     to: Option<String>,
+    /// The tenant or zone of a command that `POST /v1/orders` does not accept.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    scope: Option<String>,
     accept_loss: bool,
     pub(super) dry_run: bool,
     pub(super) reason: String,
@@ -32,7 +35,7 @@ pub(super) struct CommandRecord {
     pub(super) id: u64,
     #[serde(flatten)]
     pub(super) request: Request,
-    /// The client's IP address. The shared secret does not identify a person.
+    /// The client's IP address, or `the command line`. The shared secret does not identify a person.
     pub(super) who: String,
     pub(super) state: Progress,
     pub(super) steps: Vec<Step>,
@@ -54,6 +57,48 @@ pub(super) struct Step {
 }
 
 impl Request {
+    pub(super) fn named(kind: &str, scope: Option<String>) -> Self {
+        Self { kind: kind.to_owned(), scope, ..Self::default() }
+    }
+
+    /// Describes a command for the history. Omits user IDs, because the history is readable without
+    /// a token and erasure does not reach it.
+    pub(super) fn describing(command: &AdminCommand, world: &World) -> Self {
+        let name = |region: &RegionId| Some(world.region_name(*region));
+        let in_region =
+            |kind: &str, id: &RegionId| Self { region: name(id), ..Self::named(kind, None) };
+        let on = |kind: &str, target: &Target| match target {
+            Target::Region(region) => in_region(kind, region),
+            Target::Node(node) => {
+                Self { node: Some(world.name_of(node)), ..Self::named(kind, None) }
+            }
+        };
+        match command {
+            AdminCommand::Drain(target) => on("drain", target),
+            AdminCommand::Undrain(target) => on("undrain", target),
+            AdminCommand::Kill(target) => on("kill", target),
+            AdminCommand::Restore(target) => on("restore", target),
+            AdminCommand::Failover { region, accept_loss } => {
+                Self { accept_loss: *accept_loss, ..in_region("failover", region) }
+            }
+            AdminCommand::Failback(region) => in_region("failback", region),
+            AdminCommand::Cut(a, b) => Self { to: name(b), ..in_region("cut", a) },
+            AdminCommand::Heal(a, b) => Self { to: name(b), ..in_region("heal", a) },
+            AdminCommand::Move { conversation, to } => {
+                let conversation = Some(conversation.to_string());
+                Self { conversation, to: name(to), ..Self::named("move", None) }
+            }
+            AdminCommand::EndSessions { tenant, .. } => {
+                Self::named("end-sessions", Some(tenant.to_string()))
+            }
+            AdminCommand::Compliance { zone, operation, .. } => {
+                let zone = zone.and_then(|zone| world.zone(zone));
+                Self::named(operation, zone.map(|zone| zone.name.clone()))
+            }
+            AdminCommand::Residency => Self::named("residency", None),
+        }
+    }
+
     /// Validates the request and converts it to a command. The error is a message for the operator.
     pub(super) fn command(&self, world: &World) -> Result<AdminCommand, String> {
         self.check_reason()?;
@@ -120,7 +165,9 @@ fn move_command(world: &World, id: &str, to: RegionId) -> Result<AdminCommand, S
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.kind)?;
-        for name in [&self.region, &self.node, &self.conversation].into_iter().flatten() {
+        for name in
+            [&self.region, &self.node, &self.conversation, &self.scope].into_iter().flatten()
+        {
             write!(f, " {name}")?;
         }
         if let Some(to) = &self.to {

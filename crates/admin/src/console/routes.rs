@@ -1,6 +1,7 @@
-//! The console's HTTP routes, described in `docs/console.md`. Reads need no authentication, and
-//! admin commands require the secret. There are no cookies and no CORS headers, so a cross-origin
-//! page can do neither.
+//! The console's HTTP routes, described in `docs/reference/console-api.md`. Views need no
+//! authentication. Admin commands, drills and lookups require the secret.
+//!
+//! There are no cookies and no CORS headers, so a cross-origin page can use no route.
 
 use std::sync::Arc;
 
@@ -17,7 +18,10 @@ use serde_json::json;
 use tasks::clock::unix_time;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use wire::ConversationId;
 
+use super::drill::{SECONDS_DEFAULT, SECONDS_MAX};
+use super::orders::BUSY;
 use super::report::{EVENTS_MAX, HISTORY_S};
 use super::request::Request;
 use super::service::Console;
@@ -35,6 +39,10 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     let commands = Router::new()
         .route("/v1/orders", post(submit_command))
+        .route("/v1/drill", post(start_drill))
+        .route("/v1/drill/stop", post(stop_drill))
+        // The ID of a direct conversation can be derived from its users, so even metadata is private.
+        .route("/v1/mesh/conversations/{id}", get(conversation))
         .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX));
     Router::new()
         .route("/console", get(Redirect::temporary("console/")))
@@ -48,6 +56,7 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
         .route("/v1/mesh/events", get(events))
         .route("/v1/mesh/history", get(history))
         .route("/v1/mesh/latency", get(latency))
+        .route("/v1/drill", get(drill))
         .route("/v1/orders", get(records))
         .route("/v1/orders/{id}", get(record))
         .merge(access::with_secret(commands, console.options.secret.as_deref()))
@@ -116,6 +125,52 @@ async fn latency(State(console): Shared) -> impl IntoResponse {
     Json(console.reports().await.history.latencies(unix_time().as_secs()))
 }
 
+async fn conversation(State(console): Shared, Path(id): Path<String>) -> Response {
+    let Ok(id) = id.parse::<ConversationId>() else {
+        return problem(StatusCode::BAD_REQUEST, "this is not a valid conversation ID");
+    };
+    if id.kind.is_chat()
+        && console.options.world.has_shard(&id.shard)
+        && let Some(found) = console.look_up(id).await
+    {
+        return Json(found).into_response();
+    }
+    problem(StatusCode::NOT_FOUND, "no such conversation")
+}
+
+async fn drill(State(console): Shared) -> Response {
+    Json(json!({ "drill": console.drill_report() })).into_response()
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DrillRequest {
+    seconds: Option<u64>,
+}
+
+async fn start_drill(
+    console: Shared,
+    request: Result<Json<DrillRequest>, JsonRejection>,
+) -> Response {
+    let seconds = match request {
+        Ok(Json(request)) => request.seconds.unwrap_or(SECONDS_DEFAULT),
+        Err(error) => return problem(StatusCode::BAD_REQUEST, &error.body_text()),
+    };
+    if !(1..=SECONDS_MAX).contains(&seconds) {
+        let error = format!("`seconds` must be between 1 and {SECONDS_MAX}");
+        return problem(StatusCode::BAD_REQUEST, &error);
+    }
+    match console.0.start_drill(seconds) {
+        Ok(()) => (StatusCode::ACCEPTED, drill(console).await).into_response(),
+        Err(error) => problem(StatusCode::CONFLICT, error),
+    }
+}
+
+async fn stop_drill(console: Shared) -> Response {
+    console.0.stop_drill();
+    drill(console).await
+}
+
 async fn records(State(console): Shared) -> impl IntoResponse {
     Json(console.records().values().cloned().collect::<Vec<_>>())
 }
@@ -155,10 +210,7 @@ async fn submit_command(
             Some(record) => {
                 (StatusCode::ACCEPTED, Json(json!({ "order": record }))).into_response()
             }
-            None => problem(
-                StatusCode::TOO_MANY_REQUESTS,
-                "too many orders are running; try again later",
-            ),
+            None => problem(StatusCode::TOO_MANY_REQUESTS, BUSY),
         },
     }
 }

@@ -10,16 +10,18 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tasks::Tasks;
 use tasks::clock::unix_ms;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use topology::World;
-use wire::NodeId;
+use wire::{ConversationId, NodeId};
 
 use super::collector::Collector;
 use super::deployment::{Deployment, NoReport};
+use super::drill::{Drill, TrafficGenerator};
+use super::impact::Quorum;
 use super::plan::Plan;
 use super::recorder::Recorder;
 use super::report::Event;
-use super::request::{CommandRecord, Progress, Request, Step};
+use super::request::CommandRecord;
 use super::view::View;
 use crate::command::AdminCommand;
 
@@ -31,11 +33,8 @@ const CACHE_TTL: Duration = Duration::from_millis(700);
 /// Maximum number of pages requested from one node per round. This is enough for all of its
 /// records.
 const PAGES_MAX: usize = 8;
-/// Maximum number of concurrent admin commands. Further commands are rejected.
-const RUNNING_MAX: usize = 8;
-/// Maximum number of command records. When the limit is reached, the oldest finished command is
-/// evicted.
-const RECORDS_MAX: usize = 128;
+/// Timeout for reading a conversation from the store.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Options for [`Console::new`].
 pub struct ConsoleOptions {
@@ -48,6 +47,8 @@ pub struct ConsoleOptions {
     pub recorder: Option<Arc<Recorder>>,
     /// The bearer token required for admin commands. If `None`, they are disabled.
     pub secret: Option<String>,
+    /// Generates demo traffic. `None` in a deployment.
+    pub traffic: Option<TrafficGenerator>,
     pub page: static_files::Bundle,
     /// Runs the admin commands, so that they outlive the request that submitted them.
     pub tasks: Tasks,
@@ -60,13 +61,15 @@ pub struct Console {
     /// The time at which the last round of collection ended. Locked during a round.
     collected_at: tokio::sync::Mutex<Option<Instant>>,
     records: Mutex<BTreeMap<u64, CommandRecord>>,
+    /// The running or most recent drill.
+    pub(super) drill: Mutex<Option<Drill>>,
 }
 
 impl Console {
     #[must_use]
     pub fn new(options: ConsoleOptions) -> Arc<Self> {
-        let (collector, collected_at, records) = Default::default();
-        Arc::new(Self { options, collector, collected_at, records })
+        let (collector, collected_at, records, drill) = Default::default();
+        Arc::new(Self { options, collector, collected_at, records, drill })
     }
 
     /// Returns the reports of all nodes, collecting them first if the cached ones have expired.
@@ -79,6 +82,11 @@ impl Console {
             let nodes = self.options.deployment.nodes();
             self.collector.lock().nodes.retain(|node, _| nodes.contains(node));
             join_all(nodes.iter().map(|node| self.collect(node))).await;
+            let infrastructure = self.options.deployment.infrastructure();
+            let mut collector = self.collector.lock();
+            collector.infrastructure = infrastructure;
+            let quorums = View::new(&self.options.world, &collector).model.quorums();
+            collector.set_quorums(&self.options.name, quorums, unix_ms());
             *collected_at = Some(Instant::now());
         }
         self.collector.lock()
@@ -110,79 +118,53 @@ impl Console {
     /// Returns the body of `/v1/mesh`.
     pub(super) fn mesh(&self, node_reports: &Collector) -> Value {
         let ConsoleOptions { name, world, deployment, secret, .. } = &self.options;
-        let mut mesh = View::new(world, node_reports).to_json(|a, b| deployment.is_cut(a, b));
+        let mut mesh = View::new(world, node_reports).to_json();
         mesh["at_ms"] = json!(unix_ms());
         mesh["asked"] = json!(name);
         mesh["version"] = json!(env!("CARGO_PKG_VERSION"));
         mesh["can"] = json!(if secret.is_some() { deployment.supported_commands() } else { &[] });
+        mesh["demo_traffic"] = json!(self.options.traffic.is_some());
         mesh
     }
 
     pub(super) async fn dry_run(&self, command: &AdminCommand) -> Result<Plan, String> {
         let failover = self.options.deployment.dry_run(command).await?;
+        if let AdminCommand::Move { conversation, .. } = command {
+            let found = self.look_up(*conversation).await.ok_or("no such conversation")?;
+            if found["shard"]["writable"] == false {
+                return Err("the conversation cannot move while its shard rejects writes".into());
+            }
+        }
         let node_reports = self.reports().await;
         Ok(Plan::new(&View::new(&self.options.world, &node_reports), command, failover))
     }
 
-    /// Records a command and starts executing it. Returns `None` if too many are running.
-    pub(super) fn submit(
-        self: &Arc<Self>,
-        request: Request,
-        command: AdminCommand,
-        who: String,
-    ) -> Option<CommandRecord> {
-        let mut records = self.records();
-        let is_running = |record: &&CommandRecord| record.state == Progress::Running;
-        if records.values().filter(is_running).count() >= RUNNING_MAX {
-            return None;
-        }
-        let id = records.last_key_value().map_or(1, |(id, _)| id + 1);
-        if records.len() >= RECORDS_MAX {
-            let oldest = records.values().find(|record| !is_running(record))?.id;
-            records.remove(&oldest);
-        }
-        let step = format!("requested from {who}: {}", request.reason);
-        let (state, steps, result) = (Progress::Running, Vec::new(), Value::Null);
-        let mut record = CommandRecord { id, request, who, state, steps, result };
-        self.audit(&mut record, step);
-        records.insert(id, record.clone());
-        self.options.tasks.spawn_until_stop("order", Arc::clone(self).run(record.clone(), command));
-        Some(record)
+    /// Returns a conversation's metadata and the state of its shard, or `None` if it does not exist.
+    /// If the store cannot be read, returns the shard in which it was created, and the problem.
+    pub(super) async fn look_up(&self, id: ConversationId) -> Option<Value> {
+        let read = timeout(LOOKUP_TIMEOUT, self.options.deployment.conversation(id)).await;
+        let read = read.unwrap_or_else(|_| Err("the store did not respond".to_owned()));
+        let (shard, mut result) = match read.transpose()? {
+            Ok(conversation) => (conversation.shard, json!(conversation)),
+            Err(problem) => (id.shard, json!({ "kind": id.kind, "problem": problem })),
+        };
+        let node_reports = self.reports().await;
+        result["conversation_id"] = json!(id);
+        result["shard"] = View::new(&self.options.world, &node_reports).shard(shard);
+        Some(result)
     }
 
-    async fn run(self: Arc<Self>, mut record: CommandRecord, command: AdminCommand) {
-        let outcome = self.options.deployment.execute(&command).await.and_then(require_decision);
-        let step;
-        (step, record.state, record.result) = match outcome {
-            Ok(result) => ("done".to_owned(), Progress::Done, result),
-            Err(error) => {
-                (format!("failed: {error}"), Progress::Failed, json!({ "message": error }))
-            }
-        };
-        self.audit(&mut record, step);
-        self.records().insert(record.id, record);
+    /// Returns the quorum of every zone.
+    pub async fn quorums(&self) -> Vec<Quorum> {
+        self.reports().await.quorums.clone()
     }
 
-    /// Writes a step to the audit log, the timeline and the command's record.
-    fn audit(&self, record: &mut CommandRecord, step: String) {
-        let CommandRecord { id, request, who, .. } = &*record;
-        let kind = match record.state {
-            Progress::Running => "order.started",
-            Progress::Done => "order.done",
-            Progress::Failed => "order.failed",
-        };
-        let (what, reason) = (request.to_string(), &request.reason);
-        let error = record.result["message"].as_str();
-        tracing::info!(target: "audit", order = id, what, who, reason, error, "{kind}");
-        let event = Event {
-            at_ms: unix_ms(),
-            kind: kind.to_owned(),
-            region: request.region.clone(),
-            order: Some(*id),
-            text: format!("{what}: {step}"),
-            ..Event::default()
-        };
-        record.steps.push(Step { at_ms: event.at_ms, text: step });
+    /// Makes the next request collect new reports.
+    pub(super) async fn expire_reports(&self) {
+        *self.collected_at.lock().await = None;
+    }
+
+    pub(super) fn add_event(&self, event: Event) {
         match &self.options.recorder {
             Some(recorder) => recorder.add_event(event),
             None => self.collector.lock().add_event(self.options.name.clone(), event),
@@ -193,15 +175,4 @@ impl Console {
     pub(super) fn records(&self) -> MutexGuard<'_, BTreeMap<u64, CommandRecord>> {
         self.records.lock()
     }
-}
-
-/// Turns the result of a failover that only reported its possible data loss into a failure.
-fn require_decision(result: Value) -> Result<Value, String> {
-    if result["decided"] != false {
-        return Ok(result);
-    }
-    Err(format!(
-        "nothing has changed: {} is down; restore it, or accept the data loss",
-        result["region"].as_str().unwrap_or_default()
-    ))
 }

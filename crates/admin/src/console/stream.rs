@@ -17,12 +17,16 @@ use super::service::Console;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The lists in `/v1/mesh` that can change, each with the fields that form the key of an entry.
-const KEYS: [(&str, &[&str]); 5] = [
+const KEYS: [(&str, &[&str]); 9] = [
     ("regions", &["name"]),
     ("nodes", &["node"]),
     ("links", &["from", "to"]),
     ("shards", &["shard"]),
     ("followers", &["shard", "node"]),
+    ("zones", &["name"]),
+    ("tenants", &["name"]),
+    ("store", &["region"]),
+    ("services", &["name", "region"]),
 ];
 
 type Frame = Result<Event, axum::Error>;

@@ -1,5 +1,7 @@
 //! Tests of the path from observations, through reports, to the console's view.
 
+mod quorum;
+
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -75,7 +77,7 @@ fn the_latest_term_owns_a_shard_ignoring_edges_foreign_cores_and_silent_nodes() 
         node_reports.add_report(&world, &id(node), report, NOW_MS);
     }
     node_reports.record_failure(&id("r1/core/2"), NoReport::Silent);
-    let mesh = View::new(&world, &node_reports).to_json(|_, _| false);
+    let mesh = View::new(&world, &node_reports).to_json();
     for shard in mesh["shards"].as_array().unwrap() {
         let owner = if shard["zone"] == "eu" { "eu-west/core/1" } else { "us-east/core/1" };
         assert_eq!(shard["owner"], owner, "{shard}");

@@ -7,18 +7,19 @@ use serde_json::{Value, json};
 use topology::World;
 use topology::placement::FailedOver;
 use topology::world::{Fence, Transit};
-use wire::{NodeId, RegionId, ShardId};
+use wire::{NodeId, NodeRole, RegionId, ShardId};
 
 use super::collector::{Collector, NodeRecord};
 use super::deployment::NoReport;
-use super::report::{Shard, Stage, State};
+use super::model::{Liveness, Model};
+use super::report::{Replicas, SERVICES, Shard, Stage, State};
 
 pub(super) struct View<'a> {
-    pub(super) world: &'a World,
+    world: &'a World,
     pub(super) node_reports: &'a Collector,
     /// The owner of each shard. If two cores report serving a shard, the higher epoch wins.
-    pub(super) owners: BTreeMap<ShardId, (&'a NodeId, &'a Shard)>,
-    pub(super) failed_over: FailedOver,
+    owners: BTreeMap<ShardId, (&'a NodeId, &'a Shard)>,
+    pub(super) model: Model<'a>,
 }
 
 impl<'a> View<'a> {
@@ -29,26 +30,45 @@ impl<'a> View<'a> {
             failed_over.extend(&observed.failed_over);
         }
         claims.sort_by_key(|(_, shard)| (shard.stage != Stage::Claiming, shard.epoch));
-        let mut owners = BTreeMap::new();
+        let mut owners = BTreeMap::<ShardId, (&NodeId, &Shard)>::new();
         owners.extend(claims.into_iter().map(|(node, shard)| (shard.shard, (node, shard))));
-        Self { world, node_reports, owners, failed_over }
+        let served = owners.iter().filter(|(_, (_, term))| term.stage != Stage::Claiming);
+        let nodes = node_reports.nodes.iter();
+        let model = Model {
+            world,
+            nodes: nodes.map(|(node, record)| (node.clone(), liveness(record))).collect(),
+            replicas: world
+                .regions
+                .iter()
+                .map(|it| (it.id, replicas(node_reports, it.id)))
+                .collect(),
+            cuts: node_reports.infrastructure.cuts.clone(),
+            failed_over,
+            owners: served.map(|(shard, (owner, _))| (*shard, NodeId::clone(owner))).collect(),
+        };
+        Self { world, node_reports, owners, model }
     }
 
-    pub(super) fn to_json(&self, is_cut: impl Fn(RegionId, RegionId) -> bool) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let regions = || self.world.regions.iter().map(|region| region.id);
         let pairs = regions().flat_map(|a| regions().filter(move |b| a != *b).map(move |b| (a, b)));
+        let services = regions().flat_map(|region| SERVICES.map(|name| (name, region)));
         json!({
             "world": self.world(),
             "regions": list(regions(), |region| self.region(region)),
             "nodes": list(&self.node_reports.nodes, |(node, node_reports)| self.node(node, node_reports)),
-            "links": list(pairs, |(from, to)| self.link(from, to, is_cut(from, to))),
+            "links": list(pairs, |(from, to)| self.link(from, to)),
             "shards": list(self.world.all_shards(), |shard| self.shard(shard)),
             "followers": self.followers(),
+            "zones": self.model.quorums(),
+            "tenants": self.model.tenants(),
+            "store": list(self.model.replicas.values(), |replicas| self.store(replicas)),
+            "services": list(services, |(name, region)| self.service(name, region)),
         })
     }
 
     fn names<'r>(&self, regions: impl IntoIterator<Item = &'r RegionId>) -> Value {
-        list(regions, |region| self.world.region_name(*region).into())
+        self.model.names(regions.into_iter().copied()).into()
     }
 
     fn world(&self) -> Value {
@@ -83,7 +103,7 @@ impl<'a> View<'a> {
             "name": self.world.region_name(region),
             "state": self.region_state(region),
             "acting_for": self.names(homes.iter().filter(|home| **home != region)),
-            "failed_over": self.failed_over.iter().any(|(_, home)| *home == region),
+            "failed_over": self.model.failed_over.iter().any(|(_, home)| *home == region),
         })
     }
 
@@ -103,6 +123,10 @@ impl<'a> View<'a> {
         } else if nodes().all(|observed| observed.is_ok_and(|observed| observed.state.is_leaving()))
         {
             "draining"
+        } else if self.lacks_quorum(region) {
+            "no-quorum"
+        } else if self.is_isolated(region) {
+            "isolated"
         } else if nodes().all(|observed| observed.is_ok_and(|observed| observed.ready)) {
             "up"
         } else {
@@ -110,16 +134,68 @@ impl<'a> View<'a> {
         }
     }
 
+    fn lacks_quorum(&self, region: RegionId) -> bool {
+        self.world.zones_of(region).any(|zone| !self.model.has_quorum(&zone.regions))
+    }
+
+    /// Returns whether the region reaches only a minority of the regions of one of its zones.
+    fn is_isolated(&self, region: RegionId) -> bool {
+        let reachable = self.model.reachable(region);
+        self.world.zones_of(region).any(|zone| {
+            zone.regions.iter().filter(|it| reachable.contains(*it)).count() < zone.majority()
+        })
+    }
+
+    fn store(&self, replicas: &Replicas) -> Value {
+        let mut store = json!(replicas);
+        store["region"] = json!(self.world.region_name(replicas.region));
+        store["state"] = json!(match replicas.up {
+            0 => "down",
+            up if up < replicas.total || replicas.problem.is_some() => "degraded",
+            _ => "up",
+        });
+        store
+    }
+
+    fn service(&self, name: &str, region: RegionId) -> Value {
+        let nodes = self.node_reports.responsive().filter(|(node, _)| node.region == region);
+        let all =
+            nodes.filter_map(|(_, observed)| observed.services.iter().find(|it| it.name == name));
+        let running: Vec<_> = all.collect();
+        let state = if running.is_empty() {
+            "not-running"
+        } else if self.lacks_quorum(region) {
+            "no-quorum"
+        } else if running.iter().any(|it| it.is_failing) {
+            "failing"
+        } else {
+            "up"
+        };
+        json!({
+            "name": name,
+            "region": self.world.region_name(region),
+            "state": state,
+            "nodes": running.len(),
+            "lag_frames": running.iter().filter_map(|it| it.lag_frames).max(),
+        })
+    }
+
     fn node(&self, node: &NodeId, record: &NodeRecord) -> Value {
         let observed = record.latest.as_ref().ok();
+        let is_blocked = node.role == NodeRole::Core && self.lacks_quorum(node.region);
+        let state = match &record.latest {
+            Ok(observed) if is_blocked && observed.state == State::Serving => json!("no-quorum"),
+            Ok(observed) => json!(observed.state),
+            Err(reason) => json!(reason),
+        };
         json!({
             "node": self.world.name_of(node),
             "region": self.world.region_name(node.region),
             "role": node.role,
             "version": observed.map(|observed| &observed.version),
             "minor": observed.and_then(|observed| observed.version.split('.').nth(1)?.parse::<u32>().ok()),
-            "state": record.latest.as_ref().map_or_else(|reason| json!(reason), |observed| json!(observed.state)),
-            "ready": observed.is_some_and(|observed| observed.ready),
+            "state": state,
+            "ready": !is_blocked && observed.is_some_and(|observed| observed.ready),
             "reasons": observed.map_or(&[][..], |observed| &observed.reasons),
             "heard_ms": record.last_seen_ms,
             "sessions": observed.and_then(|observed| observed.sessions),
@@ -127,7 +203,7 @@ impl<'a> View<'a> {
         })
     }
 
-    fn link(&self, from: RegionId, to: RegionId, cut: bool) -> Value {
+    fn link(&self, from: RegionId, to: RegionId) -> Value {
         let in_region = self.node_reports.responsive().filter(|(node, _)| node.region == from);
         let links =
             in_region.flat_map(|(_, observed)| &observed.links).filter(|link| link.to == to);
@@ -139,19 +215,26 @@ impl<'a> View<'a> {
             "up": rtt_us.is_some(),
             "rtt_ms": rtt_us.map(|us| f64::from(us.div_ceil(100)) / 10.0),
             "relayed_via": best.and_then(|link| Some(self.world.region_name(link.relayed_via?))),
-            "cut": cut,
+            "cut": self.model.cuts.contains(&(from, to)),
         })
     }
 
-    fn shard(&self, shard: ShardId) -> Value {
+    pub(super) fn shard(&self, shard: ShardId) -> Value {
         let (owner, term) = self.owners.get(&shard).copied().unzip();
+        let is_writable = self.model.is_writable(&shard);
+        let stage = match term {
+            Some(term) if is_writable || term.stage == Stage::Claiming => json!(term.stage),
+            Some(_) => json!("no-quorum"),
+            None => json!("unowned"),
+        };
         json!({
             "shard": shard.to_string(),
             "zone": self.world.zone(shard.zone).map(|zone| &zone.name),
             "home": self.world.region_name(shard.home),
             "class": shard.durability,
             "owner": owner.map(|owner| self.world.name_of(owner)),
-            "stage": term.map_or(json!("unowned"), |term| json!(term.stage)),
+            "stage": stage,
+            "writable": is_writable,
             "epoch": term.map(|term| term.epoch),
             "committed": term.and_then(|term| term.committed),
             "projected": term.and_then(|term| term.projected),
@@ -174,6 +257,32 @@ impl<'a> View<'a> {
             })
         })
     }
+}
+
+fn liveness(record: &NodeRecord) -> Liveness {
+    match &record.latest {
+        Ok(observed) if observed.state.is_leaving() => Liveness::Leaving,
+        Ok(_) | Err(NoReport::Older) => Liveness::Active,
+        Err(NoReport::Silent | NoReport::Killed) => Liveness::Down,
+    }
+}
+
+/// Returns the median of the reports on a region's replicas, so that one core with a broken
+/// connection does not determine the result. Without any report, assumes that the replicas are
+/// available if a core of the region is.
+fn replicas(node_reports: &Collector, region: RegionId) -> Replicas {
+    let reported = node_reports.responsive().flat_map(|(_, observed)| &observed.replicas);
+    let all = reported.chain(&node_reports.infrastructure.replicas);
+    let mut all: Vec<_> = all.filter(|it| it.region == region).collect();
+    all.sort_by_key(|it| it.up);
+    if let Some(median) = all.get(all.len() / 2) {
+        return Replicas::clone(median);
+    }
+    let has_core = node_reports.nodes.iter().any(|(node, record)| {
+        node.region == region && node.role == NodeRole::Core && liveness(record) != Liveness::Down
+    });
+    let problem = Some("no core reports the state of these replicas".to_owned());
+    Replicas { region, up: u8::from(has_core), total: 1, free_bytes: None, problem }
 }
 
 fn list<T>(items: impl IntoIterator<Item = T>, entry: impl Fn(T) -> Value) -> Value {

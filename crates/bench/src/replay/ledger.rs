@@ -1,10 +1,12 @@
 //! Records which client sent, acknowledged and received each message, and detects stalls.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use admin::console::TrafficProgress;
 use checker::{Checker, Observed};
 use client::Ack;
 use parking_lot::Mutex;
@@ -33,7 +35,6 @@ pub(super) struct Ledger {
     acked: AtomicU64,
     delivered: AtomicU64,
     reconnects: AtomicU64,
-    in_flight: AtomicI64,
     progress_us: AtomicU64,
     inner: Mutex<Inner>,
 }
@@ -44,6 +45,8 @@ struct Inner {
     acks: Samples,
     deliveries: Samples,
     errors: Vec<String>,
+    /// The messages that are waiting for a response.
+    in_flight: BTreeSet<usize>,
 }
 
 /// A snapshot of the replay's progress.
@@ -83,7 +86,6 @@ impl Ledger {
             acked: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
             reconnects: AtomicU64::new(0),
-            in_flight: AtomicI64::new(0),
             progress_us: AtomicU64::new(0),
             inner: Mutex::default(),
             plan,
@@ -120,17 +122,13 @@ impl Ledger {
     /// `lane`.
     pub(super) fn record_send(&self, n: usize, lane: u64) {
         let send = &self.plan.sends[n];
+        let mut inner = self.inner.lock();
         // The first message in flight starts the stall timeout.
-        if self.in_flight.fetch_add(1, Relaxed) == 0 {
+        if inner.in_flight.is_empty() {
             self.mark_progress();
         }
-        self.inner.lock().checker.sent(
-            lane,
-            self.plan.conversation(send),
-            &send.author,
-            &send.id,
-            &send.text,
-        );
+        inner.in_flight.insert(n);
+        inner.checker.sent(lane, self.plan.conversation(send), &send.author, &send.id, &send.text);
         self.sent_us[n].store(self.now_us().max(1), Relaxed);
     }
 
@@ -144,9 +142,9 @@ impl Ledger {
         let mut inner = self.inner.lock();
         inner.checker.acked(self.plan.conversation(send), &send.author, &send.id, &ack);
         inner.acks.record(Duration::from_micros(latency_us));
+        inner.in_flight.remove(&n);
         drop(inner);
         self.heads[send.file].fetch_max(seq, Relaxed);
-        self.in_flight.fetch_sub(1, Relaxed);
         self.acked.fetch_add(1, Relaxed);
         self.mark_progress();
     }
@@ -154,7 +152,7 @@ impl Ledger {
     /// Records that message `n` failed permanently.
     pub(super) fn record_failure(&self, n: usize, error: &client::SendError) {
         let Send { author, file, .. } = &self.plan.sends[n];
-        self.in_flight.fetch_sub(1, Relaxed);
+        self.inner.lock().in_flight.remove(&n);
         self.record_error(format!("{author} in {}: {error}", self.plan.files[*file].file));
     }
 
@@ -222,7 +220,7 @@ impl Ledger {
     /// Returns the time since the last ack or delivery, counting only time during which one was
     /// expected.
     pub(super) fn stalled_for(&self) -> Duration {
-        let waiting = self.in_flight.load(Relaxed) > 0
+        let waiting = !self.inner.lock().in_flight.is_empty()
             || (0..self.watchers).any(|n| !self.missing(n).is_empty());
         if !waiting {
             self.mark_progress();
@@ -257,6 +255,19 @@ impl Ledger {
             watchers: self.watchers as u64,
             reconnects: self.reconnects.load(Relaxed),
             stalled_s: self.stalled_for().as_secs(),
+        }
+    }
+
+    /// Returns the counts so far. The pause includes messages that are still waiting.
+    pub(super) fn traffic_progress(&self) -> TrafficProgress {
+        let inner = self.inner.lock();
+        let oldest_us = inner.in_flight.iter().map(|n| self.sent_us[*n].load(Relaxed)).min();
+        let waiting_ms =
+            oldest_us.map_or(0, |sent_us| self.now_us().saturating_sub(sent_us) / 1_000);
+        TrafficProgress {
+            sent: self.sent_us.iter().filter(|sent_us| sent_us.load(Relaxed) > 0).count() as u64,
+            acked: self.acked.load(Relaxed),
+            pause_ms: waiting_ms.max(inner.acks.quantile(1.0).unwrap_or(0.0).ceil() as u64),
         }
     }
 

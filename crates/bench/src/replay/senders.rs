@@ -9,6 +9,7 @@ use futures_util::future::try_join_all;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
+use tokio_util::sync::CancellationToken;
 use wire::client::MessageContent;
 
 use super::ledger::Ledger;
@@ -20,7 +21,8 @@ const CONNECTED_MAX: usize = 256;
 /// An author connects this long before their first message is due.
 const CONNECT_AHEAD: Duration = Duration::from_secs(2);
 
-/// Sends all messages. Returns when each has been acknowledged or permanently rejected.
+/// Sends all messages that are due before `stop` is cancelled. Returns when each has been
+/// acknowledged or permanently rejected.
 ///
 /// # Errors
 /// Fails if the mesh closes a client permanently.
@@ -28,6 +30,7 @@ pub(super) async fn send_all(
     access: &Access,
     plan: &Arc<Plan>,
     ledger: &Arc<Ledger>,
+    stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let permits = Arc::new(Semaphore::new(CONNECTED_MAX));
     let mut tasks = JoinSet::new();
@@ -39,9 +42,9 @@ pub(super) async fn send_all(
             client::Options { read: Read::Acks, ..access.options(&author.user, None, region) };
         sleep_until(ledger.started_at() + author.due.saturating_sub(CONNECT_AHEAD)).await;
         let permit = permit.acquire_owned().await?;
-        let (plan, ledger) = (plan.clone(), ledger.clone());
+        let (plan, ledger, stop) = (plan.clone(), ledger.clone(), stop.clone());
         tasks.spawn(async move {
-            let outcome = run_author(options, &plan, &ledger, n).await;
+            let outcome = run_author(options, &plan, &ledger, n, &stop).await;
             drop(permit);
             outcome
         });
@@ -60,12 +63,13 @@ async fn run_author(
     plan: &Plan,
     ledger: &Ledger,
     n: usize,
+    stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let author = &plan.authors[n];
     let (client, mut events) = Client::connect(options);
     let lanes = author.lanes.iter().enumerate().map(|(lane, sends)| {
         let lane = (n as u64) << 32 | lane as u64;
-        run_lane(&client, plan, ledger, lane, sends)
+        run_lane(&client, plan, ledger, lane, sends, stop)
     });
     let listening = async {
         while let Some(event) = events.next().await {
@@ -92,10 +96,14 @@ async fn run_lane(
     ledger: &Ledger,
     lane: u64,
     sends: &[usize],
+    stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     for &n in sends {
         let send = &plan.sends[n];
-        sleep_until(ledger.started_at() + send.due).await;
+        stop.run_until_cancelled(sleep_until(ledger.started_at() + send.due)).await;
+        if stop.is_cancelled() {
+            break;
+        }
         ledger.record_send(n, lane);
         let payload = MessageContent::text(send.text.clone());
         let acked = match client.queue(plan.conversation(send), send.id.clone(), payload).await {

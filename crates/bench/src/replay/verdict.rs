@@ -37,7 +37,7 @@ pub(super) struct Summary {
     deliver_ms: Percentiles,
     tenant: String,
     /// Regions from which the history was read. Regions that are not up are skipped.
-    history_read_from: Vec<String>,
+    pub(super) history_read_from: Vec<String>,
     skipped: Skipped,
     reconnects: u64,
     findings: Vec<String>,

@@ -1,13 +1,14 @@
 //! `hearth region`, `hearth node` and `hearth link`: inspect and fail over regions, and simulate
 //! failures for drills.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use cli_io::out;
 use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
-use control_api::{FailoverStatus, RegionStatus};
+use control_api::{FailoverStatus, RegionState, RegionStatus, ZoneQuorum};
 use wire::NodeId;
 
 /// Inspect, drain and fail over regions, or simulate a region outage
@@ -172,9 +173,10 @@ pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
     };
     let region = Control::open(&node.common.data.path()?)?.change_node(&node.node, verb).await?;
     if node.common.json {
-        out::json(&region)?
+        out::json(&region)?;
     } else {
-        out::line(format_args!("{}: {past_tense}", node.node))?
+        out::line(format_args!("{}: {past_tense}", node.node))?;
+        warnings(&region.quorums).iter().try_for_each(out::line)?;
     }
     Ok(())
 }
@@ -199,6 +201,7 @@ pub(crate) async fn link(command: LinkCommand) -> anyhow::Result<()> {
             link.b,
             if link.cut { "cut" } else { "connected" }
         ))?;
+        warnings(&link.quorums).iter().try_for_each(out::line)?;
     }
     Ok(())
 }
@@ -213,8 +216,9 @@ async fn change(args: &RegionName, verb: &str, past_tense: &str) -> anyhow::Resu
             "{}: {past_tense} in {:.1} s; state: {}",
             region.name,
             seconds(started),
-            region.state
+            state(&region)
         ))?;
+        warnings(&region.quorums).iter().try_for_each(out::line)?;
     }
     Ok(())
 }
@@ -307,7 +311,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
         vec![format!("{:<14}{:<10}{:<18}{:<14}shards owned", "region", "state", "zones", "node")];
     for region in regions {
         let columns =
-            format!("{:<14}{:<10}{:<18}", region.name, region.state, region.zones.join(" "));
+            format!("{:<14}{:<10}{:<18}", region.name, state(region), region.zones.join(" "));
         if region.nodes.is_empty() {
             lines.push(columns.trim_end().to_owned());
         }
@@ -338,12 +342,26 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
             lines.push(format!("{:<14}links cut: {}", "", region.cut_from.join(", ")));
         }
     }
+    lines.extend(warnings(regions.iter().flat_map(|region| &region.quorums)));
     lines
+}
+
+fn state(region: &RegionStatus) -> String {
+    if region.state == RegionState::Up && region.quorums.iter().any(|it| it.state == "lost") {
+        return "no quorum".to_owned();
+    }
+    region.state.to_string()
+}
+
+/// Returns one line for each zone whose quorum is not healthy.
+fn warnings<'a>(quorums: impl IntoIterator<Item = &'a ZoneQuorum>) -> BTreeSet<String> {
+    let warnings = quorums.into_iter().filter_map(|quorum| quorum.warning.as_ref());
+    warnings.map(|warning| format!("warning: {warning}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use control_api::{NodeStatus, RegionState, ReplicaStatus, ShardStatus};
+    use control_api::{NodeStatus, ReplicaStatus, ShardStatus};
 
     use super::*;
 
@@ -370,6 +388,7 @@ mod tests {
             shards: vec![shard(0, 4), shard(1, 7)],
             store: None,
             cut_from: vec!["ap-south".into()],
+            quorums: Vec::new(),
         };
         let full = ReplicaStatus {
             state: "full".into(),

@@ -25,6 +25,9 @@ pub(crate) struct Options {
     /// Grant a tenant role. Can be repeated
     #[arg(long = "role", value_name = "ROLE", value_parser = wire::service::TENANT_ROLES)]
     roles: Vec<String>,
+    /// Email address to include in the token, for email digests
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
     /// Print the token and its expiry time as JSON
     #[arg(long)]
     json: bool,
@@ -39,6 +42,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let is_reserved = options.user.is_bot() || options.user.as_str().starts_with(UserId::ERASED);
     anyhow::ensure!(!is_reserved, "user IDs that start with erased:, bot: or hook: are reserved");
+    anyhow::ensure!(!options.user.is_everyone(), "the user ID all: is reserved");
     let dir = options.data.path()?;
     let known = access::tenants(&dir)?;
     let tenant = match &options.tenant {
@@ -50,14 +54,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     };
     let tenant = TenantId::new(tenant)?;
     let now_ms = tasks::clock::unix_ms();
-    let token = access::issuer(&dir)?.issue_with_roles(
-        &tenant,
-        &options.user,
-        options.device.as_ref(),
-        &options.roles,
-        options.ttl,
-        now_ms,
-    );
+    let claims = auth::DevClaims {
+        device: options.device.as_ref(),
+        roles: &options.roles,
+        email: options.email.as_deref(),
+    };
+    let token =
+        access::issuer(&dir)?.issue_with(&tenant, &options.user, claims, options.ttl, now_ms);
     if options.json {
         out::json(&serde_json::json!({
             "token": token, "user": options.user, "tenant": tenant, "expires_at_ms": now_ms + options.ttl * 1000,

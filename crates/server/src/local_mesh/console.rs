@@ -1,33 +1,45 @@
 //! The console of the local mesh, shared by the admin listeners of all regions. It runs outside the
 //! nodes and reads their records directly, so it survives the loss of any region.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use ::admin::{AdminCommand, CommandHandler, Target};
-use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report};
+use admin::console::{
+    Console, ConsoleOptions, Conversation, Cursor, Deployment, Infrastructure, NoReport, Report,
+};
 use anyhow::{bail, ensure};
 use async_trait::async_trait;
 use control_api::{EndedSessions, PurgeStatus, RegionState};
 use serde_json::{Value, json};
 use tasks::Tasks;
 use topology::world::Zone;
-use wire::{NodeId, RegionId};
+use wire::{ConversationId, NodeId, RegionId};
 
-use super::LocalWorld;
 use super::region::Region;
+use super::{DemoTraffic, LocalWorld, replica};
 use crate::assembly::Node;
-use crate::pages;
+use crate::{observation, pages};
 
 const WHOLE_REGIONS: &str = "`hearth up` drains only whole regions: specify a region";
 
 impl LocalWorld {
-    pub(super) fn console(self: &Arc<Self>, secret: String, tasks: Tasks) -> Arc<Console> {
+    pub(super) fn console(
+        self: &Arc<Self>,
+        secret: String,
+        tasks: Tasks,
+        dir: PathBuf,
+        traffic: DemoTraffic,
+    ) -> Arc<Console> {
         Console::new(ConsoleOptions {
             name: "hearth up".to_owned(),
             world: Arc::clone(&self.resources.world),
             deployment: self.clone(),
             recorder: None,
             secret: Some(secret),
+            traffic: Some(Arc::new(move |run| {
+                traffic(&dir, run).map_err(|error| format!("{error:#}"))
+            })),
             page: pages::console(),
             tasks,
         })
@@ -35,6 +47,13 @@ impl LocalWorld {
 
     fn region_by_id(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
         self.region(&self.resources.world.region_name(id))
+    }
+
+    /// Returns a region of the conversation's zone with a readable replica, preferably its home.
+    fn reading_region(&self, id: ConversationId) -> Option<RegionId> {
+        let regions = self.resources.world.zone(id.shard.zone)?.regions.iter().copied();
+        let readable = regions.filter(|region| replica::is_open(&self.resources.store, *region));
+        readable.min_by_key(|region| *region != id.shard.home)
     }
 
     /// Returns the result of a purge if the zone has no running core to report it.
@@ -124,8 +143,20 @@ impl Deployment for LocalWorld {
         self.regions.iter().find_map(|region| region.report(node, cursor)).ok_or(NoReport::Killed)
     }
 
-    fn is_cut(&self, a: RegionId, b: RegionId) -> bool {
-        self.resources.conditions.link(a.0, b.0).cut
+    fn infrastructure(&self) -> Infrastructure {
+        let regions = || self.regions.iter().map(|region| region.id);
+        let pairs = regions().flat_map(|a| regions().map(move |b| (a, b)));
+        Infrastructure {
+            cuts: pairs.filter(|(a, b)| self.resources.conditions.link(a.0, b.0).cut).collect(),
+            replicas: regions()
+                .filter_map(|id| replica::report(&self.resources.store, id))
+                .collect(),
+        }
+    }
+
+    async fn conversation(&self, id: ConversationId) -> Result<Option<Conversation>, String> {
+        let region = self.reading_region(id).ok_or("no replica of the zone is available")?;
+        observation::conversation(self.resources.region_store(region), id).await
     }
 
     fn supported_commands(&self) -> &'static [&'static str] {

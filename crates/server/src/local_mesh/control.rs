@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use admin::command::{CommandRoutes, Problem};
-use admin::{AdminCommand, CommandHandler, Target};
-use async_trait::async_trait;
+use admin::console::{CommandLine, Console, QuorumState};
+use admin::{AdminCommand, CommandHandler as _, Target};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
@@ -13,20 +13,22 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use control_api::{LinkStatus, RegionStatus};
+use control_api::{LinkStatus, RegionStatus, ZoneQuorum};
 use kms::KeyRecord;
-use serde_json::Value;
 use wire::NodeId;
 
 use super::LocalWorld;
 use super::export::ExportRequest;
+use super::region::Region;
 use crate::encryption_command::KeyRequest;
 
+type Shared = State<(Arc<LocalWorld>, Arc<Console>)>;
+
 /// Builds the router. All routes require the control token.
-pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
+pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String) -> Router {
     let token: Arc<str> = format!("Bearer {token}").into();
     let commands = CommandRoutes {
-        handler: Arc::new(Detached(Arc::clone(&mesh))),
+        handler: Arc::new(CommandLine(Arc::clone(&console))),
         world: Arc::clone(&mesh.resources.world),
         unknown_region: StatusCode::NOT_FOUND,
     };
@@ -37,23 +39,11 @@ pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
         .route("/v1/encryption", post(encryption))
         .route("/v1/export", post(export))
-        .with_state(mesh)
+        .with_state((mesh, console))
         .nest("/v1", commands.router())
         .layer(middleware::from_fn(move |request, next| {
             authorize(Arc::clone(&token), request, next)
         }))
-}
-
-/// Runs each command in its own task, so that a client that disconnects cannot interrupt it.
-struct Detached(Arc<LocalWorld>);
-
-#[async_trait]
-impl CommandHandler for Detached {
-    async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
-        let (mesh, command) = (Arc::clone(&self.0), command.clone());
-        let task = tokio::spawn(async move { mesh.execute(&command).await });
-        task.await.map_err(|error| error.to_string())?
-    }
 }
 
 async fn authorize(token: Arc<str>, request: Request, next: Next) -> Response {
@@ -70,12 +60,28 @@ async fn authorize(token: Arc<str>, request: Request, next: Next) -> Response {
     }
 }
 
-async fn regions(State(mesh): State<Arc<LocalWorld>>) -> Json<Vec<RegionStatus>> {
-    Json(mesh.regions.iter().map(|region| region.status()).collect())
+async fn regions(State((mesh, console)): Shared) -> Json<Vec<RegionStatus>> {
+    let quorums = quorums(&console).await;
+    Json(mesh.regions.iter().map(|region| status(region, &quorums)).collect())
+}
+
+async fn quorums(console: &Console) -> Vec<ZoneQuorum> {
+    let quorums = console.quorums().await.into_iter().map(|it| ZoneQuorum {
+        warning: (it.state != QuorumState::Healthy)
+            .then(|| format!("{}. {}", it.summary, it.detail)),
+        state: <&str>::from(it.state).to_owned(),
+        zone: it.name,
+    });
+    quorums.collect()
+}
+
+fn status(region: &Region, quorums: &[ZoneQuorum]) -> RegionStatus {
+    let own = quorums.iter().filter(|quorum| region.info.zones.contains(&quorum.zone));
+    RegionStatus { quorums: own.cloned().collect(), ..region.status() }
 }
 
 async fn change_region(
-    State(mesh): State<Arc<LocalWorld>>,
+    State((mesh, console)): Shared,
     Path((name, verb)): Path<(String, String)>,
 ) -> Result<Json<RegionStatus>, Problem> {
     let region = mesh.region(&name).map_err(not_found)?;
@@ -90,12 +96,12 @@ async fn change_region(
             )));
         }
     };
-    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(region.status()))
+    CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(status(&region, &quorums(&console).await)))
 }
 
 async fn change_node(
-    State(mesh): State<Arc<LocalWorld>>,
+    State((mesh, console)): Shared,
     Path((region, role, name, verb)): Path<(String, String, String, String)>,
 ) -> Result<Json<RegionStatus>, Problem> {
     // Both `r1/core/1` and `eu-west/core/1` name a node.
@@ -112,12 +118,12 @@ async fn change_node(
             )));
         }
     };
-    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(region.status()))
+    CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(status(&region, &quorums(&console).await)))
 }
 
 async fn change_link(
-    State(mesh): State<Arc<LocalWorld>>,
+    State((mesh, console)): Shared,
     Path((a, b, verb)): Path<(String, String, String)>,
 ) -> Result<Json<LinkStatus>, Problem> {
     let (first, second) =
@@ -136,19 +142,25 @@ async fn change_link(
             )));
         }
     };
-    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(LinkStatus { a, b, cut: verb == "cut" }))
+    CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(LinkStatus { a, b, cut: verb == "cut", quorums: quorums(&console).await }))
 }
 
 async fn export(
-    State(mesh): State<Arc<LocalWorld>>,
+    State((mesh, console)): Shared,
     Json(request): Json<ExportRequest>,
 ) -> Result<Body, Problem> {
-    super::export::lines(&mesh, request).await.map_err(Problem::conflict)
+    // `hearth export` starts with one request without cursors, and may then reconnect many times.
+    let (is_first, zone) = (request.from.is_none(), request.zone.clone());
+    let lines = super::export::lines(&mesh, request).await;
+    if is_first {
+        console.record_finished("export", Some(zone), lines.is_ok());
+    }
+    lines.map_err(Problem::conflict)
 }
 
 async fn encryption(
-    State(mesh): State<Arc<LocalWorld>>,
+    State((mesh, console)): Shared,
     Json(request): Json<KeyRequest>,
 ) -> Result<Json<KeyRecord>, Problem> {
     let resources = &mesh.resources;
@@ -158,6 +170,7 @@ async fn encryption(
     let stores: Vec<_> = up.map(|region| resources.region_store(region.id)).collect();
     let store = stores.first().ok_or_else(|| Problem::conflict("no region of the zone is up"))?;
     let record = request.execute(store.clone(), zone, &resources.kms).await;
+    console.record_finished("encryption", Some(zone.name.clone()), record.is_ok());
     let record = record.map_err(Problem::conflict)?;
     for store in stores {
         let Some(keys) = store.zone_keys(zone.id) else { continue };

@@ -134,7 +134,7 @@ async fn record(node: Node, recorder: Arc<Recorder>, resources: Arc<Resources>) 
         problems.extend(store_problem.map(|reason| format!("store: {reason}")));
         (state, Readiness { ready: problems.is_empty() && !state.is_leaving(), reasons: problems })
     };
-    observation::record(&node, &recorder, health).await;
+    observation::record(&node, &recorder, health, Vec::new).await;
 }
 
 /// Returns the lifecycle state of a local node.

@@ -317,6 +317,7 @@ impl Region {
         status
     }
 
+    /// Returns the status without the quorums, which depend on the other regions.
     pub(super) fn status(&self) -> RegionStatus {
         let inner = self.inner();
         let conditions = &self.resources.conditions;
@@ -331,6 +332,7 @@ impl Region {
             store: replica::status(&self.resources.store, self.id),
             killed_nodes: Vec::new(),
             cut_from: cut.map(|other| other.name.to_string()).collect(),
+            quorums: Vec::new(),
         };
         for RunningNode { node, .. } in &inner.nodes {
             status.shards.extend(node.served_shards());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::console::Replicas;
 use control_api::ReplicaStatus;
 use store::embedded::{Embedded, RegionState};
 use tokio::time::{MissedTickBehavior, interval};
@@ -31,6 +32,19 @@ pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus
         reserve_bytes: health.reserve_bytes,
         trouble: health.rejection,
     })
+}
+
+/// Returns the state of a region's replica for the console.
+pub(super) fn report(store: &Embedded, region: RegionId) -> Option<Replicas> {
+    let ReplicaStatus { state, free_bytes, trouble, .. } = status(store, region)?;
+    let is_up = state == "open";
+    let problem = trouble.or_else(|| (!is_up).then(|| format!("the replica is {state}")));
+    Some(Replicas { region, up: u8::from(is_up), total: 1, free_bytes, problem })
+}
+
+/// Returns whether a region's replica serves reads.
+pub(super) fn is_open(store: &Embedded, region: RegionId) -> bool {
+    store.health(region).is_some_and(|health| matches!(health.state, RegionState::Open))
 }
 
 /// Updates the replica metrics periodically until `stop` is cancelled.

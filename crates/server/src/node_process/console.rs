@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use admin::AdminCommand;
 use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report, State};
+use admin::console::{Conversation, Infrastructure, Replicas};
 use async_trait::async_trait;
 use serde_json::Value;
 use tasks::clock::unix_ms;
-use wire::{NodeId, NodeRole, RegionId};
+use wire::{ConversationId, NodeId, NodeRole};
 
+use super::config::Role;
 use super::{Process, reports};
 use crate::assembly::Node;
 use crate::{observation, pages};
@@ -23,6 +25,7 @@ impl Process {
             deployment: Arc::new(self.clone()),
             recorder: Some(Arc::clone(&shared.recorder)),
             secret,
+            traffic: None,
             page: pages::console(),
             tasks: shared.tasks.clone(),
         })
@@ -35,8 +38,27 @@ impl Process {
         tasks.spawn_until_stop("reports", reports::serve(node.mesh.clone(), tasks.clone(), report));
         tasks.spawn_until_stop("recorder", async move {
             let health = || (this.shared.lifecycle.state(), this.readiness());
-            observation::record(&node, &this.shared.recorder, health).await;
+            observation::record(&node, &this.shared.recorder, health, || this.replicas()).await;
         });
+    }
+
+    /// Returns the state of each region's datacenter, as seen by a core's connections.
+    fn replicas(&self) -> Vec<Replicas> {
+        let (Role::Core(config), Some(store)) = (&self.shared.role, self.shared.store.get()) else {
+            return Vec::new();
+        };
+        let total = u8::try_from(config.store.copies.get()).unwrap_or(u8::MAX);
+        let actual = store.datacenters();
+        let replicas = config.store.datacenters.iter().filter_map(|(region, name)| {
+            let region = self.shared.context.world.region_by_name(region)?.id;
+            let (connected, servers) = actual.get(name).map_or((0, 0), |it| (it.up, it.total));
+            // Some row may have a replica on every server that is down.
+            let up = usize::from(total).saturating_sub(servers - connected).min(connected) as u8;
+            let problem = (up < total)
+                .then(|| format!("{connected} of {servers} servers in datacenter {name} respond"));
+            Some(Replicas { region, up, total, free_bytes: None, problem })
+        });
+        replicas.collect()
     }
 
     fn own_report(&self, cursor: Cursor) -> Report {
@@ -71,9 +93,19 @@ impl Deployment for Process {
         }
     }
 
-    /// A deployment has no simulated faults.
-    fn is_cut(&self, _: RegionId, _: RegionId) -> bool {
-        false
+    fn infrastructure(&self) -> Infrastructure {
+        Infrastructure::default()
+    }
+
+    async fn conversation(&self, id: ConversationId) -> Result<Option<Conversation>, String> {
+        let context = &self.shared.context;
+        let is_in_zone =
+            context.world.zones_of(context.node.region).any(|it| it.id == id.shard.zone);
+        let services = self.shared.node.get().and_then(|node| node.services.as_ref());
+        let Some(services) = services.filter(|_| is_in_zone) else {
+            return Err("only a core or worker in the conversation's zone can read it".to_owned());
+        };
+        observation::conversation(Arc::clone(&services.store), id).await
     }
 
     async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String> {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { groupEvents, lastIncident, summary } from "./digest.ts";
+import { groupEvents, incidents, lastIncident, summary } from "./digest.ts";
 import type { MeshEvent } from "./types.ts";
 
 function eventAt(at_ms: number, kind: string, overrides: Partial<MeshEvent> = {}): MeshEvent {
@@ -33,4 +33,35 @@ test("an incident excludes events of other regions and events after the recovery
     { name: "Takeover", fromMs: 4_000, toMs: 4_300 },
     { name: "Pause", fromMs: 1_100, toMs: 4_500 },
   ]);
+});
+
+test("a pause without a quorum is not attributed to the region that failed first", () => {
+  const events = [
+    { at_ms: 1_000, kind: "region.lost", region: "eu-west" },
+    { at_ms: 1_200, kind: "shard.claimed", region: "eu-west" },
+    { at_ms: 10_000, kind: "quorum.lost", text: "Zone global has lost its quorum" },
+    { at_ms: 12_000, kind: "region.lost", region: "us-east" },
+    { at_ms: 30_000, kind: "quorum.at-risk", text: "Zone global is one failure away" },
+    { at_ms: 34_000, kind: "shard.claimed", region: "eu-west" },
+    { at_ms: 35_000, kind: "ack.paused", region: "eu-west", waited_ms: 25_000 },
+  ].map((event, id) => ({ id, node: "ap-south/core/1", text: "", ...event }));
+  const found = incidents(groupEvents(events)).map(({ subject, phases }) => [
+    subject,
+    ...phases.map((it) => `${it.name} ${it.toMs - it.fromMs}`),
+  ]);
+  expect(found).toEqual([
+    ["eu-west", "Takeover 200"],
+    ["us-east"],
+    ["the quorum of zone global", "Outage 20000", "Pause 25000"],
+  ]);
+});
+
+test("a restarted node does not announce peers that were never down", () => {
+  const events = [
+    { node: "a", kind: "node.down", text: "b is down" },
+    { node: "b", kind: "node.up", text: "b is up" },
+    { node: "b", kind: "node.up", text: "a is up" },
+    { node: "a", kind: "node.up", text: "b is up" },
+  ].map((event, id) => ({ id, at_ms: id, ...event }));
+  expect(groupEvents(events).map(({ first }) => first.id)).toEqual([3, 1, 0]);
 });

@@ -18,10 +18,10 @@ export interface EventGroup {
 export function groupEvents(events: MeshEvent[]): EventGroup[] {
   const open = new Map<string, EventGroup>();
   const result: EventGroup[] = [];
-  for (const event of events) {
+  for (const event of withoutDiscoveries(events)) {
     // Events after an admin command are never grouped with events before it.
     if (event.kind === "order.started") open.clear();
-    const key = event.order ? `${event.id}` : `${event.kind} ${event.region}`;
+    const key = event.order || !event.region ? `${event.id}` : `${event.kind} ${event.region}`;
     const line = open.get(key);
     if (line && belongs(event, line)) line.all.push(event);
     else {
@@ -31,6 +31,16 @@ export function groupEvents(events: MeshEvent[]): EventGroup[] {
     }
   }
   return result.reverse();
+}
+
+/** Omits the `node.up` events in which a starting node finds peers that it never saw go down. */
+function withoutDiscoveries(events: MeshEvent[]): MeshEvent[] {
+  const down = new Set<string>();
+  return events.filter(({ kind, node, text }) => {
+    const [peer] = text.split(" ");
+    if (kind === "node.down") down.add(`${node} ${peer}`);
+    return kind !== "node.up" || peer === node || down.delete(`${node} ${peer}`);
+  });
 }
 
 /** Returns whether the event joins the line. A repeat from the same node is a new occurrence. */
@@ -67,19 +77,58 @@ function longestPause(events: MeshEvent[]): MeshEvent | undefined {
 }
 
 export interface Incident {
-  region?: string;
+  /** The region or quorum that was lost. */
+  subject?: string;
   atMs: number;
   /** The phases that were observed. */
-  phases: { name: "Detection" | "Takeover" | "Pause"; fromMs: number; toMs: number }[];
+  phases: { name: "Detection" | "Takeover" | "Outage" | "Pause"; fromMs: number; toMs: number }[];
+}
+
+export const lastIncident = (digest: EventGroup[]) => incidents(digest).at(-1);
+
+/** Returns all losses of a region or of a quorum, in the order in which they ended. */
+export function incidents(digest: EventGroup[]): Incident[] {
+  const events = digest.flatMap(({ all }) => all).sort((a, b) => a.at_ms - b.at_ms);
+  const outages = quorumOutages(events);
+  const losses = digest.filter(({ first }) => first.kind === "region.lost");
+  const regions = losses.map(({ first }) => {
+    // Once the quorum is lost, that is what delays takeovers and messages.
+    const untilMs = outages.find(({ toMs }) => toMs > first.at_ms)?.fromMs ?? Infinity;
+    return regionIncident(first, digest, untilMs);
+  });
+  const quorums = outages.map(({ zone, fromMs, toMs }): Incident => {
+    const waited = events.filter(
+      (it) => it.at_ms > fromMs && it.at_ms - (it.waited_ms ?? 0) < toMs,
+    );
+    const phases: Incident["phases"] =
+      toMs < Infinity ? [{ name: "Outage", fromMs, toMs }, ...pausePhase(waited)] : [];
+    return { subject: `the quorum of zone ${zone}`, atMs: fromMs, phases };
+  });
+  const endMs = ({ atMs, phases }: Incident) => Math.max(atMs, ...phases.map(({ toMs }) => toMs));
+  return [...regions, ...quorums].sort((a, b) => endMs(a) - endMs(b));
+}
+
+/** Returns the periods in which a zone of several regions had no quorum. */
+function quorumOutages(events: MeshEvent[]) {
+  const changes = events.filter(({ kind }) => kind.startsWith("quorum."));
+  return changes.flatMap(({ text, at_ms: fromMs }, n) => {
+    const zone = /^Zone (.+) has lost its quorum/.exec(text)?.[1];
+    const end = changes.slice(n + 1).find((it) => it.text.startsWith(`Zone ${zone} `));
+    return zone ? [{ zone, fromMs, toMs: end?.at_ms ?? Infinity }] : [];
+  });
+}
+
+function pausePhase(events: MeshEvent[]): Incident["phases"] {
+  const pause = longestPause(events);
+  if (!pause?.waited_ms) return [];
+  return [{ name: "Pause", fromMs: pause.at_ms - pause.waited_ms, toMs: pause.at_ms }];
 }
 
 /**
- * Returns the most recent region outage. The detection phase exists only for a simulated failure,
- * because only then is the time of the fault known.
+ * The detection phase exists only for a simulated failure, because only then is the time of the
+ * fault known.
  */
-export function lastIncident(digest: EventGroup[]): Incident | undefined {
-  const lost = digest.find(({ first }) => first.kind === "region.lost")?.first;
-  if (!lost) return undefined;
+function regionIncident(lost: MeshEvent, digest: EventGroup[], untilMs: number): Incident {
   const related = eventsAround(lost, digest);
   // A takeover starts when the cores are detected as down, which may be before the last edge is.
   const nodeDown = related.find(
@@ -89,14 +138,10 @@ export function lastIncident(digest: EventGroup[]): Incident | undefined {
   const phases: Incident["phases"] = [];
   const kill = related.find((it) => it.kind === "order.started" && it.text.startsWith("kill "));
   if (kill && kill.at_ms < atMs) phases.push({ name: "Detection", fromMs: kill.at_ms, toMs: atMs });
-  const after = related.filter(({ at_ms }) => at_ms >= atMs);
+  const after = related.filter(({ at_ms }) => at_ms >= atMs && at_ms < untilMs);
   const claim = after.findLast(({ kind }) => kind === "shard.claimed");
   if (claim) phases.push({ name: "Takeover", fromMs: atMs, toMs: claim.at_ms });
-  const pause = longestPause(after);
-  if (pause?.waited_ms) {
-    phases.push({ name: "Pause", fromMs: pause.at_ms - pause.waited_ms, toMs: pause.at_ms });
-  }
-  return { region, atMs, phases };
+  return { subject: region, atMs, phases: [...phases, ...pausePhase(after)] };
 }
 
 /**

@@ -1,13 +1,36 @@
 // Health classification, shared by the headline, the map and the tables.
 
 import { plural } from "../format.ts";
-import type { Link, Mesh, Node, Shard } from "./types.ts";
+import type { Link, Mesh, Node, Quorum, Region, Shard, TenantImpact } from "./types.ts";
 
 export type Tone = "good" | "warn" | "bad" | "info";
 
-const GOOD = ["up", "serving", "done", "live", "returned"];
-const BAD = ["lost", "killed", "silent", "down", "unowned", "failed", "fenced", "cut"];
-const INFO = ["claimed", "handed-over", "started", "running", "decided", "cancelled", "empty"];
+const GOOD = ["up", "serving", "done", "live", "returned", "healthy", "available", "passed"];
+const BAD = [
+  "lost",
+  "killed",
+  "silent",
+  "down",
+  "unowned",
+  "failed",
+  "fenced",
+  "cut",
+  "no-quorum",
+  "impaired",
+  "unavailable",
+  "failing",
+];
+const INFO = [
+  "claimed",
+  "handed-over",
+  "started",
+  "running",
+  "decided",
+  "cancelled",
+  "empty",
+  "checking",
+  "not-running",
+];
 
 /** Returns the tone for a state, or for the part of an event kind after the dot. */
 export function toneOf(state: string): Tone {
@@ -16,11 +39,23 @@ export function toneOf(state: string): Tone {
   return INFO.includes(state) ? "info" : "warn";
 }
 
+export const stateLabel = (state: string) => state.replace("-", " ");
+export const isDown = (regionState: string) => regionState === "lost" || regionState === "killed";
 export const isServed = ({ stage }: Shard) => stage === "serving" || stage === "handing-over";
 export const isAwayFromHome = ({ owner, home }: Shard) =>
   owner !== null && !owner.startsWith(`${home}/`);
-export const nodeState = (it: Node) =>
-  it.state === "serving" && !it.ready ? "not ready" : it.state;
+
+/** A node does not appear healthy while its region cannot write. */
+export function nodeState({ state, ready }: Node, region?: Region): string {
+  if (state !== "serving") return state;
+  if (region?.state === "no-quorum" || region?.state === "isolated") return region.state;
+  return ready ? state : "not ready";
+}
+
+export function worstFirst(tenants: TenantImpact[]): TenantImpact[] {
+  const rank = (it: TenantImpact) => ["unavailable", "degraded", "available"].indexOf(it.state);
+  return [...tenants].sort((a, b) => rank(a) - rank(b));
+}
 
 export function linkState(link: Link): string {
   if (link.cut) return "cut";
@@ -36,7 +71,7 @@ export function linkPairs({ links, regions }: Mesh): Link[] {
     if (link.from > link.to || ends.includes("empty")) return [];
     const reverse = links.find(({ from, to }) => from === link.to && to === link.from);
     const worse = link.up && reverse && !reverse.up ? reverse : link;
-    const relayed_via = ends.some((end) => toneOf(end) === "bad") ? null : worse.relayed_via;
+    const relayed_via = ends.some(isDown) ? null : worse.relayed_via;
     return [{ ...worse, from: link.from, to: link.to, relayed_via }];
   });
 }
@@ -61,10 +96,27 @@ function shardFindings({ shards, regions }: Mesh): string[] {
   return onDrained.length > 0 ? [`${plural(onDrained.length, "shard")} still served there`] : [];
 }
 
+/**
+ * Returns the zone that leads the page because it has no quorum. A zone that is unavailable because
+ * its only region is down does not, since the region is the more useful headline.
+ */
+export function zoneWithoutQuorum({ zones, world, regions }: Mesh): Quorum | undefined {
+  const candidates = zones.filter(({ name }) => {
+    const own = world.zones.find((zone) => zone.name === name)?.regions ?? [];
+    return own.length > 1 || !regions.some((it) => it.name === own[0] && isDown(it.state));
+  });
+  return (
+    candidates.find((it) => it.quorum === "lost") ??
+    candidates.find((it) => it.quorum === "impaired")
+  );
+}
+
 /** Summarizes the health of the mesh. The most severe finding becomes the headline. */
 export function healthSummary(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
+  const zone = zoneWithoutQuorum(mesh);
+  if (zone) return { tone: "bad", headline: zone.summary, detail: zone.detail };
   const unhealthy = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
-  const failed = unhealthy.filter(({ state }) => toneOf(state) === "bad");
+  const failed = unhealthy.filter(({ state }) => isDown(state));
   const unserved = mesh.shards.filter((shard) => !isServed(shard)).length;
   const forked = mesh.shards.filter(({ forks }) => forks > 0).length;
   const broken = linkPairs(mesh).filter(
@@ -73,6 +125,12 @@ export function healthSummary(mesh: Mesh): { tone: Tone; headline: string; detai
   const [headline, ...rest] = [
     ...[...new Set([...failed, ...unhealthy])].map(({ name, state }) => `${name} is ${state}`),
     ...shardFindings(mesh),
+    ...mesh.store
+      .filter((it) => it.state !== "up" && !failed.some(({ name }) => name === it.region))
+      .map(({ region, state }) => `The store in ${region} is ${state}`),
+    ...mesh.services
+      .filter(({ state }) => state === "failing")
+      .map(({ name, region }) => `${name} is failing in ${region}`),
     ...mesh.regions.filter((it) => it.failed_over).map(({ name }) => `${name} is failed over`),
     ...(forked ? [`${plural(forked, "shard")} to salvage`] : []),
     ...broken.map((link) => `${link.from} to ${link.to} is ${linkState(link)}`),

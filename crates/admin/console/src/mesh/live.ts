@@ -2,7 +2,7 @@
 // hidden tab sends no requests, so it puts no load on the mesh.
 
 import { signal } from "@preact/signals";
-import type { Command, Latency, Mesh, MeshEvent, Sample } from "./types.ts";
+import type { Command, Drill, Latency, Mesh, MeshEvent, Sample } from "./types.ts";
 
 /** A relative URL, so that a proxy can serve the admin listener under a path prefix. */
 export const API = "../v1";
@@ -24,9 +24,19 @@ export const events = signal<MeshEvent[]>([]);
 export const commands = signal<Command[]>([]);
 export const history = signal<Sample[]>([]);
 export const latency = signal<Latency[]>([]);
+export const drill = signal<Drill | null>(null);
 export const windowS = signal(300);
 
-type List = "regions" | "nodes" | "links" | "shards" | "followers";
+type List =
+  | "regions"
+  | "nodes"
+  | "links"
+  | "shards"
+  | "followers"
+  | "zones"
+  | "tenants"
+  | "store"
+  | "services";
 type Patch = { at_ms: number } & { [L in List]?: Record<string, Mesh[L][number] | null> };
 
 let source: EventSource | undefined;
@@ -115,6 +125,10 @@ function patched(before: Mesh, patch: Patch): Mesh {
     links: merged(before.links, patch.links, (it) => `${it.from} ${it.to}`),
     shards: merged(before.shards, patch.shards, (it) => it.shard),
     followers: merged(before.followers, patch.followers, (it) => `${it.shard} ${it.node}`),
+    zones: merged(before.zones, patch.zones, (it) => it.name),
+    tenants: merged(before.tenants, patch.tenants, (it) => it.name),
+    store: merged(before.store, patch.store, (it) => it.region),
+    services: merged(before.services, patch.services, (it) => `${it.name} ${it.region}`),
   };
 }
 
@@ -131,13 +145,20 @@ function merged<T>(
 }
 
 async function poll(): Promise<void> {
-  if (!document.hidden) await loadTraffic();
+  if (!document.hidden) await Promise.all([loadTraffic(), loadDrill()]);
   setTimeout(poll, POLL_MS);
 }
 
+async function loadDrill(): Promise<void> {
+  const before = drill.value;
+  const response = await fetchJson("drill", { drill: before });
+  // The response to a start or stop that arrived meanwhile is more recent.
+  if (drill.value === before) drill.value = response.drill;
+}
+
 export async function loadTraffic(): Promise<void> {
-  history.value = await fetchJson(`history?window_s=${windowS.value}`, history.value);
-  latency.value = await fetchJson("latency", latency.value);
+  history.value = await fetchJson(`mesh/history?window_s=${windowS.value}`, history.value);
+  latency.value = await fetchJson("mesh/latency", latency.value);
 }
 
 /**
@@ -145,7 +166,7 @@ export async function loadTraffic(): Promise<void> {
  * unreachable.
  */
 function fetchJson<T>(path: string, last: T): Promise<T> {
-  return fetch(`${API}/mesh/${path}`, { signal: AbortSignal.timeout(IDLE_TIMEOUT_MS) })
+  return fetch(`${API}/${path}`, { signal: AbortSignal.timeout(IDLE_TIMEOUT_MS) })
     .then((response) => (response.ok ? response.json() : last))
     .catch(() => last);
 }

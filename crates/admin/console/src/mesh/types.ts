@@ -4,12 +4,86 @@ export interface Mesh {
   at_ms: number;
   asked: string;
   can: CommandKind[];
+  demo_traffic: boolean;
   world: { name: string; regions: RegionLocation[]; zones: Zone[]; tenants: Tenant[] };
   regions: Region[];
   nodes: Node[];
   links: Link[];
   shards: Shard[];
   followers: Follower[];
+  zones: Quorum[];
+  tenants: TenantImpact[];
+  store: Replicas[];
+  services: Service[];
+}
+
+export interface Quorum {
+  name: string;
+  quorum: "healthy" | "at-risk" | "impaired" | "lost";
+  summary: string;
+  detail: string;
+  replicas_up: number;
+  replicas_needed: number;
+  regions_active: string[];
+  regions_needed: number;
+}
+
+export interface TenantImpact extends Tenant {
+  durability: Shard["class"];
+  state: "available" | "degraded" | "unavailable";
+  impact: string[];
+}
+
+export interface Replicas {
+  region: string;
+  state: "up" | "degraded" | "down";
+  up: number;
+  total: number;
+  free_bytes: number | null;
+  problem: string | null;
+}
+
+export interface Service {
+  name: string;
+  region: string;
+  state: "up" | "failing" | "no-quorum" | "not-running";
+  nodes: number;
+  lag_frames: number | null;
+}
+
+/** If `problem` is set, the optional fields are missing and `shard` is the original shard. */
+export interface Conversation {
+  conversation_id: string;
+  kind: string;
+  shard: Shard;
+  problem?: string;
+  tenant?: string;
+  head_seq?: number;
+  last_message_ms?: number | null;
+  moves?: number;
+  moving?: boolean;
+}
+
+export interface Drill {
+  state: "running" | "checking" | "passed" | "failed" | "unverified";
+  started_ms: number;
+  ended_ms: number | null;
+  seconds: number;
+  sent: number;
+  acked: number;
+  pause_ms: number;
+  checked: {
+    tenant: string;
+    acked: number;
+    lost: number;
+    duplicated: number;
+    reordered: number;
+    gaps: number;
+    history_read_from: string[];
+    findings: string[];
+  } | null;
+  problem: string | null;
+  timeline: MeshEvent[];
 }
 
 export interface RegionLocation {
@@ -33,7 +107,16 @@ export interface Tenant {
 
 export interface Region {
   name: string;
-  state: "up" | "degraded" | "draining" | "drained" | "lost" | "killed" | "empty";
+  state:
+    | "up"
+    | "degraded"
+    | "no-quorum"
+    | "isolated"
+    | "draining"
+    | "drained"
+    | "lost"
+    | "killed"
+    | "empty";
   acting_for: string[];
   failed_over: boolean;
 }
@@ -43,7 +126,16 @@ export interface Node {
   region: string;
   role: "core" | "edge";
   version: string | null;
-  state: "starting" | "serving" | "draining" | "drained" | "ending" | "silent" | "killed" | "older";
+  state:
+    | "starting"
+    | "serving"
+    | "no-quorum"
+    | "draining"
+    | "drained"
+    | "ending"
+    | "silent"
+    | "killed"
+    | "older";
   ready: boolean;
   reasons: string[];
   heard_ms: number | null;
@@ -66,7 +158,8 @@ export interface Shard {
   home: string;
   class: "region" | "multi-region";
   owner: string | null;
-  stage: "serving" | "claiming" | "handing-over" | "unowned";
+  stage: "serving" | "claiming" | "handing-over" | "no-quorum" | "unowned";
+  writable: boolean;
   epoch: number | null;
   committed: number | null;
   projected: number | null;
@@ -138,7 +231,10 @@ export interface Draft {
   to?: string;
 }
 
-export interface Command extends Draft {
+export interface Command extends Omit<Draft, "kind"> {
+  /** The command line has more kinds than the console. */
+  kind: string;
+  scope?: string;
   id: number;
   reason: string;
   accept_loss: boolean;
@@ -151,6 +247,8 @@ export interface Command extends Draft {
 export interface Plan {
   moves: { shard: string; from: string | null; to: string | null }[];
   sessions: number;
+  zones: Quorum[];
+  tenants: TenantImpact[];
   failover: {
     planned: boolean;
     shards: { shard: string; missing_frames_min: number; since_ms: number | null }[];

@@ -1,9 +1,13 @@
 // The label and description of each kind of admin command.
 
-import type { CommandKind, Draft } from "../mesh/types.ts";
+import type { Command, CommandKind } from "../mesh/types.ts";
 
 export const KINDS: Record<CommandKind, { verb: string; effect: string; isDestructive?: true }> = {
-  drain: { verb: "Drain", effect: "Moves its shards and sessions away and rejects new work." },
+  drain: {
+    verb: "Drain",
+    effect:
+      "Moves its shards and sessions away and rejects new work. Shards that no other core may serve stay.",
+  },
   undrain: {
     verb: "Undrain",
     effect: "Accepts shards and sessions again. In hearth up this restarts the region's nodes.",
@@ -33,6 +37,18 @@ export const KINDS: Record<CommandKind, { verb: string; effect: string; isDestru
 };
 
 /** Returns a title such as "Cut eu-west to us-east". */
-export function title({ kind, region, node, conversation, to }: Draft): string {
-  return `${KINDS[kind].verb} ${region ?? node ?? conversation}${to ? ` to ${to}` : ""}`;
+export function title({
+  kind,
+  region,
+  node,
+  conversation,
+  to,
+  scope,
+}: Partial<Command> & { kind: string }): string {
+  const verb =
+    KINDS[kind as CommandKind]?.verb ??
+    kind.charAt(0).toUpperCase() + kind.slice(1).replace("-", " ");
+  return [verb, region ?? node ?? conversation ?? scope, to && `to ${to}`]
+    .filter(Boolean)
+    .join(" ");
 }

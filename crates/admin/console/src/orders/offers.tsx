@@ -12,7 +12,7 @@ const isLocal = (mesh: Mesh) => mesh.can.includes("kill");
 
 export function forRegion(mesh: Mesh, { name, state, failed_over }: Region): Draft[] {
   const kinds: CommandKind[] = [];
-  if (isLocal(mesh) && (state === "up" || state === "degraded")) kinds.push("drain");
+  if (isLocal(mesh) && ["up", "degraded", "isolated"].includes(state)) kinds.push("drain");
   if (isLocal(mesh) && state === "drained") kinds.push("undrain");
   if (mesh.world.zones.some(({ regions }) => regions.length > 1 && regions.includes(name))) {
     kinds.push(failed_over ? "failback" : "failover");

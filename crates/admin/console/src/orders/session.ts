@@ -29,7 +29,7 @@ export function setDraft(command?: Draft): void {
 }
 
 export async function dryRun(command: Draft): Promise<Plan> {
-  return (await post({ ...command, dry_run: true })).plan;
+  return (await request("orders", { ...command, dry_run: true })).plan;
 }
 
 export async function submitCommand(
@@ -37,13 +37,14 @@ export async function submitCommand(
   reason: string,
   accept_loss: boolean,
 ): Promise<Command> {
-  return (await post({ ...command, reason, accept_loss })).order;
+  return (await request("orders", { ...command, reason, accept_loss })).order;
 }
 
-async function post(body: object) {
+/** Sends a request with the admin token: a POST if it has a body, and otherwise a GET. */
+export async function request(path: string, body?: object) {
   usedAtMs = Date.now();
-  const response = await fetch(`${API}/orders`, {
-    method: "POST",
+  const response = await fetch(`${API}/${path}`, {
+    method: body ? "POST" : "GET",
     headers: { authorization: `Bearer ${adminToken.value}`, "content-type": "application/json" },
     body: JSON.stringify(body),
     signal: AbortSignal.timeout(TIMEOUT_MS),

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Tone, toneOf } from "../mesh/health.ts";
+import { stateLabel, type Tone, toneOf } from "../mesh/health.ts";
 
 /** A status marker. Each tone has its own shape, so that colour is never the only indicator. */
 export const Mark = ({ tone }: { tone: Tone }) => <span class={`mark ${tone}`} />;
@@ -12,7 +12,7 @@ export function Badge({ state }: { state: string }) {
   return (
     <span class={`badge ${tone}`}>
       <Mark tone={tone} />
-      {state}
+      {stateLabel(state)}
     </span>
   );
 }
@@ -78,6 +78,20 @@ export function Table<T>({ rows, columns, empty = "None." }: TableProps<T>) {
         </tbody>
       </table>
     </Scroller>
+  );
+}
+
+/** A row of labelled values. */
+export function Facts({ values }: { values: Record<string, ComponentChildren> }) {
+  return (
+    <dl class="facts">
+      {Object.entries(values).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
   );
 }
 

@@ -3,7 +3,13 @@
 import { computed } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { duration, formatTime } from "../format.ts";
-import { type EventGroup, groupEvents, lastIncident, summary } from "../mesh/digest.ts";
+import {
+  type EventGroup,
+  groupEvents,
+  type Incident,
+  lastIncident,
+  summary,
+} from "../mesh/digest.ts";
 import { toneOf } from "../mesh/health.ts";
 import { events } from "../mesh/live.ts";
 import { Mark } from "./basics.tsx";
@@ -47,15 +53,17 @@ function EventLine({ line }: { line: EventGroup }) {
 }
 
 export function LastIncident() {
-  if (!incident.value?.phases.length) return null;
-  const { region, atMs, phases } = incident.value;
+  return incident.value?.phases.length ? <Phases {...incident.value} /> : null;
+}
+
+export function Phases({ subject, atMs, phases }: Incident) {
   const start = Math.min(...phases.map(({ fromMs }) => fromMs));
   const span = Math.max(...phases.map(({ toMs }) => toMs - start), 1);
   const share = (ms: number) => `${(100 * ms) / span}%`;
   return (
     <figure class="incident">
       <figcaption>
-        Loss of {region} <time>{formatTime(atMs)}</time>
+        Loss of {subject} <time>{formatTime(atMs)}</time>
       </figcaption>
       {phases.map(({ name, fromMs, toMs }) => (
         <p key={name}>

@@ -1,7 +1,7 @@
 // A world map of regions and links. The Nodes view shows the same data as tables.
 
 import { duration, sum } from "../format.ts";
-import { linkPairs, linkState, toneOf } from "../mesh/health.ts";
+import { isDown, linkPairs, linkState, stateLabel, toneOf } from "../mesh/health.ts";
 import type { Link, Mesh } from "../mesh/types.ts";
 import { useSize } from "./basics.tsx";
 import {
@@ -32,7 +32,7 @@ export function WorldMap({ mesh }: { mesh: Mesh }) {
             <g key={text} class={`region ${toneOf(state)}`}>
               <circle class="halo" cx={x} cy={y} r="17" />
               <circle cx={x} cy={y} r="8" />
-              {toneOf(state) === "bad" && <path d={`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`} />}
+              {isDown(state) && <path d={`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`} />}
               {label && <Label position={label} text={text} />}
             </g>
           ))}
@@ -53,7 +53,7 @@ function layOut(mesh: Mesh, width: number, height: number) {
   const placeLabel = labelPlacer(points, width);
   const regions = points.map(({ name, x, y }) => {
     const state = mesh.regions.find((region) => region.name === name)?.state ?? "empty";
-    const text = state === "up" ? name : `${name} · ${state}`;
+    const text = state === "up" ? name : `${name} · ${stateLabel(state)}`;
     const outwards = y < centre.y ? -1 : 1;
     const offsetX = labelWidth(text) / 2 + 20;
     const candidates = [

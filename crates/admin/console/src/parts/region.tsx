@@ -2,7 +2,7 @@
 // commands.
 
 import { plural } from "../format.ts";
-import { isAwayFromHome, isServed, nodeState, toneOf } from "../mesh/health.ts";
+import { isAwayFromHome, isServed, nodeState, stateLabel, toneOf } from "../mesh/health.ts";
 import type { Mesh, Node, Region, Shard } from "../mesh/types.ts";
 import { CommandButtons, forRegion } from "../orders/offers.tsx";
 import { Badge, Card, Mark } from "./basics.tsx";
@@ -23,6 +23,7 @@ export function RegionCard({ mesh, region }: { mesh: Mesh; region: Region }) {
           <NodeLine
             key={node.node}
             node={node}
+            region={region}
             shards={mesh.shards.filter((it) => it.owner === node.node && isServed(it))}
           />
         ))}
@@ -39,8 +40,8 @@ export function RegionCard({ mesh, region }: { mesh: Mesh; region: Region }) {
   );
 }
 
-function NodeLine({ node, shards }: { node: Node; shards: Shard[] }) {
-  const state = nodeState(node);
+function NodeLine({ node, region, shards }: { node: Node; region: Region; shards: Shard[] }) {
+  const state = nodeState(node, region);
   const load =
     node.role === "core" ? plural(shards.length, "shard") : plural(node.sessions ?? 0, "session");
   return (
@@ -56,7 +57,7 @@ function NodeLine({ node, shards }: { node: Node; shards: Shard[] }) {
           />
         ))}
       </span>
-      <span class="soft">{state === "serving" ? load : state}</span>
+      <span class="soft">{state === "serving" ? load : stateLabel(state)}</span>
     </li>
   );
 }

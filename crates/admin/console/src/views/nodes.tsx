@@ -14,7 +14,14 @@ export function Nodes({ mesh }: { mesh: Mesh }) {
           rows={mesh.nodes}
           columns={{
             Node: (it) => it.node,
-            State: (it) => <Badge state={nodeState(it)} />,
+            State: (it) => (
+              <Badge
+                state={nodeState(
+                  it,
+                  mesh.regions.find(({ name }) => name === it.region),
+                )}
+              />
+            ),
             Version: (it) => it.version ?? NONE,
             "Last seen": (it) => formatTime(it.heard_ms),
             Shards: (it) => mesh.shards.filter(({ owner }) => owner === it.node).length || NONE,

@@ -1,4 +1,4 @@
-// The history of admin commands submitted through this console, and the form for moving a
+// The history of admin commands from this console and the CLI, and the form for moving a
 // conversation, which has no button elsewhere.
 
 import { formatTime } from "../format.ts";

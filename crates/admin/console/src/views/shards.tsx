@@ -4,6 +4,7 @@ import { age, count, duration, formatTime, NONE } from "../format.ts";
 import { isAwayFromHome, isServed } from "../mesh/health.ts";
 import type { Mesh, Shard } from "../mesh/types.ts";
 import { Badge, Card, Table, useFilter } from "../parts/basics.tsx";
+import { Lookup } from "../parts/lookup.tsx";
 
 const severity = (shard: Shard) => (isServed(shard) ? Number(isAwayFromHome(shard)) : 2);
 
@@ -15,6 +16,7 @@ export function Shards({ mesh }: { mesh: Mesh }) {
   const followers = mesh.followers.filter((it) => shards.some(({ shard }) => shard === it.shard));
   return (
     <>
+      {mesh.can.length > 0 && <Lookup mesh={mesh} />}
       <Card title="Shards" aside={searchBox}>
         <Table
           rows={shards.sort((a, b) => severity(b) - severity(a))}

@@ -1,0 +1,87 @@
+// A drill with demo traffic that ends in the loss of a zone's quorum.
+
+import { readFileSync } from "node:fs";
+import { expect, type Page, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe.ts";
+import { Mesh } from "../support/mesh.ts";
+import { card, confirm, openCommand, openView, unlock } from "./operator.ts";
+import { Writer } from "./writer.ts";
+
+test.describe.configure({ mode: "serial" });
+
+let mesh: Mesh;
+let page: Page;
+let adminToken: string;
+
+const fact = (name: string) => page.locator(`dt:text-is("${name}") + dd`);
+
+test.beforeAll(async ({ browser }) => {
+  mesh = await Mesh.up();
+  const { url, secret } = JSON.parse(await mesh.run("console", "--json"));
+  adminToken = secret;
+  page = await browser.newPage({ viewport: { width: 380, height: 800 } });
+  await page.goto(url);
+});
+
+test.afterEach(async () =>
+  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(380),
+);
+
+test.afterAll(async () => {
+  await page?.close();
+  await mesh?.stop();
+});
+
+test("a lookup finds a conversation's tenant and home, but not its name", async () => {
+  const group = await (await Writer.create(mesh, "us-east", "ann")).createGroup([]);
+  await openView(page, "Shards");
+  const lookup = card(page, "Conversation lookup");
+  await lookup.getByLabel("Conversation ID").fill("cnv_typo");
+  await unlock(lookup, adminToken);
+  await expect(lookup.getByRole("alert")).toContainText("not a valid conversation ID");
+  await lookup.getByLabel("Conversation ID").fill(group);
+  await lookup.getByRole("button", { name: "Look up" }).click();
+  await expect(fact("Tenant")).toHaveText("demo");
+  await expect(fact("Home")).toHaveText("us-east");
+  await expect(lookup).not.toContainText("night shift");
+});
+
+test("a drill with a kill from the CLI produces a report that can be saved", async () => {
+  await openView(page, "Drill");
+  await page.getByRole("button", { name: "Start demo traffic" }).click();
+  await expect(fact("Acknowledged")).toHaveText(/^[1-9]/);
+  await mesh.run("region", "kill", "ap-south");
+  await expect(card(page, "Quorum warnings")).toContainText("one failure away");
+  await expect(page.getByRole("figure")).toContainText(/Detection\d.*Takeover\d/);
+  await page.getByRole("button", { name: "Stop and check" }).click();
+  await expect(card(page, "Drill report")).toContainText("passed");
+  await expectAccessible(page, "a drill report");
+
+  const download = page.waitForEvent("download");
+  await page.getByRole("button", { name: "Save report" }).click();
+  const report = readFileSync(await (await download).path(), "utf8");
+  expect(report).toContain(`Messages checked: ${await fact("Sent").textContent()}\n- Lost: 0`);
+  expect(report).toMatch(/Longest pause: [1-9]/);
+  expect(report).toContain("kill ap-south: requested from the command line");
+  await openView(page, "Commands");
+  await expect(page.getByRole("row", { name: /^Kill ap-south done/ })).toBeVisible();
+});
+
+test("the loss of the quorum is forecast, and then leads the page", async () => {
+  await openView(page, "Overview");
+  const dialog = await openCommand(page, "Kill eu-west");
+  await expect(dialog).toContainText("All multi-region writes stop");
+  await expect(dialog).toContainText("Tenant demo would be unavailable");
+  await expect(dialog).not.toContainText("would go to");
+  await expectAccessible(page, "a dry run that loses the quorum");
+  await confirm(dialog, "eu-west");
+
+  await expect(page.getByRole("status")).toHaveText(/^Zone global has lost its quorum/);
+  await expect(card(page, "us-east")).toContainText("no quorum");
+  await expect(card(page, "us-east").locator(".good")).toHaveCount(0);
+  await openView(page, "Health");
+  for (const name of [/^demo unavailable/, /^eu-west down/, /^push not running no quorum/]) {
+    await expect(page.getByRole("row", { name })).toBeVisible();
+  }
+  await expectAccessible(page, "Health");
+});
