@@ -17,6 +17,8 @@ mod catch_up;
 mod channels;
 #[path = "stories/chat.rs"]
 mod chat;
+#[path = "stories/console.rs"]
+mod console;
 #[path = "stories/crash.rs"]
 mod crash;
 #[path = "stories/cut_short.rs"]

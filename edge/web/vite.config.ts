@@ -1,15 +1,58 @@
 import { readFileSync } from "node:fs";
-import { defineConfig, type Plugin } from "vite";
+import { build, defineConfig, type Plugin, type Rolldown } from "vite";
+import { emojiData } from "./emoji-data.ts";
 
-/** Emits the service worker with the list of all files in the build. */
+/** Larger files are downloaded on first use, unless the page needs them to start. */
+const PRECACHED_BYTES_MAX = 48_000;
+
+/** Emits the service worker with the list of files that it downloads in advance. */
 const serviceWorker: Plugin = {
   name: "service-worker",
   enforce: "post",
   generateBundle(_, bundle) {
-    const built = Object.keys(bundle).filter((name) => name.startsWith("assets/"));
+    const needed = new Set(["assets/index.js", "assets/index.css"]);
+    for (const name of needed) {
+      const file = bundle[name];
+      for (const imported of file?.type === "chunk" ? file.imports : []) needed.add(imported);
+    }
+    for (const [name, file] of Object.entries(bundle)) {
+      const { length } = file.type === "chunk" ? file.code : file.source;
+      if (length <= PRECACHED_BYTES_MAX) needed.add(name);
+    }
+    const built = Object.keys(bundle).filter(
+      (name) => name.startsWith("assets/") && needed.has(name),
+    );
     const files = built.sort().map((name) => `./${name}`);
     const source = readFileSync("src/sw.js", "utf8").replace("BUILT_FILES", JSON.stringify(files));
     this.emitFile({ type: "asset", fileName: "sw.js", source });
+  },
+};
+
+/** Emits the SDK as one ES module, which other pages can import from an edge. */
+const standaloneSdk: Plugin = {
+  name: "standalone-sdk",
+  async generateBundle() {
+    const [{ output }] = (await build({
+      configFile: false,
+      logLevel: "error",
+      build: {
+        write: false,
+        target: "es2022",
+        lib: { entry: "../../sdk/typescript/src/standalone.ts", formats: ["es"] },
+        rolldownOptions: { output: { codeSplitting: false, minify: true, comments: false } },
+      },
+    })) as [Rolldown.RolldownOutput];
+    this.emitFile({ type: "asset", fileName: "sdk/hearth.js", source: output[0].code });
+  },
+};
+
+/** Restores the escapes of joiners and bidi controls, which the minifier writes as raw text. */
+const escapeInvisible: Plugin = {
+  name: "escape-invisible",
+  generateBundle(_, bundle) {
+    const escaped = (char: string) => `\\u{${char.codePointAt(0)?.toString(16)}}`;
+    for (const file of Object.values(bundle))
+      if (file.type === "chunk") file.code = file.code.replace(/\p{Cf}/gu, escaped);
   },
 };
 
@@ -17,7 +60,7 @@ const edge = process.env.HEARTH_EDGE;
 
 export default defineConfig({
   base: "./",
-  plugins: [serviceWorker],
+  plugins: [standaloneSdk, emojiData, escapeInvisible, serviceWorker],
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
   resolve: {
     alias: {

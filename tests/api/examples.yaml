@@ -71,6 +71,8 @@ DeletePayload:
   - {seq: 42}
 DeletedPayload:
   - {seq: 42, ver: 47, epoch: 3, sender: alice, ts_ms: 1767225620000}
+DeliveryError:
+  - {failed_ms: 1767312000123, status: 503, error: status}
 DevTokenRequest:
   - {user: alice, tenant: demo}
 DevTokenResponse:
@@ -137,12 +139,20 @@ LegalHold:
   - {legal_hold_id: lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82, name: Case 7, state: active, confidential: false, placed_ms: 1767225600000, subjects: [5d0c7e3a91b24f68a7c1e09b3d4f6a82], conversation_ids: []}
 LegalHolds:
   - {legal_holds: []}
+LinkPreview:
+  - {url: 'https://example.com/lamps', title: Lamps, description: A guide to oil lamps., image: null}
+LinkPreviewImage:
+  - {content_type: image/gif, data: R0lGODlhAQABAAAAADs=}
+LinkPreviewResponse:
+  - {preview: null}
+Listing:
+  - {partial: false, pending: [], joined_seqs: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 17}}
 LimitsResponse:
   - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144}
 LinksCondition:
   - {kind: links, allow: [example.org]}
 MePayload:
-  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared}}
+  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false}}
 MediaPayload:
   - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213}
 MemberPayload:
@@ -163,6 +173,8 @@ PatchMe:
   - {display_name: Alice Moreau, status_text: null}
 PatchUserSettings:
   - {show_last_seen: false}
+PermissionsResponse:
+  - {may_post: true}
 PlaceLegalHold:
   - {name: Case 7, user_ids: [bob]}
 PollResponse:
@@ -239,9 +251,9 @@ StreamTokenRequest:
 StreamTokenResponse:
   - {token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, expires_at_ms: 1767225660000, url: 'ws://127.0.0.1:8080/v1/stream'}
 Subscription:
-  - {subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123}
+  - {subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123}
 SubscriptionList:
-  - {subscriptions: [{subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123}]}
+  - {subscriptions: [{subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123}]}
 SubscriptionTest:
   - {delivered: true, status: 204, error: null}
 SuspendUser:
@@ -279,7 +291,7 @@ UploadResponse:
 UserPayload:
   - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}
 UserSettingsPayload:
-  - {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared}
+  - {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false}
 UsersResponse:
   - {users: [{user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}]}
 WordsCondition:

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 
 use crate::{HANG_TIMEOUT, eventually_within, http};
 
-/// A Web Push service and an FCM server. Firefox and an APNs server can be started on demand.
+/// A Web Push service, an FCM server and a mail server. Firefox and an APNs server can be started
+/// on demand.
 pub struct Receivers {
     /// Each program exits when its stdin closes, so none outlives a test that is killed.
     programs: Vec<Child>,
@@ -85,6 +86,17 @@ impl Receivers {
             self.file("server.pem"),
             self.file("account.json"),
             self.url()
+        )
+    }
+
+    /// Returns the keys of an `smtp` section. `tls` is `starttls` or `implicit`.
+    #[must_use]
+    pub fn smtp(&self, tls: &str) -> String {
+        format!(
+            "host = '127.0.0.1'\nport = {}\ntls = '{tls}'\nfrom = 'Hearth <chat@example.org>'\n\
+             username = 'hearth'\npassword_file = {:?}\n",
+            self.ready["smtp"][tls],
+            self.file("smtp.password")
         )
     }
 

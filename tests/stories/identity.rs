@@ -97,5 +97,6 @@ async fn only_a_configured_issuer_grants_roles_and_the_development_login_can_be_
     let config = http::get(&edge, "/v1/config", "").await.body;
     assert_eq!(config["issuers"][0]["signup_url"], "https://staff.example/join");
     assert_eq!(config["dev_login"], false);
+    assert!(config.get("dev_tenants").is_none());
     assert_eq!(dev_login(&edge, "host: localhost").await, 404);
 }

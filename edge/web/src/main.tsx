@@ -8,6 +8,7 @@ import { start } from "./model/start.ts";
 import { navigate, paths, route } from "./route.ts";
 import { language, loadLanguage } from "./text/language.ts";
 import { App } from "./views/app.tsx";
+import { routeKeys } from "./views/keyboard.ts";
 import { SignIn } from "./views/sign-in.tsx";
 import "./styles/index.css";
 
@@ -18,6 +19,7 @@ async function main(): Promise<void> {
   const params = new URLSearchParams(location.search);
   history.replaceState(null, "", `/${location.hash}`);
   const configLoaded = refreshConfig();
+  routeKeys();
   installWorker();
   await loadLanguage().catch((error) => console.warn("the page stays in English", error));
   language.subscribe(loadLanguage);

@@ -7,7 +7,7 @@ export type Route =
   | { view: "home" }
   | { view: "login"; user: string }
   | { view: "invite"; code: string }
-  | { view: "conversation"; id: string; thread?: number; details: boolean };
+  | { view: "conversation"; id: string; thread?: number; message?: number; details: boolean };
 
 export const route = signal(parse(location.hash));
 addEventListener("hashchange", () => {
@@ -20,6 +20,7 @@ export const paths = {
   invite: (code: string) => `#/invite/${code}`,
   conversation: (id: string) => `#/c/${id}`,
   thread: (id: string, seq: number) => `#/c/${id}/thread/${seq}`,
+  message: (id: string, seq: number) => `#/c/${id}/message/${seq}`,
   details: (id: string) => `#/c/${id}/details`,
 };
 
@@ -39,7 +40,8 @@ function parse(hash: string): Route {
   if (view === "invite") return { view, code: name };
   if (view !== "c") return { view: "home" };
   const thread = (panel === "thread" && Number(seq)) || undefined;
-  return { view: "conversation", id: name, thread, details: panel === "details" };
+  const message = (panel === "message" && Number(seq)) || undefined;
+  return { view: "conversation", id: name, thread, message, details: panel === "details" };
 }
 
 function decode(text: string): string {
@@ -50,10 +52,10 @@ function decode(text: string): string {
   }
 }
 
-// Accounts are stored per edge origin, so an invite link to another edge is opened in this page.
+// Accounts are stored per edge origin, so a link to another edge is opened in this page.
 addEventListener("click", (event) => {
   const link = (event.target as Element).closest<HTMLAnchorElement>(".body a");
-  if (!link || !edgeUrls().includes(link.origin) || !link.hash.startsWith(paths.invite(""))) return;
+  if (!link || !edgeUrls().includes(link.origin) || !/^#\/(invite|c)\//.test(link.hash)) return;
   event.preventDefault();
   navigate(link.hash);
 });

@@ -1,4 +1,4 @@
-// The service worker caches one complete build, so that the page can start without its edge. It
+// The service worker caches the files of a build, so that the page can start without its edge. It
 // also shows push notifications. It never handles /v1 requests, because messages are cached in
 // IndexedDB.
 
@@ -9,7 +9,7 @@ const NETWORK_TIMEOUT_MS = 2_000;
 
 self.addEventListener("install", (event) => event.waitUntil(precache()));
 self.addEventListener("activate", (event) => event.waitUntil(dropOlderBuilds()));
-self.addEventListener("push", (event) => event.waitUntil(notify(event.data.json())));
+self.addEventListener("push", (event) => event.waitUntil(receive(event.data.json())));
 self.addEventListener("notificationclick", (event) =>
   event.waitUntil(openNotification(event.notification)),
 );
@@ -18,16 +18,20 @@ self.addEventListener("fetch", (event) => {
   const { origin, pathname } = new URL(event.request.url);
   if (origin !== location.origin) return;
   if (pathname === "/") event.respondWith(page());
-  else if (FILES.includes(`.${pathname}`)) event.respondWith(file(event.request));
+  else if (pathname.startsWith("/a/")) event.respondWith(asset(event));
 });
 
+// A reload does not activate a waiting worker, so this one takes over immediately.
 async function precache() {
   await (await caches.open(CACHE)).addAll(["./", ...FILES]);
+  await self.skipWaiting();
 }
 
-// Runs once no page of an older build is open.
+// Open pages of the previous build still load their chunks, which the edge no longer has.
 async function dropOlderBuilds() {
-  for (const name of await caches.keys()) if (name !== CACHE) await caches.delete(name);
+  const builds = (await caches.keys()).filter((name) => name.startsWith("hearth ./"));
+  for (const name of builds.filter((name) => name !== CACHE).slice(0, -1))
+    await caches.delete(name);
   await self.clients.claim();
 }
 
@@ -35,14 +39,52 @@ async function dropOlderBuilds() {
 async function page() {
   const signal = AbortSignal.timeout(NETWORK_TIMEOUT_MS);
   const response = await fetch("./", { signal }).catch(() => undefined);
-  return response?.ok ? response : file("./");
+  if (response?.ok) return response;
+  return (await caches.match("./", { cacheName: CACHE, ignoreVary: true })) ?? fetch("./");
 }
 
-async function file(request) {
-  return (await caches.match(request, { cacheName: CACHE, ignoreVary: true })) ?? fetch(request);
+// Large optional chunks are not in FILES, and are cached on first use.
+async function asset(event) {
+  const cached = await caches.match(event.request, { ignoreVary: true });
+  if (cached) return cached;
+  const response = await fetch(event.request);
+  if (response.status === 200) {
+    const copy = response.clone();
+    event.waitUntil(caches.open(CACHE).then((cache) => cache.put(event.request, copy)));
+  }
+  return response;
 }
 
-// Every push must show a notification, or the browser cancels the subscription.
+// Every push must show a notification, or the browser cancels the subscription. The lock keeps a
+// recall from overtaking its message.
+function receive(push) {
+  const handle = push.type === "clear" || push.type === "badge" ? recall : notify;
+  return navigator.locks.request("hearth/notifications", () => handle(push));
+}
+
+// Replaces the text of a deleted message. If that is not shown, renews another notification.
+async function recall({ conversation_id: conversation, seq, badge }) {
+  const { words } = await readCache(conversation).catch(() => ({}));
+  const all = await self.registration.getNotifications();
+  const deleted = all.find(({ tag, data }) => tag === conversation && data.seq <= seq);
+  const body = words?.clear;
+  if (badge === 0) for (const other of all) if (other !== deleted) other.close();
+  if (deleted) {
+    const data = { ...deleted.data, seq, isDeleted: true };
+    await showSilently({ title: deleted.title, tag: conversation, body, data });
+  } else if (badge > 0 && all.length > 0) {
+    await showSilently(all.at(-1));
+  } else {
+    await showSilently({ title: "Hearth", tag: "recall", body, data: { path: "#/" } });
+    for (const shown of await self.registration.getNotifications({ tag: "recall" })) shown.close();
+  }
+  await navigator.setAppBadge?.(badge);
+}
+
+function showSilently({ title, tag, body, data }) {
+  return self.registration.showNotification(title, { tag, body, data, silent: true });
+}
+
 async function notify({
   type,
   conversation_id: conversation,
@@ -61,6 +103,7 @@ async function notify({
   // The page also tags its own notifications with the conversation.
   const filter = { tag: conversation ?? tag };
   const [existing] = await self.registration.getNotifications(filter);
+  if (existing?.data.isDeleted && existing.data.seq === seq) return showSilently(existing);
   await self.registration.showNotification(heading, {
     ...filter,
     body: from + (body || words?.[type] || ""),

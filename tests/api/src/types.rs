@@ -51,7 +51,7 @@ fn responses() -> Vec<Type> {
     let mut types = types! {
         event: AckPayload AddedPayload BehindPayload DeletedPayload EditedPayload ErrorPayload
             GoawayPayload GroupPayload Hello HelloLimits JoinedPayload LeftPayload MemberPayload
-            MessagePayload PongPayload PresencePayload PresenceResponse
+            Listing MessagePayload PongPayload PresencePayload PresenceResponse
             ReactionEntry ReactionPayload ReceiptPayload
             SettingsPayload SyncDonePayload SyncResetPayload TokenRenewedPayload TypingPayload
             UpdatedPayload;
@@ -63,7 +63,8 @@ fn responses() -> Vec<Type> {
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
         read_state: UnreadResponse;
-        rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse ReactorsResponse;
+        rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse PermissionsResponse
+            ReactorsResponse;
     };
     types.push(api_type::<Envelope<Value>>());
     types

@@ -67,6 +67,8 @@ test("a provider signs a user in, and their token is renewed without a reconnect
       }),
     );
     await page.goto(mesh.region("eu-west").edge);
+    const signUp = page.getByRole("link", { name: "Create an account with Example" });
+    await expect(signUp).toHaveAttribute("href", /\/register$/);
     await ola.press("Sign in with Example");
     await provider.signIn(page, "ola");
     await expect(ola.connection).toContainText("Connected");

@@ -4,6 +4,7 @@
 
 import { createECDH, randomBytes } from "node:crypto";
 import { expect } from "@playwright/test";
+import { pushesTo } from "./support/pushes.ts";
 import { test } from "./support/stage.ts";
 
 test("push is offered after the first message, notifies once, and stops after sign-out", async ({
@@ -38,37 +39,22 @@ test("push is offered after the first message, notifies once, and stops after si
   await tab.press("Notify me");
   await expect.poll(devices).toContain("webpush");
 
-  const devtools = await page.context().newCDPSession(page);
-  let registrationId = "";
-  devtools.on("ServiceWorker.workerRegistrationUpdated", ({ registrations }) => {
-    registrationId ||= registrations[0]?.registrationId ?? "";
-  });
-  await devtools.send("ServiceWorker.enable");
-  await expect.poll(() => registrationId).not.toBe("");
-  const notifications = () =>
-    page.evaluate(async () => {
-      const all = await (await navigator.serviceWorker.ready).getNotifications();
-      return all.map(({ title, body }) => `${title} | ${body}`);
-    });
+  const { deliver, notifications } = await pushesTo(page, user.edge);
   for (const [content, line] of [
     [{}, "Farm | New message"],
     [{ sender: "rooster", body: "Six!" }, "Farm | \u2068rooster\u2069: Six!"],
   ] as const) {
-    const data = JSON.stringify({
+    const data = {
       type: "message",
       conversation_id: id,
       seq: 2,
       tag: "t",
       badge: 1,
       ...content,
-    });
+    };
     // The group's name reaches the cache a moment later.
     await expect(async () => {
-      await devtools.send("ServiceWorker.deliverPushMessage", {
-        origin: user.edge,
-        registrationId,
-        data,
-      });
+      await deliver(data);
       await expect.poll(notifications, { timeout: 2_000 }).toEqual([line]);
     }).toPass({ timeout: 60_000 });
   }

@@ -12,5 +12,7 @@ export const launchOptions = {
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    // A microphone that beeps.
+    "--use-fake-device-for-media-stream",
   ],
 };

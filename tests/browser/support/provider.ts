@@ -26,6 +26,7 @@ export class Provider {
   isDown = false;
   /** The published keys. The first one signs new tokens. */
   private keys = [newKey()];
+  private readonly names = new Map<string, string>();
   private redirectUris: string[] = [];
   private handler?: RequestListener;
   private readonly server = createServer((request, response) => {
@@ -56,6 +57,7 @@ export class Provider {
       url = "${this.issuer}"
       tenant = "demo"
       name = "Example"
+      signup_url = "${this.issuer}/register"
       client_id = "${PAGE_CLIENT}"
       resource = "${RESOURCE}"`;
   }
@@ -70,6 +72,13 @@ export class Provider {
   rotate({ keep }: { keep: number }): void {
     this.keys = [newKey(), ...this.keys.slice(0, keep)];
     this.handler = undefined;
+  }
+
+  /** Creates an account with a display name, and returns its generated id. */
+  addUser(name: string): string {
+    const id = randomUUID();
+    this.names.set(id, name);
+    return id;
   }
 
   /** Fills in the sign-in and consent forms on a page that was redirected to the provider. */
@@ -110,6 +119,11 @@ export class Provider {
       jwks: { keys: this.keys },
       clients: [page, machine],
       clientDefaults: { id_token_signed_response_alg: "ES256" },
+      claims: { openid: ["sub"], profile: ["name"] },
+      findAccount: (_, sub) => ({
+        accountId: sub,
+        claims: () => ({ sub, name: this.names.get(sub) }),
+      }),
       clientBasedCORS: () => true,
       issueRefreshToken: () => true,
       ttl: { AccessToken: this.tokenTtlS, ClientCredentials: this.tokenTtlS },

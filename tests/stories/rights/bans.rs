@@ -80,6 +80,9 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
 
     let mute = format!("/v1/groups/{group}/bans/loud");
     owner.ok("PUT", &mute, json!({"kind": "mute"})).await;
+    let permissions = format!("/v1/groups/{group}/permissions");
+    assert_eq!(loud.get(&permissions).await["may_post"], false);
+    assert_eq!(quiet.get(&permissions).await["may_post"], true);
     let edit = json!({"client_msg_id": "e", "body": "louder"});
     let codes = [
         loud.send(&group).await,

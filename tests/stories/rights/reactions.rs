@@ -130,4 +130,5 @@ async fn a_tenant_can_define_custom_reactions() {
         assert_eq!(ann.code("PUT", &path(&group, text), NONE).await, code, "{text}");
     }
     assert_eq!(ann.get(&path(&group, ":party:")).await["users"], json!(["ann"]));
+    assert_eq!(ann.get("/v1/limits").await["custom_reactions"], json!([":party:", ":ship_it:"]));
 }

@@ -27,6 +27,8 @@ export class Leader {
     this.client = new Client({
       edges: edgeUrls(),
       discovery: "fallback",
+      // A conversation loads its history when it is opened.
+      catchUpMessages: 100,
       device: deviceId(),
       token,
       store,

@@ -11,6 +11,8 @@ export interface Account {
   name?: string;
   /** Absent after a dev login. */
   issuer?: Issuer;
+  /** The tenant chosen at a dev login, unless it is the default. */
+  tenant?: string;
   /** The roles chosen at a dev login. */
   roles?: string[];
 }
@@ -25,9 +27,9 @@ export const signInExpired = signal(false);
 let firstToken: string | undefined;
 
 /** Returns the key prefix of everything that this browser stores for an account. */
-export function scopeOf({ user, issuer }: Account): string {
+export function scopeOf({ user, issuer, tenant }: Account): string {
   // Two tenants may share a provider, each with its own client id.
-  const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : "dev";
+  const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : `dev ${tenant ?? ""}`.trim();
   return `hearth/${encodeURIComponent(source)}/${encodeURIComponent(user)}/`;
 }
 
@@ -50,8 +52,8 @@ export function saveSignIn(account: Account, token: string): Account {
   return account;
 }
 
-export async function devLogin(user: string, admin: boolean): Promise<Account> {
-  const account = { user, roles: admin ? ["tenant_admin", "compliance"] : undefined };
+export async function devLogin(user: string, admin: boolean, tenant?: string): Promise<Account> {
+  const account = { user, tenant, roles: admin ? ["tenant_admin", "compliance"] : undefined };
   return saveSignIn(account, await devToken(account));
 }
 
@@ -86,9 +88,9 @@ async function clearStorage(scope: string): Promise<void> {
 /**
  * Requests a dev token from each edge in turn, because the edge that served the page may be down.
  */
-async function devToken({ user, roles }: Account): Promise<string> {
+async function devToken({ user, tenant, roles }: Account): Promise<string> {
   const headers = { "Content-Type": "application/json" };
-  const request = { method: "POST", headers, body: JSON.stringify({ user, roles }) };
+  const request = { method: "POST", headers, body: JSON.stringify({ user, tenant, roles }) };
   const tryEdges = ([edge, ...others]: string[]): Promise<Response> =>
     fetch(`${edge}/v1/dev/token`, request).catch((error) =>
       others.length > 0 ? tryEdges(others) : Promise.reject(error),

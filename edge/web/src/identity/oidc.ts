@@ -77,7 +77,13 @@ export async function complete(params: URLSearchParams): Promise<Account | undef
   });
   writeStored("signed-out", undefined);
   const claims = oauth.getValidatedIdTokenClaims(tokens);
-  const name = (claims?.name ?? claims?.preferred_username)?.toString();
+  // Some providers release profile claims only at their UserInfo endpoint.
+  const readName = (subject: string) =>
+    oauth
+      .userInfoRequest(server, client, tokens.access_token, options)
+      .then((response) => oauth.processUserInfoResponse(server, client, subject, response))
+      .then(nameIn, () => undefined);
+  const name = claims && (nameIn(claims) ?? (await readName(claims.sub)));
   const account = { user: await fetchUserId(tokens.access_token), name, issuer };
   if (tokens.refresh_token) await saveSecret(scopeOf(account), tokens.refresh_token);
   return saveSignIn(account, tokens.access_token);
@@ -128,6 +134,12 @@ export async function revoke(issuer: Issuer, scope: string): Promise<void> {
     // The provider is unreachable or does not support revocation. Our only copy of the token has
     // been deleted anyway.
   }
+}
+
+function nameIn(claims: Record<string, unknown>): string | undefined {
+  const { name, given_name, family_name, preferred_username, nickname } = claims;
+  const fullName = [given_name, family_name].join(" ").trim();
+  return (name || fullName || preferred_username || nickname)?.toString();
 }
 
 async function discover({ issuer, client_id, resource }: Issuer, timeoutMs = 15_000) {

@@ -12,11 +12,18 @@ import {
 import { batch, computed, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { navigate, openId, paths } from "../route.ts";
+import { Activity, type Position } from "./activity.ts";
 import { applyChange, type Change } from "./changes.ts";
 import * as inbox from "./inbox.ts";
 import { Receipts } from "./receipts.ts";
 import { coalesce, inBackground } from "./schedule.ts";
+import * as threads from "./threads.ts";
 import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeline.ts";
+
+/** The pages of changes read for each page of messages. Those of a channel are mostly hidden. */
+const ACTIVITY_REQUESTS: Record<string, number> = { channel: 1, group: 5 };
+/** A timed mute ends without an event. */
+const MUTE_CHECK_MS = 30_000;
 
 export interface Cached {
   window: Window;
@@ -28,6 +35,9 @@ export class Conversation {
   readonly group = signal<GroupPayload | undefined>(undefined);
   readonly timeline: Timeline;
   readonly receipts: Receipts;
+  readonly activity: Activity;
+  /** True while an admin has muted the user. */
+  readonly muted = signal(false);
   /** True if the user is not a member or the conversation does not exist. */
   readonly unavailable = signal(false);
   /**
@@ -40,10 +50,11 @@ export class Conversation {
   readonly canModerate = computed(
     () => this.role.value !== "member" && this.group.value?.kind !== "direct",
   );
-  readonly mayPost = computed(
+  readonly mayPost = computed(() => this.roleMayPost.value && !this.muted.value);
+
+  private readonly roleMayPost = computed(
     () => this.group.value?.post_policy !== "admins" || this.canModerate.value,
   );
-
   private openThread?: Timeline;
   /** All changes up to this cursor have been applied to the window. */
   private cursor?: Cursor;
@@ -52,14 +63,25 @@ export class Conversation {
   private readonly requestedSeqs = new Set<number>();
   private groupRequestId = 0;
   private pendingTarget?: Target;
+  /** The message at which the user marked the conversation as unread. */
+  private markedSeq?: number;
+  private activityFailed = false;
+  private readonly checkMuteSoon = coalesce(MUTE_CHECK_MS, () => {
+    if (openId() === this.id) inBackground(this.readMuted());
+  });
   private readonly saveSoon = coalesce(300, () => this.save());
   private readonly readGroupSoon = coalesce(150, () => inBackground(this.readGroup()));
   private readonly resetSoon = coalesce(500, () => this.reset({ seq: this.timeline.position }));
 
   constructor(readonly id: string) {
-    this.timeline = new Timeline((page) => this.history(page), me);
+    this.timeline = new Timeline((page) => this.readPage(page), me);
+    this.activity = new Activity(
+      (query) => http.get("/v1/conversations/{id}/changes", { path: { id }, query }),
+      me,
+    );
     this.receipts = new Receipts(id);
     this.timeline.window.subscribe(this.saveSoon);
+    this.timeline.window.subscribe(() => this.noteReplies());
   }
 
   /**
@@ -73,18 +95,52 @@ export class Conversation {
     if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
     const row = inbox.row(this.id);
     this.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
-    const target = this.pendingTarget ?? { seq: this.timeline.position ?? this.firstUnread.value };
+    const marked = row?.settings.marked_unread ? this.markedSeq : undefined;
+    if (marked) this.firstUnread.value = marked;
+    this.noteReplies();
+    const target = this.pendingTarget ?? {
+      seq: marked ?? this.timeline.position ?? this.firstUnread.value,
+    };
     await (this.cursor ? this.timeline.jump(target) : this.reload(target));
-    this.pendingTarget = undefined;
+    if (this.pendingTarget === target) this.pendingTarget = undefined;
   }
 
-  /** Navigates to a message from any view. */
-  async reveal(seq: number): Promise<void> {
+  /** Navigates to a message from any view. A reply opens in its thread. */
+  async reveal(seq: number, { replace = false } = {}): Promise<void> {
+    const message = this.timeline.find(seq) ?? (await this.readMessage(seq));
+    if (!message) throw new HearthError({ code: "not_found", message: "no such message" });
+    const root = this.timeline.shows(message) ? undefined : message.thread;
     const isOpen = openId() === this.id;
-    this.pendingTarget = { seq, focus: true, highlight: true };
-    navigate(paths.conversation(this.id));
-    // Otherwise, the newly mounted view calls `enter`.
-    if (isOpen) await this.enter();
+    const target = { seq, focus: true, highlight: true };
+    this.pendingTarget = root ? { seq: root } : target;
+    navigate(root ? paths.thread(this.id, root) : paths.conversation(this.id), { replace });
+    // If the conversation was not open, its new view calls `enter`.
+    await Promise.all([isOpen && this.enter(), root && this.thread(root).jump(target)]);
+  }
+
+  /** Records that the user has seen a timeline up to this message. */
+  markRead({ thread }: Timeline, seq: number): void {
+    const { messages = [] } = this.timeline.window.value ?? {};
+    if (!thread) {
+      const next = messages.find((message) => message.seq > seq && this.timeline.shows(message));
+      inbox.markRead(this.id, next ? next.seq - 1 : (messages.at(-1)?.seq ?? seq));
+      return;
+    }
+    threads.markThreadRead(this.id, thread, seq);
+    // The read cursor must not pass an unread message outside the thread.
+    let readSeq = inbox.row(this.id)?.read_seq ?? 0;
+    for (const message of messages) {
+      const isSeen = (message.thread ?? message.seq) === thread && message.seq <= seq;
+      if (message.seq === readSeq + 1 && (isSeen || !threads.countsAsUnread(message))) readSeq++;
+    }
+    inbox.markRead(this.id, readSeq);
+  }
+
+  /** Marks the conversation as unread, and closes it because reading would clear the mark. */
+  markUnread(seq: number): Promise<void> {
+    this.markedSeq = seq;
+    navigate(paths.home);
+    return inbox.markUnread(this.id);
   }
 
   /**
@@ -94,8 +150,9 @@ export class Conversation {
     this.readGroupSoon();
     this.requestedSeqs.clear();
     inBackground(this.receipts.refresh());
+    if (this.activityFailed) this.readWindowActivity();
     if (!this.cursor) inBackground(this.enter());
-    if (this.openThread && !this.openThread.window.value) inBackground(this.openThread.load());
+    if (this.openThread) inBackground(this.openThread.retry());
   }
 
   follow(): void {
@@ -140,6 +197,7 @@ export class Conversation {
         this.reset({ seq: this.timeline.position });
         break;
       case "rewound":
+        threads.forgetThreads(this.id);
         this.receipts.rewind(event.seq);
         this.reset();
         break;
@@ -147,8 +205,11 @@ export class Conversation {
         if (this.unavailable.value) this.reset();
         break;
       case "left":
+        threads.forgetThreads(this.id);
         // Invalidate any response in flight, so that it cannot restore the conversation.
         this.groupRequestId++;
+        // A user who rejoins starts at the end, not at their former position.
+        inBackground(this.timeline.jump());
         this.unavailable.value = true;
     }
   }
@@ -158,6 +219,7 @@ export class Conversation {
     if (type === "updated" || (type === "deleted" && payload.pins)) this.readGroupSoon();
     if (type === "deleted" && payload.thread && this.timeline.find(payload.thread))
       inBackground(this.recountReplies(payload.thread, payload.ver));
+    if (type === "updated") this.activity.add(payload);
     this.openThread?.apply(change);
     const ver = this.cursor?.ver ?? 0;
     if (payload.ver <= ver) return;
@@ -179,6 +241,7 @@ export class Conversation {
     this.cursor = undefined;
     this.unavailable.value = false;
     this.quoted.value = [];
+    this.activity.clear();
     this.timeline.clearChanges();
     this.openThread?.clearChanges();
     // The reload fails if the thread's root has expired.
@@ -205,6 +268,7 @@ export class Conversation {
       this.group.value ??= cached.group;
       this.timeline.show(cached.window, cached.cursor.ver ?? 0);
     });
+    this.readWindowActivity();
     this.follow();
   }
 
@@ -214,7 +278,65 @@ export class Conversation {
     cache.write(this.id, { window, cursor: this.cursor, group: this.group.value } satisfies Cached);
   }
 
-  private history(query: Page) {
+  private async readPage(query: Page) {
+    const page = await this.history(query);
+    const boundary = this.timeline.find(query.before ?? query.after ?? 0);
+    const isLast = (page.messages.at(-1)?.seq ?? 0) === page.head_seq;
+    const head = isLast ? [{ seq: page.head_seq, ver: page.ver }] : [];
+    this.readActivity([...page.messages, ...(boundary ? [boundary] : []), ...head]);
+    return page;
+  }
+
+  private readWindowActivity(): void {
+    const { messages = [], hasNewer } = this.timeline.window.value ?? {};
+    const head = hasNewer ? [] : [{ seq: messages.at(-1)?.seq ?? 0, ver: this.timeline.ver }];
+    this.activityFailed = false;
+    this.readActivity([...messages, ...head]);
+  }
+
+  private readActivity(positions: Position[]): void {
+    const creation = positions.some(({ seq }) => seq <= 1) ? [{ seq: 0, ver: 1 }] : [];
+    const sorted = [...creation, ...positions].sort((a, b) => a.ver - b.ver);
+    const kind = inbox.row(this.id)?.kind ?? "group";
+    this.activity.load(sorted, ACTIVITY_REQUESTS[kind] ?? 0).catch(() => {
+      this.activityFailed = true;
+    });
+  }
+
+  private noteReplies(): void {
+    if (openId() !== this.id) return;
+    const { messages = [] } = this.timeline.window.value ?? {};
+    threads.noteReplies(
+      this.id,
+      messages.filter((message) => !this.timeline.shows(message)),
+    );
+    // A thread that has expired, or whose replies were all deleted, cannot be opened.
+    const gone = threads.unreadThreads(this.id).filter((seq) => {
+      const root = this.timeline.find(seq);
+      return root ? !root.thread_replies : this.timeline.shows({ thread: seq });
+    });
+    threads.markThreadsRead(this.id, gone);
+  }
+
+  private async readMuted(): Promise<void> {
+    const requestId = this.groupRequestId;
+    const canBeMuted = this.group.value?.kind !== "direct" && this.roleMayPost.value;
+    try {
+      const path = { id: this.id };
+      const muted =
+        canBeMuted && !(await http.get("/v1/groups/{id}/permissions", { path })).may_post;
+      if (requestId === this.groupRequestId) this.muted.value = muted;
+    } finally {
+      if (this.muted.value) this.checkMuteSoon();
+    }
+  }
+
+  async readMessage(seq: number): Promise<Message | undefined> {
+    const { messages } = await this.history({ after: seq - 1, limit: 1 });
+    return messages.find((message) => message.seq === seq);
+  }
+
+  history(query: Page & { at_ms?: number }) {
     return http.get("/v1/conversations/{id}/messages", { path: { id: this.id }, query });
   }
 
@@ -226,8 +348,8 @@ export class Conversation {
 
   private async readQuoted(seq: number): Promise<void> {
     this.requestedSeqs.add(seq);
-    const [message] = (await this.history({ after: seq - 1, limit: 1 })).messages;
-    if (message?.seq !== seq) return;
+    const message = await this.readMessage(seq);
+    if (!message) return;
     this.requestedSeqs.delete(seq);
     this.quoted.value = [...this.quoted.value, message].slice(-2 * PAGE);
   }
@@ -239,6 +361,10 @@ export class Conversation {
       const group = await fetchFullGroup(this.id);
       if (requestId !== this.groupRequestId) return;
       this.group.value = group;
+      const own = group.members.find(({ user_id }) => user_id === me);
+      this.timeline.firstVisibleSeq.value =
+        own && group.history_visibility === "joined" ? own.joined_seq : 1;
+      inBackground(this.readMuted());
       inbox.addGroup(group);
       this.saveSoon();
       // Start over if the user has rejoined, or if the server has fewer messages than the cache.

@@ -6,6 +6,7 @@ import { readStored, writeStored } from "../storage/local.ts";
 import { type Cached, opened } from "./conversation.ts";
 import * as inbox from "./inbox.ts";
 import { clearProfiles } from "./people.ts";
+import { disablePush } from "./push.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 const CHECK_INTERVAL_MS = 3_600_000;
@@ -36,7 +37,7 @@ export function apply(event: ClientEvent): void {
 /** Removes the account from this browser, and has the sign-in view explain why. */
 export function signOutErased(): Promise<void> {
   writeStored("erased", true, "sessionStorage");
-  return signOut();
+  return disablePush().then(signOut);
 }
 
 function dropWindow(id: string): void {

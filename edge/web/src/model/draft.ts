@@ -10,7 +10,9 @@ import { type Signal, signal } from "@preact/signals";
 import { scoped, tabs } from "../connection/session.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
-import { mentionsIn } from "../text/mentions.ts";
+import { isWordPart } from "../text/markdown/tokens.ts";
+import { bodyNames, encodeMentions, type Names, renameMentions } from "../text/mentions.ts";
+import { mentionName, typedNames } from "./mentions.ts";
 import { toastOnError } from "./notices.ts";
 import { enqueue } from "./outbox.ts";
 import { coalesce } from "./schedule.ts";
@@ -28,16 +30,23 @@ interface Content {
   editing?: { seq: number; meta?: unknown; before: Content };
 }
 
+interface StoredContent extends Content {
+  names?: [name: string, user: string][];
+}
+
 /**
  * A submitted message that is waiting for its uploads. The input field is free for the next one.
  */
 interface PendingMessage {
+  /** The text as it was typed, with names in place of user ids. */
+  text: string;
   payload: MessageContent;
   uploads: Upload[];
 }
 
 /** The protocol's limit on attachments per message. */
 const FILES_MAX = 10;
+const NAMES_MAX = 256;
 
 /**
  * Drafts with files outlive their view, so that uploads continue. A reload would lose the files.
@@ -64,13 +73,15 @@ export class Draft {
    */
   private submitted = "";
   private unsaved = false;
+  /** The users behind the names that were inserted as mentions. A rename does not affect them. */
+  private names: Names = new Map();
   private readonly saveSoon = coalesce(300, () => this.save());
 
   constructor(
     private readonly conversation: string,
     private readonly thread?: number,
   ) {
-    this.content = signal(readStored<Content>(keyOf(conversation, thread)) ?? { text: "" });
+    this.content = signal(this.load());
   }
 
   get isEmpty(): boolean {
@@ -87,8 +98,33 @@ export class Draft {
     this.set({ ...this.contentBeforeEdit(), replyTo, sentAs: undefined });
   }
 
-  edit({ seq, body, meta }: Pick<Message, "seq" | "body" | "meta">): void {
-    this.set({ text: body, editing: { seq, meta, before: this.contentBeforeEdit() } });
+  /** Returns the text that mentions a user in this draft, without its `@`. */
+  nameFor(user: string): string {
+    const plain = mentionName(user);
+    let name = plain;
+    for (let n = 2; (this.names.get(name) ?? user) !== user; n++) name = `${plain} (${n})`;
+    this.names = new Map([...this.names].slice(-NAMES_MAX)).set(name, user);
+    return name;
+  }
+
+  /** Returns whether a text consists of a name that was already inserted, and further words. */
+  extendsName(text: string): boolean {
+    return [...this.names.keys()].some(
+      (name) => text !== name && text.startsWith(name) && !isWordPart(text[name.length]),
+    );
+  }
+
+  /** Converts a message back to text for the input field. */
+  textOf({ body, mentions }: Pick<Message, "body" | "mentions">): string {
+    return renameMentions(body, bodyNames(mentions), (user) => this.nameFor(user));
+  }
+
+  edit(message: Pick<Message, "seq" | "body" | "mentions" | "meta">): void {
+    const { seq, meta } = message;
+    this.set({
+      text: this.textOf(message),
+      editing: { seq, meta, before: this.contentBeforeEdit() },
+    });
   }
 
   /** Cancels the edit or the reply. */
@@ -132,6 +168,7 @@ export class Draft {
     try {
       await enqueue(this.operation(sentText.trimEnd(), users), id);
       this.set(remainder(this.content.value, sent, sentText));
+      if (!this.content.value.text && this.pending.value.length === 0) this.names.clear();
       this.save();
     } finally {
       this.submitted = stripPrefix(sentText, this.submitted);
@@ -148,7 +185,7 @@ export class Draft {
     if (this.unsaved)
       writeStored(
         keyOf(this.conversation, this.thread),
-        content.text || content.editing ? content : undefined,
+        content.text || content.editing ? { ...content, names: [...this.names] } : undefined,
       );
     this.unsaved = false;
   }
@@ -157,12 +194,19 @@ export class Draft {
   onStorage({ key }: StorageEvent): void {
     if (this.pending.value.length > 0) return;
     if (key === keyOf(this.conversation, this.thread) && !this.unsaved && !this.submitted)
-      this.content.value = readStored<Content>(key) ?? { text: "" };
+      this.content.value = this.load();
+  }
+
+  private load(): Content {
+    const stored = readStored<StoredContent>(keyOf(this.conversation, this.thread));
+    const { names, ...content } = stored ?? { text: "" };
+    this.names = new Map(names);
+    return content;
   }
 
   private async sendAfterUploads(users: string[]): Promise<void> {
     const { payload } = this.operation(this.content.value.text.trimEnd(), users);
-    const pending = { payload, uploads: this.uploads.value };
+    const pending = { text: this.textOf(payload), payload, uploads: this.uploads.value };
     this.setFiles([], [...this.pending.value, pending]);
     this.set({ text: "" });
     await this.sendIfReady(pending);
@@ -206,7 +250,10 @@ export class Draft {
   ): Extract<Operation, { payload: MessageContent }> {
     const { conversation, thread } = this;
     const { editing, replyTo } = this.content.value;
-    const content = { body, mentions: mentionsIn(body, users) };
+    // A name that was picked from the list takes precedence over an id or a name that was typed.
+    const typed = [...typedNames(body, users)].filter(([name]) => !this.extendsName(name));
+    const names = new Map([...typed, ...bodyNames(users), ...this.names]);
+    const content = encodeMentions(body, names);
     return editing
       ? {
           conversation,
@@ -249,7 +296,7 @@ function prependPending(content: Content, pending: PendingMessage): Content {
   const { editing, text, replyTo = pending.payload.reply_to } = content;
   if (editing)
     return { ...content, editing: { ...editing, before: prependPending(editing.before, pending) } };
-  return { text: [pending.payload.body, text].filter(Boolean).join("\n"), replyTo };
+  return { text: [pending.text, text].filter(Boolean).join("\n"), replyTo };
 }
 
 function except<T>(item: T, all: T[]): T[] {

@@ -11,7 +11,9 @@ import type {
 import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { summaryOf } from "../text/files.ts";
-import { blocked, nameOf } from "./people.ts";
+import { foldName } from "../text/names.ts";
+import { mentionsMe } from "./mentions.ts";
+import { blocked, matches, nameOf, profile } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 export type Row = InboxEntry;
@@ -58,7 +60,8 @@ export const sorted = computed(() =>
 export const badge = computed(() =>
   sorted.value.reduce((sum, row) => {
     if (isMuted(row) || row.settings.archived) return sum;
-    return sum + (row.settings.notify === "all" ? unread(row) : row.mentions);
+    const count = row.settings.notify === "all" ? unread(row) : row.mentions;
+    return sum + (count || Number(row.settings.marked_unread));
   }, 0),
 );
 
@@ -70,8 +73,18 @@ export function unread(row: Row): number {
   return row.unread;
 }
 
+export function isUnread(row: Row): boolean {
+  return row.unread > 0 || row.settings.marked_unread;
+}
+
 export function title(row: Row): string {
   return row.counterpart ? nameOf(row.counterpart) : (row.name ?? "…");
+}
+
+export function matchesTitle({ counterpart, name }: Row, query: string): boolean {
+  // Only loaded names can match.
+  if (counterpart && query) profile(counterpart);
+  return counterpart ? matches(counterpart, query) : foldName(name ?? "").includes(foldName(query));
 }
 
 export function isMuted(row: Row): boolean {
@@ -137,6 +150,7 @@ export function addGroup(group: GroupPayload | JoinedPayload): void {
     },
     ...old,
     name,
+    avatar_media_id: group.avatar_media_id ?? undefined,
     counterpart: other?.user_id ?? old?.counterpart,
   });
 }
@@ -152,6 +166,13 @@ export function markRead(conversation: string, seq: number): void {
   // The edge notifies only the user's other sessions, and all tabs share this one.
   const payload = { user_id: me, kind: "read", seq } as const;
   tabs.post({ kind: "event", event: { type: "receipt", conversation, payload } });
+}
+
+export async function markUnread(id: string): Promise<void> {
+  // The SDK drops its batched receipt once the mark is set, so the cursor is saved first.
+  const body = { kind: "read", seq: row(id)?.read_seq ?? 0 } as const;
+  if (body.seq) await http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
+  await configure(id, { marked_unread: true });
 }
 
 export async function configure(id: string, body: PatchConversationSettings): Promise<void> {
@@ -196,7 +217,10 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
       return user_id === me && kind === "read" ? readUpTo(row, seq) : undefined;
     }
     case "updated":
-      return { name: event.payload.name ?? row.name };
+      return {
+        name: event.payload.name ?? row.name,
+        avatar_media_id: event.payload.avatar_media_id ?? row.avatar_media_id,
+      };
     case "settings":
       return { settings: event.payload };
     case "rewound":
@@ -214,7 +238,7 @@ function withMessage(row: Row, message: MessagePayload): Row {
     last_ts_ms: ts_ms,
     last: { seq, sender, ts_ms, preview: summaryOf(message).slice(0, PREVIEW_CHARS) },
     unread: row.unread + added,
-    mentions: row.mentions + (counts && mentions?.includes(me) ? 1 : 0),
+    mentions: row.mentions + (counts && mentionsMe(mentions) ? 1 : 0),
   };
   return readUpTo(next, sender === me && !thread && !recovered ? seq : 0);
 }
@@ -228,7 +252,9 @@ function readUpTo(row: Row, seq: number): Row {
 function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {
   const row = old && oldIsFresh && old.head_seq > entry.head_seq ? old : entry;
   const localReadSeq = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
-  if (localReadSeq > entry.read_seq) tabs.call("read", row.conversation_id, localReadSeq);
+  const isMarked = entry.settings.marked_unread || old?.settings.marked_unread;
+  if (localReadSeq > entry.read_seq && !isMarked)
+    tabs.call("read", row.conversation_id, localReadSeq);
   return readUpTo(row, Math.max(entry.read_seq, localReadSeq));
 }
 

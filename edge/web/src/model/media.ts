@@ -1,13 +1,25 @@
 // Downloads attachments through an edge. The page's CSP allows no bucket origins, and allows images
 // as blobs.
 
-import { HearthError } from "@hearth/client";
+import { type AttachmentPayload, HearthError } from "@hearth/client";
 import { http } from "../connection/session.ts";
 
 const THUMBNAILS_MAX = 128;
 
 /** Cached thumbnails, for rows that scroll back into view. */
 const thumbnails = new Map<string, Blob>();
+
+/**
+ * The image types that all browsers display. Excludes SVG, which would run as a document of this
+ * origin if opened from its blob URL.
+ */
+export const PICTURE_TYPE = /^image\/(png|jpeg|gif|webp|avif)$/;
+
+export function kindOf({ content_type = "", width }: AttachmentPayload) {
+  if (width && PICTURE_TYPE.test(content_type)) return "picture";
+  if (content_type.startsWith("video/")) return "video";
+  return content_type.startsWith("audio/") ? "audio" : "other";
+}
 
 export function readMedia(id: string, signal?: AbortSignal) {
   return http.get("/v1/media/{id}", { path: { id }, query: { proxy: true }, signal });

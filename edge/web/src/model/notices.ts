@@ -6,11 +6,12 @@ import { me } from "../connection/session.ts";
 import { openId, paths } from "../route.ts";
 import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
-import { excerpt } from "../text/markdown.tsx";
+import { focused } from "./focus.ts";
 import * as inbox from "./inbox.ts";
+import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
 import { availability, isBlocked, nameOf } from "./people.ts";
 import { notifySystem } from "./push.ts";
-import { coalesce } from "./schedule.ts";
+import { coalesce, inBackground } from "./schedule.ts";
 
 export interface Toast {
   text: string;
@@ -39,24 +40,32 @@ const announceSoon = coalesce(1_000, () => {
 
 /** The last notified seq of each conversation. Another tab's `follow` can repeat messages. */
 const lastNotifiedSeq = new Map<string, number>();
+/** The messages whose notification waits for names, as `conversation/seq`. */
+const awaitingNames = new Set<string>();
 
 export function apply(event: ClientEvent): void {
-  if (event.type === "message") notify(event);
+  if (event.type === "message") inBackground(notify(event));
+  if (event.type === "deleted") awaitingNames.delete(`${event.conversation}/${event.payload.seq}`);
   if (event.type === "rewound") lastNotifiedSeq.set(event.conversation, event.seq);
 }
 
-function notify({ conversation, payload }: EventOf<"message">): void {
+async function notify({ conversation, payload }: EventOf<"message">): Promise<void> {
   const row = inbox.row(conversation);
   if (!row || payload.sender === me || isBlocked(payload.sender)) return;
   if (payload.seq <= Math.max(row.read_seq, lastNotifiedSeq.get(conversation) ?? 0)) return;
   lastNotifiedSeq.set(conversation, payload.seq);
-  const subscribed = row.settings.notify === "all" || payload.mentions?.includes(me);
+  const subscribed = row.settings.notify === "all" || mentionsMe(payload.mentions);
   const quiet =
     !subscribed || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";
-  const inView = visible.value && openId() === conversation;
+  const attended = visible.value && focused.value;
+  const inView = attended && openId() === conversation;
   if (quiet && !inView) return;
+  const key = `${conversation}/${payload.seq}`;
+  awaitingNames.add(key);
+  await loadNames([payload.sender, ...(payload.mentions ?? [])]);
+  if (!awaitingNames.delete(key)) return;
   const sender = nameOf(payload.sender);
-  const preview = excerpt(summaryOf(payload));
+  const preview = excerpt(summaryOf(payload), payload.mentions ?? []);
   const line = `${isolate(sender)}: ${preview}`;
   unannounced = { count: unannounced.count + 1, last: line };
   announceSoon();
@@ -68,8 +77,9 @@ function notify({ conversation, payload }: EventOf<"message">): void {
     text: row.name ? line : preview,
     from: { conversation, path, title: row.name ?? sender },
   };
-  if (visible.value) toast(notice);
-  else notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
+  if (visible.value && openId() !== conversation) toast(notice);
+  if (!attended)
+    notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
 }
 
 export function dismiss(dismissed: Toast): void {
@@ -79,6 +89,9 @@ export function dismiss(dismissed: Toast): void {
 /** Returns a user-facing text for an error. `texts` take precedence over the general ones. */
 export function errorText(error: unknown, texts: Record<string, string> = {}): string {
   const { code, message } = error as Failure;
+  // Bans and mutes have no error code of their own.
+  if (code === "forbidden" && message.includes("you are muted")) return t.youAreMuted;
+  if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }
 

@@ -9,10 +9,13 @@ import type {
   PresencePayload,
   UserPayload,
 } from "@hearth/client";
-import { type Signal, signal } from "@preact/signals";
-import { account, cache, http, me, scoped, tabs } from "../connection/session.ts";
+import { computed, effect, type Signal, signal } from "@preact/signals";
+import { account, cache, http, me, online, scoped, tabs } from "../connection/session.ts";
 import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
+import { cleanName, distinguish, foldName, handleOf, isOpaque } from "../text/names.ts";
+import { formatShort } from "../text/time.ts";
+import { idle } from "./idle.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 /** The id that replaces every erased user. */
@@ -22,6 +25,9 @@ const PROFILES_MAX = 2_000;
 /** Profiles expire because events report only the changes of watched users. */
 const PROFILE_TTL_MS = 60_000;
 const BATCH = 50;
+const DISPLAY_NAME_BYTES = 128;
+/** A shorter query would match generated ids by accident. */
+const ID_QUERY_MIN = 6;
 const WATCHED_MAX = 200;
 
 export const ownProfile = signal<MePayload | undefined>(undefined);
@@ -38,6 +44,28 @@ const fetchSoon = coalesce(50, () => inBackground(fetchQueued()));
 const expireSoon = coalesce(PROFILE_TTL_MS, () => requested.clear());
 let watched: string[] = [];
 
+const names = computed(() =>
+  [...profiles.value.values()].map(({ user_id, display_name }): [string, string] => [
+    user_id,
+    nameOrId(user_id, display_name),
+  ]),
+);
+const unconfuse = signal((text: string) => text);
+const handles = computed(() => distinguish(names.value, unconfuse.value));
+// Unicode's table of confusable characters is large, and ASCII names do not need it.
+effect(() => {
+  if (!names.value.some(([, name]) => /\P{ASCII}/u.test(name))) return;
+  const loading = import("unhomoglyph").then((module) => {
+    unconfuse.value = module.default;
+  });
+  inBackground(loading);
+});
+
+export function sendPresence(): void {
+  const choice = availability.value;
+  tabs.call("setPresence", choice === "online" && idle.value ? "away" : choice);
+}
+
 export function profile(user: string): UserPayload | undefined {
   if (user === ERASED) return undefined;
   if (!requested.has(user) && fetchQueue.length < PROFILES_MAX) {
@@ -49,11 +77,25 @@ export function profile(user: string): UserPayload | undefined {
   return (user === me && ownProfile.value) || profiles.value.get(user);
 }
 
+/** Returns a user's name, followed by their handle if another known user has a similar name. */
 export function nameOf(user: string): string {
+  const handle = distinguishingHandle(user);
+  return handle ? `${plainName(user)} (${handle})` : plainName(user);
+}
+
+export function distinguishingHandle(user: string): string | undefined {
+  return handles.value.get(user);
+}
+
+export function plainName(user: string): string {
   if (user === ERASED) return t.erasedUser;
   // A hook has no profile, and its id is not meaningful to users.
   if (user.startsWith("hook:")) return t.bot;
-  return profile(user)?.display_name ?? user;
+  return nameOrId(user, profile(user)?.display_name);
+}
+
+function nameOrId(user: string, name?: string | null): string {
+  return cleanName(name ?? "") || (isOpaque(user) ? t.unnamedUser(handleOf(user)) : user);
 }
 
 /**
@@ -62,12 +104,29 @@ export function nameOf(user: string): string {
  */
 export function matches(user: string, query: string): boolean {
   const name = profiles.value.get(user)?.display_name ?? "";
-  return `${user} ${name}`.toLowerCase().includes(query.toLowerCase());
+  const id = isOpaque(user) && query.length < ID_QUERY_MIN ? "" : user;
+  return foldName(`${id} ${name}`).includes(foldName(query));
+}
+
+export function ownPresence() {
+  return online.value ? availability.value : "offline";
+}
+
+export function presenceText(user: string): string {
+  const { state = "offline", last_seen_ms } = presence.value.get(user) ?? {};
+  return state === "offline" && last_seen_ms
+    ? t.lastSeen(formatShort(last_seen_ms))
+    : t.presence[state];
+}
+
+/** Returns the cached users who have a display name, and therefore certainly exist. */
+export function namedUsers(): string[] {
+  return [...profiles.value.values()].flatMap((user) => (user.display_name ? user.user_id : []));
 }
 
 export async function restore(): Promise<void> {
   availability = storedSignal<PresenceChoice>(scoped("availability"), "online");
-  availability.subscribe((choice) => tabs.call("setPresence", choice));
+  effect(sendPresence);
   profiles.value = (await cache.read("profiles")) ?? profiles.value;
 }
 
@@ -75,10 +134,14 @@ export async function refresh(): Promise<void> {
   requested.clear();
   ownProfile.value = await http.get("/v1/users/me");
   blocked.value = (await http.get("/v1/blocks")).user_ids;
-  if (readStored(scoped("listed"))) return;
+  const name = cleanName(account.name ?? "");
+  if (readStored(scoped("listed")) === name) return;
+  const { read } = new TextEncoder().encodeInto(name, new Uint8Array(DISPLAY_NAME_BYTES));
   // The directory lists a user only after their first profile change, even an empty one.
-  await update(ownProfile.value.display_name ? {} : { display_name: account.name });
-  writeStored(scoped("listed"), true);
+  await update(
+    ownProfile.value.display_name ? {} : { display_name: name.slice(0, read) || undefined },
+  );
+  writeStored(scoped("listed"), name);
 }
 
 export async function update(body: PatchMe): Promise<void> {
@@ -86,7 +149,11 @@ export async function update(body: PatchMe): Promise<void> {
 }
 
 export async function search(query: string): Promise<string[]> {
-  const { users } = await http.get("/v1/users", { query: { query } });
+  const { users } = await http.get("/v1/users", { query: { query } }).catch((error) => {
+    // The tenant has turned its directory off.
+    if (error.code === "forbidden") return { users: [] };
+    throw error;
+  });
   cacheProfiles(users);
   return users.map(({ user_id }) => user_id);
 }
@@ -103,7 +170,10 @@ export async function setBlocked(user: string, blocked: boolean): Promise<void> 
  * Watches these users, plus as many earlier ones as the limit allows. Their profiles are refetched.
  */
 export function watch(users: string[]): void {
-  for (const user of users) requested.delete(user);
+  for (const user of users) {
+    requested.delete(user);
+    profile(user);
+  }
   const all = [...new Set([...users, ...watched])];
   watched = all.slice(0, WATCHED_MAX);
   if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));
@@ -112,7 +182,7 @@ export function watch(users: string[]): void {
 
 export function apply(event: ClientEvent): void {
   if (event.type === "me") ownProfile.value = event.payload;
-  if (event.type === "user") cacheProfiles([event.payload]);
+  if (event.type === "user" || event.type === "me") cacheProfiles([event.payload]);
   // A new session resends all presence.
   if (event.type === "connected") presence.value = new Map();
   if (event.type === "presence")

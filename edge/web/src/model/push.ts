@@ -43,7 +43,14 @@ export function start(): void {
   if (!canNotify) return;
   if (Notification.permission !== "granted") systemNotifications.value &&= undefined;
   navigator.serviceWorker.onmessage = ({ data }) => navigate(data.path);
-  effect(() => void cache.write("words", { message: t.newMessage, summary: t.unreadMessages }));
+  effect(
+    () =>
+      void cache.write("words", {
+        message: t.newMessage,
+        summary: t.unreadMessages,
+        clear: t.deleted,
+      }),
+  );
   inbox.sorted.subscribe(coalesce(500, () => inBackground(closeReadNotifications())));
   // Register on every page load, because browsers replace subscriptions.
   effect(() => {
@@ -55,6 +62,7 @@ export function start(): void {
 export function apply(event: ClientEvent): void {
   if (event.type === "outbox" && event.entry.type === "message.send" && event.entry.ack)
     hasSentMessage.value = true;
+  if (event.type === "deleted") inBackground(closeDeleted(event.conversation, event.payload.seq));
   // A removed device has lost its registration.
   if (event.type === "state" && event.state.phase === "closed") isRegistered = false;
 }
@@ -117,6 +125,12 @@ async function unregister(): Promise<void> {
     worker?.pushManager?.getSubscription().then((old) => old?.unsubscribe()),
   ]);
   for (const notification of (await worker?.getNotifications()) ?? []) notification.close();
+}
+
+async function closeDeleted(tag: string, seq: number): Promise<void> {
+  if (!systemNotifications.value) return;
+  const [shown] = await (await navigator.serviceWorker.ready).getNotifications({ tag });
+  if (shown?.data.seq === seq) shown.close();
 }
 
 /** Closes the notifications for messages that have been read on any device. */

@@ -10,6 +10,8 @@ export interface Row {
   /** Its `seq` is 0 until the server has echoed the message. */
   message: Message;
   previous?: Message;
+  /** The `ver` of the next row. This row shows the activity before it. */
+  nextVer?: number;
   /** The pending send or edit. */
   entry?: OutboxEntry;
 }
@@ -20,7 +22,9 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
   const pending = outbox.filter(
     ({ status, ack }) => status !== "failed" && (!ack || (ack.ver ?? 0) > timeline.ver),
   );
-  const rows: Row[] = messages.map((message) => ({
+  const shown = messages.filter((message) => timeline.shows(message));
+  const rows: Row[] = shown.map((message, index) => ({
+    nextVer: shown[index + 1]?.ver ?? (hasNewer ? 0 : Infinity),
     key: message.message_id,
     message: pending.reduce(applyPending, message),
     entry: pending.find(
@@ -28,11 +32,7 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
     ),
   }));
   for (const entry of hasNewer ? [] : pending) {
-    if (
-      entry.type !== "message.send" ||
-      (timeline.thread && entry.payload.thread !== timeline.thread)
-    )
-      continue;
+    if (entry.type !== "message.send" || !timeline.shows(entry.payload)) continue;
     if (messages.some(({ sender, client_msg_id }) => sender === me && client_msg_id === entry.id))
       continue;
     const unsequenced = { message_id: "", device_id: "", seq: 0, ver: 0, epoch: 0 };
@@ -46,5 +46,5 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
   // loaded.
   return rows
     .map((row, index) => ({ ...row, previous: rows[index - 1]?.message }))
-    .slice(hasOlder ? 1 : 0);
+    .slice(hasOlder && shown[0] === messages[0] ? 1 : 0);
 }

@@ -2,7 +2,7 @@
 
 import type { ClientEvent } from "@hearth/client";
 import { batch } from "@preact/signals";
-import { http, openSession, state, tabs } from "../connection/session.ts";
+import { http, openSession, state } from "../connection/session.ts";
 import type { Account } from "../identity/account.ts";
 import { writeStored } from "../storage/local.ts";
 import { opened } from "./conversation.ts";
@@ -13,11 +13,14 @@ import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
 import * as push from "./push.ts";
 import { inBackground } from "./schedule.ts";
+import * as threads from "./threads.ts";
 import * as typing from "./typing.ts";
+import * as upgrade from "./upgrade.ts";
 
 /** Starts the model. Resolves once the cache has been read, without waiting for the network. */
 export async function start(account: Account): Promise<void> {
   openSession(account, { event: (event) => batch(() => dispatch(event)), elected, signedOut });
+  threads.restore();
   await Promise.all([people.restore(), inbox.restore()]);
   push.start();
   refresh();
@@ -29,7 +32,8 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  for (const part of [notices, inbox, outbox, people, push, typing, deletion]) part.apply(event);
+  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion])
+    part.apply(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }
 
@@ -42,7 +46,7 @@ function refresh(): void {
 function elected(): void {
   // The new leader resends the entries in the outbox store.
   outbox.entries.value = [];
-  tabs.call("setPresence", people.availability.value);
+  people.sendPresence();
   people.watch([]);
   for (const conversation of opened.values()) conversation.follow();
 }

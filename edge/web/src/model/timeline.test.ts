@@ -1,6 +1,7 @@
 import type { MessagePayload, Page } from "@hearth/client";
 import { expect, test, vi } from "vitest";
 import type { Change } from "./changes.ts";
+import { rowsOf } from "./rows.ts";
 import { MESSAGES_MAX, Timeline } from "./timeline.ts";
 
 const HEAD = 1_000;
@@ -67,3 +68,28 @@ test.each([950, 1_400, undefined])(
   },
   120_000,
 );
+
+test("a busy thread neither appears in the conversation nor displaces its messages", async () => {
+  const timeline = await timelineAtEnd();
+  const keys = () => rowsOf(timeline, [], "ann").map(({ key }) => key);
+  const before = keys();
+  for (let seq = HEAD + 1; seq <= HEAD + 500; seq++) timeline.apply(messageEvent(seq, HEAD));
+  vi.runAllTimers();
+  timeline.apply(messageEvent(HEAD + 501));
+  expect(keys()).toEqual([...before, `m${HEAD + 501}`]);
+  expect(timeline.window.value?.messages.length).toBeLessThan(MESSAGES_MAX);
+});
+
+test("a reply to a hidden root is shown in the conversation", async () => {
+  const timeline = await timelineAtEnd();
+  timeline.firstVisibleSeq.value = 10;
+  timeline.apply(messageEvent(HEAD + 1, 9));
+  expect(rowsOf(timeline, [], "ann").at(-1)?.message.seq).toBe(HEAD + 1);
+});
+
+test("a retry during the first load keeps its target", async () => {
+  const page = { messages: [message(2, 1)], first_seq: 1, head_seq: 2, ver: 2, has_more: false };
+  const timeline = new Timeline(async () => page, "ann", 1);
+  await Promise.all([timeline.jump({ seq: 2 }), timeline.retry()]);
+  expect(timeline.target.value.seq).toBe(2);
+});

@@ -31,6 +31,8 @@ export class Timeline {
   /** Each jump has a new `key`, which remounts the list. */
   readonly target = signal<Target & { key: number }>({ key: 0 });
   readonly loading = signal(false);
+  /** The first seq that the group's history visibility lets the user read. */
+  readonly firstVisibleSeq = signal(1);
   /** The highest `ver` that the window reflects. */
   ver = 0;
   /** The seq of the message at the top of the view. Undefined if the reader is at the end. */
@@ -43,6 +45,7 @@ export class Timeline {
   /** Recent changes, which are applied to a page that was still in flight when they arrived. */
   private recent: Change[] = [];
   private jumpId = 0;
+  private requested: Target = {};
   private readonly trimSoon = coalesce(250, () => this.trim());
 
   constructor(
@@ -54,6 +57,16 @@ export class Timeline {
 
   find(seq: number): Message | undefined {
     return this.window.value?.messages.find((message) => message.seq === seq);
+  }
+
+  /**
+   * Returns whether a message belongs in this list. A reply stays in its thread, unless the root
+   * that leads to it has expired or is hidden.
+   */
+  shows({ seq, thread }: { seq?: number; thread?: number }): boolean {
+    if (this.thread) return (thread ?? seq) === this.thread;
+    const firstSeq = Math.max(this.firstVisibleSeq.value, this.window.value?.firstSeq ?? 1);
+    return !thread || thread < firstSeq;
   }
 
   apply(change: Change): void {
@@ -78,17 +91,19 @@ export class Timeline {
   /** Replaces the window with the page around the target. */
   async load(target: Target = {}): Promise<HistoryResponse> {
     const jump = ++this.jumpId;
-    const after = target.seq && Math.max(0, target.seq - PAGE / 2);
-    const page = await this.read({ after, limit: PAGE });
+    this.requested = target;
+    // The seqs of a thread are sparse, so only a backward page is sure to include earlier replies.
+    const before = this.thread && target.seq && target.seq + PAGE / 2;
+    const after = before ? undefined : target.seq && Math.max(0, target.seq - PAGE / 2);
+    const page = await this.read({ before, after, limit: PAGE });
     if (jump !== this.jumpId) return page;
-    const hasOlder =
-      after === undefined ? page.has_more : after >= (this.thread ?? page.first_seq ?? 1);
+    const hasOlder = after === undefined ? page.has_more : after >= (page.first_seq ?? 1);
     batch(() => {
       this.show(
         {
           messages: page.messages,
           hasOlder,
-          hasNewer: after !== undefined && page.has_more,
+          hasNewer: before ? before <= page.head_seq : after !== undefined && page.has_more,
           firstSeq: page.first_seq,
         },
         page.ver,
@@ -96,6 +111,11 @@ export class Timeline {
       this.setTarget(target);
     });
     return page;
+  }
+
+  /** Repeats the first load, with its target, unless it has completed. */
+  async retry(): Promise<void> {
+    if (!this.window.value) await this.load(this.requested);
   }
 
   async extend(end: "older" | "newer"): Promise<void> {
@@ -167,12 +187,20 @@ export class Timeline {
     return { ...window, messages };
   }
 
-  /** Drops messages from the end of the window that is farther from the reader. */
+  /** Drops hidden replies, and then messages from the end that is farther from the reader. */
   private trim(): void {
     const window = this.window.value;
     if (!window || window.messages.length <= MESSAGES_MAX) return;
-    const { messages } = window;
     this.trimSoon();
+    // A busy thread must not displace the visible messages. Both ends are needed for paging.
+    const latest = new Map(window.messages.map((message) => [message.thread, message]));
+    const messages = window.messages.filter(
+      (message, index) => !index || this.shows(message) || latest.get(message.thread) === message,
+    );
+    if (messages.length < window.messages.length) {
+      this.window.value = { ...window, messages };
+      return;
+    }
     if (this.activity && this.activity() !== "idle" && messages.length < 2 * MESSAGES_MAX) return;
     const readerIndex = messages.findLastIndex(({ seq }) => seq <= (this.position ?? Infinity));
     if (readerIndex < messages.length / 2) {

@@ -3,6 +3,7 @@
 import type { ClientEvent } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
+import { isBlocked } from "./people.ts";
 
 const entries = signal<{ conversation: string; user: string }[]>([]);
 
@@ -16,6 +17,7 @@ export function typingUsers(id: string): string[] {
 export function apply(event: ClientEvent): void {
   if (event.type === "message") stop(event.conversation, event.payload.sender);
   if (event.type !== "typing" || event.payload.user_id === me) return;
+  if (isBlocked(event.payload.user_id)) return;
   const entry = { conversation: event.conversation, user: event.payload.user_id };
   stop(entry.conversation, entry.user);
   if (event.payload.state === "stop") return;

@@ -29,8 +29,8 @@ export class Upload {
       const media = await this.transfer.run({ onProgress, signal: this.controller.signal });
       // The server reads only the id. The other fields render the message while it is in the
       // outbox.
-      const { media_id, name, content_type, bytes, width, height } = media;
-      this.attachment.value = { media_id, name, content_type, bytes, width, height };
+      const { media_id, name, content_type, bytes, width, height, duration_ms } = media;
+      this.attachment.value = { media_id, name, content_type, bytes, width, height, duration_ms };
       this.onReady();
     } catch (error) {
       this.error.value = error;

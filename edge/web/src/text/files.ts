@@ -9,7 +9,19 @@ export function fileSize(bytes: number): string {
   return Math.max(0.1, bytes / 1_000 ** (step + 1)).toLocaleString(language.value, format);
 }
 
+/** Formats a playing time as `m:ss`, or as `h:mm:ss` from one hour on. */
+export function duration(ms: number): string {
+  const seconds = Math.round(ms / 1_000);
+  const parts = [seconds / 3_600, (seconds / 60) % 60, seconds % 60];
+  const padded = parts.map((part) => String(Math.floor(part)).padStart(2, "0"));
+  return padded.join(":").replace(/^(00:)?0?/, "");
+}
+
 /** Returns a message's text, or its file names if it has only attachments. */
 export function summaryOf({ body, attachments = [] }: MessageContent): string {
-  return body || attachments.map(({ name }) => name).join(", ");
+  // The extension of a recording depends on the sender's browser, and means nothing to a reader.
+  const names = attachments.map(({ name, content_type }) =>
+    content_type?.startsWith("audio/") ? name?.replace(/\.\w+$/, "") : name,
+  );
+  return body || names.join(", ");
 }

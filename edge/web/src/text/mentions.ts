@@ -1,23 +1,65 @@
-// A mention is `@` followed by a user id, as a separate word.
+// In a message body, a mention is `@` followed by a user id, and the id is listed in `mentions`.
+// In the composer, it is `@` followed by a name.
 
+import { splitFences } from "./markdown/blocks.ts";
+import { isWordPart, tokenize } from "./markdown/tokens.ts";
+
+/** The id in `mentions` that addresses every member. The body has `@all`. */
+export const EVERYONE = "all:";
 const MENTIONS_MAX = 64;
 
-/** Splits a text into alternating plain text and user ids, with the ids at odd indices. */
-export function splitMentions(text: string, users: string[]): string[] {
-  const ids = users
-    .filter((user) => text.includes(`@${user}`))
-    .sort((a, b) => b.length - a.length)
-    .map((user) => user.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
-  if (ids.length === 0) return [text];
-  return text.split(new RegExp(`(?<![\\p{L}\\p{N}])@(${ids.join("|")})(?![\\p{L}\\p{N}_])`, "u"));
+/** User ids by the text that follows the `@`. */
+export type Names = Map<string, string>;
+
+const bodyName = (user: string) => (user === EVERYONE ? "all" : user);
+
+/** Returns the names that these users have in a message body. */
+export function bodyNames(users: string[] = []): Names {
+  return new Map(users.map((user) => [bodyName(user), user]));
 }
 
-export function mentionsIn(text: string, users: string[]): string[] {
-  const found = splitMentions(text, users).filter((_, index) => index % 2);
-  return [...new Set(found)].slice(0, MENTIONS_MAX);
+/** Returns the names that occur in a text, longest first. */
+export function namesIn(text: string, names: Names): string[] {
+  const found = [...names.keys()].filter((name) => text.includes(`@${name}`));
+  return found.sort((a, b) => b.length - a.length);
 }
 
-/** Returns the partial mention that ends at the caret, without its `@`. */
-export function mentionAt(text: string, caret: number): string | undefined {
-  return /(?:^|\s)@(\S{0,128})$/.exec(text.slice(0, caret))?.[1];
+/** Rewrites the name of each mention. Code and links contain no mentions. */
+export function renameMentions(
+  text: string,
+  names: Names,
+  rename: (user: string) => string | undefined,
+): string {
+  const found = namesIn(text, names);
+  if (found.length === 0) return text;
+  const renamed = (name: string) => `@${rename(names.get(name) ?? name) ?? name}`;
+  const line = (source: string) =>
+    tokenize(source, found).map(({ type, raw }) =>
+      type === "mention" ? renamed(raw.slice(1)) : raw,
+    );
+  return splitFences(text)
+    .map((part) => (typeof part === "string" ? line(part).join("") : part.raw))
+    .join("\n");
+}
+
+/** Converts the composer's text to a message. Names beyond the protocol's limit stay plain text. */
+export function encodeMentions(text: string, names: Names): { body: string; mentions: string[] } {
+  const users = new Set<string>();
+  const body = renameMentions(text, names, (user) => {
+    if (users.size < MENTIONS_MAX) users.add(user);
+    return users.has(user) ? bodyName(user) : undefined;
+  });
+  return { body, mentions: [...users] };
+}
+
+/** Returns the partial `@mention`, or the partial or complete `:shortcode:`, before the caret. */
+export function completionAt(text: string, caret: number): string | undefined {
+  const before = text.slice(0, caret);
+  const line = before.slice(before.lastIndexOf("\n") + 1);
+  const inFence = before.split("```").length % 2 === 0;
+  if (inFence || /(?:^|\s)`[^`]+$/.test(line)) return undefined;
+  // Emoticons such as ":p" and ":-D", and ports such as ":80", must not open the list.
+  const shortcode = /(?<![^\s(\P{ASCII}]):(?:[a-z\d_+-]{1,62}:|[a-z+][a-z\d_+-]{1,61})$/u;
+  const match = shortcode.exec(line) ?? /@(?:[^\s@]{1,128}(?: [^\s@]{1,32}){0,2})?$/.exec(line);
+  return match && !isWordPart(line[match.index - 1]) ? match[0] : undefined;
 }

@@ -6,6 +6,7 @@ import { account, online, state, suspension, tabs } from "../connection/session.
 import { signInExpired } from "../identity/account.ts";
 import { toastOnError } from "../model/notices.ts";
 import { pendingCount } from "../model/outbox.ts";
+import { reloadReason } from "../model/upgrade.ts";
 import { storageFailed } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
 import { signInAt } from "./sign-in.tsx";
@@ -36,6 +37,14 @@ export function ConnectionLine() {
         <button type="button" class="chip" onClick={() => tabs.reconnect()}>
           {t.reconnect}
         </button>
+      )}
+      {reloadReason.value && (
+        <p class="reload" role="alert">
+          {t.reloadBecause[reloadReason.value]}
+          <button type="button" class="button primary" onClick={() => location.reload()}>
+            {t.reload}
+          </button>
+        </p>
       )}
     </footer>
   );

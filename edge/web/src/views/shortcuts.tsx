@@ -24,7 +24,7 @@ const WITH_COMMAND: Record<string, () => void> = {
 };
 
 export function onShortcut(event: KeyboardEvent): void {
-  if (modal.value || event.defaultPrevented || event.isComposing) return;
+  if (modal.value || event.defaultPrevented) return;
   const { key, altKey, shiftKey } = event;
   // If search is not offered, leave the key to the browser.
   const handler = key === "f" && hasFeature("search") ? showSearch : WITH_COMMAND[key];
@@ -53,7 +53,7 @@ function switchConversation(up: boolean, unreadOnly: boolean): void {
   const rows = up ? inbox.sorted.value.toReversed() : inbox.sorted.value;
   const after = rows.findIndex((row) => row.conversation_id === openId()) + 1;
   const next = [...rows.slice(after), ...rows].find(
-    (row) => !row.settings.archived && (!unreadOnly || inbox.unread(row) > 0),
+    (row) => !row.settings.archived && (!unreadOnly || inbox.isUnread(row)),
   );
   if (next) navigate(paths.conversation(next.conversation_id));
 }
@@ -85,6 +85,9 @@ export function Shortcuts() {
       E: t.edit,
       P: t.pin,
       C: t.copy,
+      L: t.copyLink,
+      S: t.forward,
+      U: t.markUnread,
       D: t.delete,
       ...(hasFeature("moderation") && { F: t.report }),
     },

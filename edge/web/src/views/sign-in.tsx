@@ -6,7 +6,7 @@ import { config, type Issuer, refreshConfig } from "../identity/config.ts";
 import { route } from "../route.ts";
 import { readStored } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
-import { Field, Form, Switch } from "./controls/form.tsx";
+import { Field, Form, Select, Switch } from "./controls/form.tsx";
 import { LanguageSelect } from "./dialogs/settings.tsx";
 import { Fireplace } from "./fireplace.tsx";
 
@@ -47,13 +47,14 @@ export function SignIn({ error, onDone }: Props) {
 
 function Methods({ onDone }: Props) {
   const [admin, setAdmin] = useState(false);
+  const [tenant, setTenant] = useState<string>();
   if (!config.value)
     return (
       <Form action={t.retry} onSubmit={refreshConfig}>
         <p>{t.errors.unreachable}</p>
       </Form>
     );
-  const { issuers, dev_login } = config.value;
+  const { issuers, dev_login, dev_tenants = [] } = config.value;
   const suggested = route.value.view === "login" ? route.value.user : "";
   return (
     <>
@@ -75,7 +76,7 @@ function Methods({ onDone }: Props) {
       {dev_login && (
         <Form
           action={t.signIn}
-          onSubmit={({ user = "" }) => devLogin(user.trim(), admin).then(onDone)}
+          onSubmit={({ user = "" }) => devLogin(user.trim(), admin, tenant).then(onDone)}
         >
           <Field
             label={t.yourName}
@@ -85,6 +86,14 @@ function Methods({ onDone }: Props) {
             required
           />
           <p class="hint">{t.devLoginHint}</p>
+          {dev_tenants.length > 1 && (
+            <Select
+              label={t.tenant}
+              options={Object.fromEntries(dev_tenants.map((name) => [name, name]))}
+              value={tenant ?? dev_tenants[0]}
+              onChange={(name) => setTenant(name === dev_tenants[0] ? undefined : name)}
+            />
+          )}
           <Switch label={t.asAdmin} on={admin} onChange={setAdmin} />
         </Form>
       )}

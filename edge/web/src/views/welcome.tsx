@@ -7,6 +7,7 @@ import { toastOnError } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
 import { paths } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
+import { useFetch } from "./controls/answer.tsx";
 import { show } from "./controls/dialog.tsx";
 import { Form } from "./controls/form.tsx";
 import { Icon } from "./controls/icon.tsx";
@@ -78,14 +79,22 @@ export function OtherRegions({ user }: { user: string }) {
  * it.
  */
 export function Invitation({ code }: { code: string }) {
+  const { data, status } = useFetch(() => http.get("/v1/invites/{code}", { path: { code } }));
   const join = async () =>
     openGroup(await http.post("/v1/invites/{code}", { path: { code } }), { replace: true });
   return (
     <div class="empty">
       <Fireplace />
       <h2>{t.invited}</h2>
-      <p class="lead">{t.invitedLead}</p>
-      <Form action={t.joinAs(isolate(nameOf(me)))} onSubmit={join} />
+      {data ? (
+        <>
+          <p class="lead">{t.invitedBy(isolate(nameOf(data.invited_by)), isolate(data.name))}</p>
+          <p class="hint">{t.memberCount(data.member_count)}</p>
+          <Form action={t.joinAs(isolate(nameOf(me)))} onSubmit={join} />
+        </>
+      ) : (
+        <div>{status}</div>
+      )}
       <a href={paths.home}>{t.back}</a>
     </div>
   );

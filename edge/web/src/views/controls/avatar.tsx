@@ -1,8 +1,9 @@
-// Initials on a colour derived from the id, so that all users see the same colour.
+// A picture, or an initial on a colour derived from the id, so that all users see the same colour.
 
 import { me } from "../../connection/session.ts";
+import { avatarUrl } from "../../model/avatars.ts";
 import type { Row } from "../../model/inbox.ts";
-import { availability, nameOf, presence } from "../../model/people.ts";
+import { isBlocked, nameOf, ownPresence, presence, profile } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
 import { Icon } from "./icon.tsx";
 
@@ -22,11 +23,11 @@ export function Avatar({
   name?: string;
   withPresence?: boolean;
 }) {
-  const state =
-    withPresence && (user === me ? availability.value : presence.value.get(user)?.state);
+  const state = withPresence && (user === me ? ownPresence() : presence.value.get(user)?.state);
   return (
     <span class="avatar" style={hueOf(user)}>
       <Initial name={name ?? nameOf(user)} />
+      {!name && !isBlocked(user) && <Picture id={profile(user)?.avatar_media_id} />}
       {state && state !== "offline" && (
         <span class={`dot ${state}`} role="img" aria-label={t.presence[state]} />
       )}
@@ -39,8 +40,14 @@ export function ConversationAvatar({ row }: { row: Row }) {
   return (
     <span class="avatar arch" style={hueOf(row.name ?? "")}>
       {row.kind === "channel" ? <Icon name="channel" /> : <Initial name={row.name ?? ""} />}
+      <Picture id={row.avatar_media_id} />
     </span>
   );
+}
+
+function Picture({ id }: { id?: string | null }) {
+  const url = id && avatarUrl(id);
+  return url ? <img src={url} alt="" /> : null;
 }
 
 function Initial({ name }: { name: string }) {

@@ -1,11 +1,14 @@
-// Searches the user's contacts and the directory for people. Any typed id can also be selected.
+// Searches the user's contacts and the directory for people. Only people who were found are
+// suggested. Someone who has never signed in can be entered by their exact id.
 
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import * as inbox from "../../model/inbox.ts";
-import { ERASED, matches, nameOf, search } from "../../model/people.ts";
+import { toastOnError } from "../../model/notices.ts";
+import { ERASED, matches, namedUsers, nameOf, search } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
+import { isOpaque } from "../../text/names.ts";
 import { Icon } from "./icon.tsx";
 import { useSuggestions } from "./suggestions.tsx";
 
@@ -19,28 +22,26 @@ interface Props {
 
 export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
   const [text, setText] = useState("");
-  const [searchResults, setSearchResults] = useState<string[]>([]);
   const query = typedId(text);
-  useEffect(() => {
-    const timer = setTimeout(
-      () => query && inBackground(search(query).then(setSearchResults)),
-      150,
-    );
-    return () => clearTimeout(timer);
-  }, [query]);
-
-  const allowed = (user: string) =>
-    user && user !== me && user !== ERASED && !except.includes(user);
-  const contacts = inbox.sorted.value.flatMap(({ counterpart }) => counterpart ?? []);
-  const known = [...new Set([...contacts, ...searchResults])]
-    .filter((user) => allowed(user) && matches(user, query))
-    .sort((a, b) => Number(b === query) - Number(a === query));
-  const isKnown = known.some((user) => user.toLowerCase() === query.toLowerCase());
-  const users = [...known.slice(0, SHOWN_MAX), ...(isKnown ? [] : [query])].filter(allowed);
-  const { list, aria, onKey } = useSuggestions(users, (user) => {
+  const found = useDirectory(query);
+  const allowed = (user: string) => user !== me && user !== ERASED && !except.includes(user);
+  const users = candidates(query, found.users)
+    .filter((user) => allowed(user) && (user === query || !isExplicitId(text)))
+    .slice(0, SHOWN_MAX);
+  const pick = (user: string) => {
     setText("");
     onPick(user);
-  });
+  };
+  const { list, aria, onKey } = useSuggestions(users, pick);
+  // Enter can be pressed before the directory has responded.
+  const onEnter = async (event: KeyboardEvent) => {
+    if (event.key !== "Enter" || !query) return;
+    event.preventDefault();
+    const field = event.currentTarget as HTMLInputElement;
+    const known = candidates(query, await search(query));
+    const user = (isExactId(text, known) ? [query] : known).find(allowed);
+    if (user && field.isConnected && field.value === text) pick(user);
+  };
   return (
     <div>
       <label class="field">
@@ -54,18 +55,23 @@ export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
           autocapitalize="none"
           value={text}
           onInput={({ currentTarget }) => setText(currentTarget.value)}
-          onKeyDown={onKey}
+          onKeyDown={(event) => onKey(event) || toastOnError(onEnter(event))}
           {...aria}
           {...rest}
         />
       </label>
       {list}
+      {query && found.query === query && users.length === 0 && (
+        <p class="hint suggestions">
+          {t.nobodyFound} {isExactId(text, candidates(query, found.users)) && t.useAsId}
+        </p>
+      )}
     </div>
   );
 }
 
 /**
- * Selects several people inside a form. `all` includes an id that was typed but not yet selected.
+ * Selects several people inside a form. `all` includes an exact id that was typed but not yet selected.
  */
 export function useChosenPeople(autoFocus = false) {
   const [users, setUsers] = useState<string[]>([]);
@@ -91,11 +97,52 @@ export function useChosenPeople(autoFocus = false) {
       </div>
     </>
   );
-  const all = (typed = "") =>
-    [...new Set([...users, typedId(typed)])].filter((user) => user && user !== me);
+  const all = async (text = "") => {
+    const query = typedId(text);
+    if (query && !isExactId(text, candidates(query, await search(query))))
+      throw new Error(t.choosePerson);
+    return [...new Set([...users, query])].filter((user) => user && user !== me);
+  };
   return { picker, all };
 }
 
 function typedId(text: string): string {
   return text.trim().replace(/^@/, "");
+}
+
+/** Searches the directory once typing pauses. Returns the latest result with its query. */
+export function useDirectory(query: string) {
+  const [found, setFound] = useState({ query: "", users: [] as string[] });
+  useEffect(() => {
+    let isCurrent = true;
+    const read = async () => {
+      const users = await search(query);
+      if (isCurrent) setFound({ query, users });
+    };
+    setTimeout(() => isCurrent && query && inBackground(read()), 150);
+    return () => {
+      isCurrent = false;
+    };
+  }, [query]);
+  return found;
+}
+
+function candidates(query: string, searchResults: string[]): string[] {
+  const contacts = inbox.sorted.value.flatMap(({ counterpart }) => counterpart ?? []);
+  return [...new Set([...contacts, ...searchResults, ...(query ? namedUsers() : [])])]
+    .filter((user) => matches(user, query))
+    .sort((a, b) => Number(b === query) - Number(a === query));
+}
+
+/** Returns whether the text is a whole id, as opposed to part of a name. */
+function isExactId(text: string, matching: string[]): boolean {
+  const id = typedId(text);
+  if (matching.includes(id) || isExplicitId(text)) return true;
+  // If the provider generates ids, a word is never one.
+  return matching.length === 0 && (isOpaque(id) || !isOpaque(me));
+}
+
+/** `@ann` selects that id even if there is an Anna. */
+function isExplicitId(text: string): boolean {
+  return text.startsWith("@") && !isOpaque(me);
 }

@@ -1,11 +1,20 @@
 // A list of suggested people below a text field, controlled with the keyboard from that field.
 
+import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
-import { nameOf } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
+import { isOpaque } from "../../text/names.ts";
 import { Avatar } from "./avatar.tsx";
+import { Name } from "./name.tsx";
 
-export function useSuggestions(users: string[], onPick: (user: string) => void) {
+/** Describes a list whose entries are not all people. */
+interface Custom {
+  label: string;
+  /** Returns `undefined` for a person. */
+  row(entry: string): ComponentChildren;
+}
+
+export function useSuggestions(users: string[], onPick: (user: string) => void, custom?: Custom) {
   const id = useId();
   const [highlighted, setHighlighted] = useState("");
   const index = Math.max(0, users.indexOf(highlighted));
@@ -14,7 +23,7 @@ export function useSuggestions(users: string[], onPick: (user: string) => void) 
   /** Returns whether the list handled the key. */
   const onKey = (event: KeyboardEvent, pickKeys = ["Enter"]): boolean => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (!current || event.isComposing || !(step || pickKeys.includes(event.key))) return false;
+    if (!current || !(step || pickKeys.includes(event.key))) return false;
     event.preventDefault();
     if (step) setHighlighted(users.at((index + step) % users.length) ?? "");
     else onPick(current);
@@ -22,7 +31,7 @@ export function useSuggestions(users: string[], onPick: (user: string) => void) 
   };
 
   const list = current && (
-    <div class="suggestions" id={id} role="listbox" aria-label={t.people}>
+    <div class="suggestions" id={id} role="listbox" aria-label={custom?.label ?? t.people}>
       {users.map((user, position) => (
         <button
           key={user}
@@ -35,9 +44,13 @@ export function useSuggestions(users: string[], onPick: (user: string) => void) 
           onMouseDown={(event) => event.preventDefault()}
           onClick={() => onPick(user)}
         >
-          <Avatar user={user} withPresence />
-          <bdi class="clip">{nameOf(user)}</bdi>
-          <bdi class="hint clip">@{user}</bdi>
+          {custom?.row(user) ?? (
+            <>
+              <Avatar user={user} withPresence />
+              <Name user={user} />
+              {!isOpaque(user) && <bdi class="hint clip">@{user}</bdi>}
+            </>
+          )}
         </button>
       ))}
     </div>

@@ -1,23 +1,20 @@
-// The input field for a new message, a reply or an edit, with autocompletion of mentions.
+// The input field for a new message, a reply or an edit.
 
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { matches } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
-import { mentionAt } from "../../text/mentions.ts";
 import { IconButton } from "../controls/icon.tsx";
-import { useSuggestions } from "../controls/suggestions.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
 import { Quote } from "../message/quote.tsx";
+import { mentionable, useCompletion } from "./completion.tsx";
 import type { PaneState } from "./pane.tsx";
-import { Attach, Uploads } from "./uploads.tsx";
+import { Attach, RecordVoice, Uploads } from "./uploads.tsx";
 
 /** The protocol's limit on the size of a message body. */
 const BODY_BYTES_MAX = 16_384;
-const SUGGESTIONS_MAX = 6;
 /** On a touch screen, Enter inserts a new line, and the field is not focused automatically. */
 const touch = matchMedia("(pointer: coarse)");
 
@@ -25,43 +22,20 @@ export function Composer({ pane }: { pane: PaneState }) {
   const { draft, timeline } = pane;
   const { text, replyTo, editing } = draft.content.value;
   const field = useField(text, editing?.seq ?? replyTo);
-  const [mention, setMention] = useState<string>();
+  const completion = useCompletion(pane, field);
   const tooLong = new TextEncoder().encode(text).length > BODY_BYTES_MAX;
 
-  const onInput = ({ value, selectionStart }: HTMLTextAreaElement) => {
-    draft.type(value);
-    setMention(mentionAt(value, selectionStart));
-  };
-  const insert = (inserted: string, replaced = 0) => {
-    const area = field.current;
-    if (!area) return;
-    area.setRangeText(inserted, area.selectionStart - replaced, area.selectionEnd, "end");
-    area.focus();
-    onInput(area);
-  };
-  const users =
-    mention === undefined ? [] : mentionable(pane).filter((user) => matches(user, mention));
-  const suggestions = useSuggestions(users.slice(0, SUGGESTIONS_MAX), (user) =>
-    insert(`${user} `, mention?.length),
-  );
-  const endMention = () => setMention(undefined);
   const send = () => {
     if (!tooLong) submit(pane);
-    endMention();
+    completion.end();
     field.current?.focus();
   };
 
   const onKeyDown = (event: KeyboardEvent) => {
-    if (
-      event.isComposing ||
-      event.altKey ||
-      event.shiftKey ||
-      suggestions.onKey(event, ["Enter", "Tab"])
-    )
-      return;
-    if (/^(Arrow|Home|End)/.test(event.key)) endMention();
+    if (event.altKey || event.shiftKey || completion.onKey(event, ["Enter", "Tab"])) return;
+    if (/^(Arrow|Home|End)/.test(event.key)) completion.end();
     if (event.key === "Enter" && !touch.matches) send();
-    else if (event.key === "Escape" && users.length > 0) endMention();
+    else if (event.key === "Escape" && completion.list) completion.end();
     else if (event.key === "Escape" && (editing || replyTo)) draft.cancel();
     else if (event.key === "ArrowUp" && !text) editLast(pane);
     else return;
@@ -71,7 +45,7 @@ export function Composer({ pane }: { pane: PaneState }) {
   const label = timeline.thread ? t.replyInThread : t.writeMessage;
   return (
     <div class="composer">
-      {suggestions.list}
+      {completion.list}
       <ReplyOrEditBanner pane={pane} />
       {!editing && <Uploads draft={draft} uploads={draft.uploads.value} />}
       {tooLong && (
@@ -87,17 +61,18 @@ export function Composer({ pane }: { pane: PaneState }) {
           aria-label={label}
           placeholder={label}
           value={text}
-          onInput={({ currentTarget }) => onInput(currentTarget)}
+          onInput={completion.onInput}
           onKeyDown={onKeyDown}
-          onClick={endMention}
-          onBlur={endMention}
-          {...suggestions.aria}
+          onClick={completion.end}
+          onBlur={completion.end}
+          {...completion.aria}
         />
+        {hasFeature("media") && !editing && <RecordVoice draft={draft} onSend={send} />}
         {hasFeature("media") && !editing && <Attach draft={draft} />}
         <IconButton
           icon="smile"
           label={t.emoji}
-          onClick={({ currentTarget }) => pickEmoji(currentTarget, insert)}
+          onClick={({ currentTarget }) => pickEmoji(currentTarget, completion.insert, false)}
         />
         <IconButton
           icon={editing ? "check" : "send"}
@@ -151,20 +126,6 @@ function submit(pane: PaneState): void {
   if (editing) return;
   conversation.firstUnread.value = undefined;
   if (timeline.position) inBackground(timeline.jump());
-}
-
-/**
- * Returns the users who can be mentioned, most recent senders first. A channel lists no members, so
- * only senders are available there.
- */
-function mentionable({ conversation, timeline }: PaneState): string[] {
-  const senders =
-    timeline.window
-      .peek()
-      ?.messages.map(({ sender }) => sender)
-      .reverse() ?? [];
-  const members = conversation.group.value?.members.map(({ user_id }) => user_id) ?? [];
-  return [...new Set([...senders, ...members])].filter((user) => user !== me);
 }
 
 function editLast({ timeline, draft }: PaneState): void {

@@ -1,23 +1,25 @@
 // The message list and the composer below it, used for both conversations and threads.
 
 import type { OutboxEntry } from "@hearth/client";
-import { useLayoutEffect, useMemo } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo } from "preact/hooks";
 import { me, state, suspension, tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { type Draft, draftOf } from "../../model/draft.ts";
 import * as inbox from "../../model/inbox.ts";
+import { excerpt } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { entries, failures } from "../../model/outbox.ts";
 import { blocked, ERASED, nameOf, presence, setBlocked } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { rowsOf } from "../../model/rows.ts";
+import { inBackground } from "../../model/schedule.ts";
 import type { Timeline } from "../../model/timeline.ts";
 import { typingUsers } from "../../model/typing.ts";
 import { route } from "../../route.ts";
 import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
-import { excerpt } from "../../text/markdown.tsx";
 import { Fireplace } from "../fireplace.tsx";
+import { ActivityLines } from "../message/activity.tsx";
 import { OtherRegions } from "../welcome.tsx";
 import { Composer } from "./composer.tsx";
 import { Feed } from "./feed.tsx";
@@ -70,14 +72,22 @@ function Messages({ pane }: { pane: PaneState }) {
     entries.value.filter((entry) => entry.conversation === conversation.id),
     me,
   );
+  // A whole page can consist of thread replies.
+  const window = timeline.window.value;
+  const hasMore = window?.hasOlder || (window?.hasNewer && window.messages.length > 0);
+  useEffect(() => {
+    if (rows.length === 0 && hasMore)
+      inBackground(timeline.extend(window?.hasOlder ? "older" : "newer"));
+  }, [window, state.value.phase]);
   if (rows.length > 0) return <Feed key={timeline.target.value.key} pane={pane} rows={rows} />;
-  if (!timeline.window.value)
+  if (!window || hasMore)
     return <p class="empty hint">{state.value.phase === "offline" ? t.notCached : t.loading}</p>;
   const other = inbox.row(conversation.id)?.counterpart;
   return (
     <div class="empty">
       <Fireplace />
       <p class="lead">{conversation.mayPost.value ? t.firstWord : t.noMessages}</p>
+      {!timeline.thread && <ActivityLines conversation={conversation} />}
       {other && presence.value.get(other)?.state !== "online" && <OtherRegions user={other} />}
     </div>
   );
@@ -85,7 +95,7 @@ function Messages({ pane }: { pane: PaneState }) {
 
 function Footer({ pane }: { pane: PaneState }) {
   const {
-    conversation: { id, mayPost },
+    conversation: { id, mayPost, muted },
     timeline: { thread },
   } = pane;
   const other = inbox.row(id)?.counterpart;
@@ -94,7 +104,7 @@ function Footer({ pane }: { pane: PaneState }) {
     ? t.suspended(isolate(suspension.value))
     : other === ERASED
       ? t.accountDeleted
-      : !mayPost.value && t.adminsOnly;
+      : !mayPost.value && (muted.value ? t.youAreMuted : t.adminsOnly);
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>
@@ -161,7 +171,7 @@ function Failure({
     if (entry.type === "message.edit") draft.edit(entry.payload);
     if (entry.type === "message.send") {
       draft.reply(entry.payload.reply_to);
-      draft.type(`${body}\n${draft.content.value.text}`.trimEnd());
+      draft.type(`${draft.textOf(entry.payload)}\n${draft.content.value.text}`.trimEnd());
     }
     draft.save();
     discard();

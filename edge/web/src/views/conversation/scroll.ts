@@ -5,6 +5,7 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { VirtualizerHandle } from "virtua";
 import { online } from "../../connection/session.ts";
+import { focused } from "../../model/focus.ts";
 import * as inbox from "../../model/inbox.ts";
 import { visible } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
@@ -78,7 +79,7 @@ export function useScroll(pane: PaneState, rows: Row[]) {
   const reveal = (index: number) => list.current?.scrollToIndex(index, { align: "nearest" });
 
   useLayoutEffect(() => {
-    const index = rows.findIndex(({ message }) => message.seq === timeline.target.value.seq);
+    const index = targetIndex(pane, rows);
     state.stickToEnd = index < 0;
     if (index >= 0) list.current?.scrollToIndex(index, { offset: -CONTEXT_PX });
     timeline.activity = () => activityOf(viewport.current, state.isScrolling);
@@ -91,6 +92,7 @@ export function useScroll(pane: PaneState, rows: Row[]) {
     rows,
     route.value,
     visible.value,
+    focused.value,
     online.value,
     inbox.row(pane.conversation.id),
   ]);
@@ -104,6 +106,14 @@ export function useScroll(pane: PaneState, rows: Row[]) {
     reveal,
     handlers: { onScroll, onScrollEnd, onResize },
   };
+}
+
+/** Returns the row nearest to the target, which may be a hidden reply, or -1 for the end. */
+function targetIndex({ timeline }: PaneState, rows: Row[]): number {
+  const { seq } = timeline.target.value;
+  if (!seq) return -1;
+  const index = rows.findIndex(({ message }) => message.seq >= seq);
+  return index < 0 && timeline.window.value?.hasNewer ? rows.length - 1 : index;
 }
 
 /** Reports the visible range to the model. */
@@ -121,8 +131,8 @@ function reportVisibleRange(
   if (top < PREFETCH_PX) inBackground(timeline.extend("older"));
   if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
   const lastVisible = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
-  if (lastVisible && visible.value && !timeline.thread)
-    inbox.markRead(conversation.id, lastVisible.message.seq);
+  if (lastVisible && visible.value && focused.value && document.hasFocus())
+    conversation.markRead(timeline, lastVisible.message.seq);
 }
 
 function activityOf(viewport: HTMLElement | null, isScrolling: boolean) {

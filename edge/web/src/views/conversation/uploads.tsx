@@ -2,15 +2,18 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Draft } from "../../model/draft.ts";
+import { PICTURE_TYPE } from "../../model/media.ts";
+import { excerpt } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import type { Upload } from "../../model/upload.ts";
 import { fileSize } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
-import { excerpt } from "../../text/markdown.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
+import { onDemand } from "../controls/on-demand.tsx";
 
-/** Excludes SVG, which would run as a document of this origin if opened from its blob URL. */
-const PREVIEWED = /^image\/(png|jpeg|gif|webp|avif)$/;
+const AUDIO_TYPE = /^audio\/(webm|mp4|mpeg|ogg|wav)$/;
+
+const Recorder = onDemand(async () => (await import("../media/recorder.tsx")).Recorder);
 
 /** The attach button. While it is mounted, the whole pane accepts dropped and pasted files. */
 export function Attach({ draft }: { draft: Draft }) {
@@ -61,6 +64,15 @@ export function Attach({ draft }: { draft: Draft }) {
   );
 }
 
+/** The microphone button of an empty draft. Browsers offer a microphone only to secure origins. */
+export function RecordVoice({ draft, onSend }: { draft: Draft; onSend(): void }) {
+  const [recording, setRecording] = useState(false);
+  if (recording)
+    return <Recorder draft={draft} onSend={onSend} onClose={() => setRecording(false)} />;
+  if (!draft.isEmpty || !navigator.mediaDevices) return null;
+  return <IconButton icon="microphone" label={t.recordVoice} onClick={() => setRecording(true)} />;
+}
+
 export function PendingMessages({ draft }: { draft: Draft }) {
   return draft.pending.value.map((pending) => (
     <div key={pending} class="held">
@@ -86,21 +98,24 @@ export function Uploads({ draft, uploads }: { draft: Draft; uploads: Upload[] })
 function Item({ upload, onRemove }: { upload: Upload; onRemove(): void }) {
   const { file } = upload;
   const [preview, setPreview] = useState<string>();
+  const isAudio = AUDIO_TYPE.test(file.type);
   useEffect(() => {
-    if (!PREVIEWED.test(file.type)) return;
+    if (!isAudio && !PICTURE_TYPE.test(file.type)) return;
     const url = URL.createObjectURL(file);
     setPreview(url);
     return () => URL.revokeObjectURL(url);
   }, [file]);
   return (
     <li class="file">
-      {preview ? (
+      {preview && !isAudio ? (
         <img src={preview} alt="" onError={() => setPreview(undefined)} />
       ) : (
         <Icon name="attach" />
       )}
       <span class="lines">
         <bdi class="clip">{file.name}</bdi>
+        {/* biome-ignore lint/a11y/useMediaCaption: a user's recording has no captions. */}
+        {isAudio && <audio controls src={preview} aria-label={file.name} />}
         <Progress upload={upload} />
       </span>
       {Boolean(upload.error.value) && (

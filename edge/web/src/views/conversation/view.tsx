@@ -2,35 +2,48 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { presence, profile, watch } from "../../model/people.ts";
+import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
+import { unreadThreads } from "../../model/threads.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, Dialog, show } from "../controls/dialog.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
-import { Details } from "../details/details.tsx";
-import { showSearch } from "../dialogs/lazy.tsx";
+import { onDemand } from "../controls/on-demand.tsx";
+import { historyActions, showSearch } from "../dialogs/lazy.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { Quote } from "../message/quote.tsx";
 import { Pane } from "./pane.tsx";
 
+const PARTICIPANTS_MAX = 100;
+
+const Details = onDemand(async () => (await import("../details/details.tsx")).Details);
+
 export function ConversationView({
   id,
   thread,
+  message,
   details,
 }: {
   id: string;
   thread?: number;
+  /** The target of a message link. */
+  message?: number;
   details: boolean;
 }) {
   const conversation = useMemo(() => open(id), [id]);
   useLayoutEffect(() => inBackground(conversation.enter()), [conversation]);
+  useEffect(() => {
+    if (!message) return;
+    navigate(paths.conversation(id), { replace: true });
+    toastOnError(conversation.reveal(message, { replace: true }));
+  }, [message]);
   if (conversation.unavailable.value) {
     return (
       <div class="empty">
@@ -66,7 +79,10 @@ function Header({ conversation, details }: { conversation: Conversation; details
   const other = row?.counterpart;
   const group = conversation.group.value;
   // The edge sends the presence of an offline user only if that user is watched explicitly.
-  useEffect(() => watch(other ? [other] : []), [other]);
+  useEffect(
+    () => watch(other ? [other] : participants(conversation)),
+    [other, group?.member_count, !conversation.timeline.window.value],
+  );
   const [summary, description] = other
     ? [presenceText(other), profile(other)?.status_text]
     : [group && t.memberCount(group.member_count), group?.topic];
@@ -99,6 +115,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
           {group.pins.length}
         </button>
       )}
+      <HistoryButtons conversation={conversation} />
       {hasFeature("search") && (
         <IconButton
           icon="search"
@@ -117,17 +134,42 @@ function Header({ conversation, details }: { conversation: Conversation; details
   );
 }
 
-function presenceText(user: string): string {
-  const { state = "offline", last_seen_ms } = presence.value.get(user) ?? {};
-  return state === "offline" && last_seen_ms
-    ? t.lastSeen(formatShort(last_seen_ms))
-    : t.presence[state];
+/**
+ * Returns the users whose names and pictures are kept current. Admins are included even if they are
+ * silent, so that someone who imitates their name is distinguished.
+ */
+function participants({ group, timeline }: Conversation): string[] {
+  const { members = [] } = group.value ?? {};
+  const users = new Set([
+    ...members.flatMap(({ user_id, role }) => (role === "member" ? [] : user_id)),
+    ...(timeline.window.value?.messages ?? [])
+      .flatMap(({ sender, bot }) => (bot ? [] : sender))
+      .reverse(),
+    ...members.map(({ user_id }) => user_id),
+  ]);
+  return [...users].filter((user) => user !== me && user !== ERASED).slice(0, PARTICIPANTS_MAX);
+}
+
+function HistoryButtons({ conversation }: { conversation: Conversation }) {
+  const hasNewReplies = unreadThreads(conversation.id).length > 0;
+  return historyActions(conversation).map(({ icon, label, run }) => {
+    const isNew = icon === "thread" && hasNewReplies;
+    return (
+      <IconButton
+        key={icon}
+        icon={icon}
+        class={isNew ? "has-news" : "wide-only"}
+        label={isNew ? `${label}: ${t.newReplies}` : label}
+        onClick={({ currentTarget }) => run(currentTarget)}
+      />
+    );
+  });
 }
 
 function Pins({ conversation }: { conversation: Conversation }) {
   const jump = (seq: number) => {
     close();
-    toastOnError(conversation.timeline.jump({ seq, focus: true }));
+    toastOnError(conversation.reveal(seq));
   };
   return (
     <Dialog title={t.pinnedMessages}>

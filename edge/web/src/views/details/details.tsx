@@ -10,12 +10,14 @@ import { toastOnError } from "../../model/notices.ts";
 import { blocked, setBlocked } from "../../model/people.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
+import { isOpaque } from "../../text/names.ts";
 import { formatShort } from "../../text/time.ts";
+import { ActionChips } from "../controls/action-chips.tsx";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { showHooks } from "../dialogs/lazy.tsx";
+import { AvatarEditor, Bans, historyActions, showHooks } from "../dialogs/lazy.tsx";
 import { Members } from "./members.tsx";
 
 const HOUR_MS = 3_600_000;
@@ -31,8 +33,17 @@ export function Details({ conversation }: { conversation: Conversation }) {
         <ConversationAvatar row={row} />
         <strong dir="auto">{inbox.title(row)}</strong>
         <p class="hint" dir="auto">
-          {other ? `@${other}` : group.topic}
+          {other ? !isOpaque(other) && `@${other}` : group.topic}
         </p>
+        {conversation.canModerate.value && hasFeature("media") && (
+          <AvatarEditor
+            current={group.avatar_media_id}
+            save={(body) => http.patch("/v1/groups/{id}", { path: { id: conversation.id }, body })}
+          />
+        )}
+        <div class="chips narrow-only">
+          <ActionChips actions={historyActions(conversation)} />
+        </div>
       </div>
       {!other && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
@@ -109,6 +120,14 @@ function Rules({ group }: { group: GroupPayload }) {
         {t.nameAndTopic}
         <Icon name="edit" />
       </button>
+      <button
+        type="button"
+        class="setting"
+        onClick={() => show(<Bans id={group.conversation_id} />)}
+      >
+        {t.bansAndMutes}
+        <Icon name="block" />
+      </button>
       {hasFeature("hooks") && (
         <button type="button" class="setting" onClick={() => showHooks(group.conversation_id)}>
           {t.hooks}
@@ -145,7 +164,7 @@ function Placement({
   );
 }
 
-function Block({ user }: { user: string }) {
+export function Block({ user }: { user: string }) {
   const isBlocked = blocked.value.includes(user);
   return (
     <button

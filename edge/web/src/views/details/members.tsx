@@ -12,8 +12,10 @@ import { Avatar } from "../controls/avatar.tsx";
 import { type Action, close, Dialog, show, showMenu } from "../controls/dialog.tsx";
 import { Form, Select } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { useChosenPeople } from "../controls/people-picker.tsx";
+import { Name } from "../controls/name.tsx";
+import { useChosenPeople, useDirectory } from "../controls/people-picker.tsx";
 import { InviteLink } from "../dialogs/invite-link.tsx";
+import { Restrict, showProfile } from "../dialogs/lazy.tsx";
 import { openDirect } from "../dialogs/new-conversation.tsx";
 
 const SHOWN_MAX = 12;
@@ -60,6 +62,8 @@ export function Members({ conversation, group }: Props) {
 function List({ conversation, group }: Props) {
   const [query, setQuery] = useState("");
   const [limit, setLimit] = useState(SHOWN_MAX);
+  // Only loaded names can match. The directory supplies those of the other members.
+  useDirectory(query);
   const found = group.members.filter(({ user_id }) => matches(user_id, query));
   const shown = found.sort((a, b) => ROLES.indexOf(a.role) - ROLES.indexOf(b.role)).slice(0, limit);
   useEffect(() => watch(shown.map(({ user_id }) => user_id)), [group, query, limit]);
@@ -86,7 +90,7 @@ function List({ conversation, group }: Props) {
               }
             >
               <Avatar user={member.user_id} withPresence />
-              <bdi class="clip">{nameOf(member.user_id)}</bdi>
+              <Name user={member.user_id} />
               {profile(member.user_id)?.bot && <span class="tag">{t.bot}</span>}
               <span class="hint">{t.roles[member.role]}</span>
             </button>
@@ -102,11 +106,10 @@ function List({ conversation, group }: Props) {
   );
 }
 
-function actionsOn(
-  { id, role: ownRole }: Conversation,
-  { user_id: user, role }: MemberPayload,
-): Action[] {
+function actionsOn(conversation: Conversation, { user_id: user, role }: MemberPayload): Action[] {
+  const { id, role: ownRole } = conversation;
   const actions: Action[] = [
+    { icon: "info", label: t.profile, run: () => showProfile(user, conversation) },
     { icon: "thread", label: t.writeMessage, run: () => toastOnError(openDirect(user)) },
   ];
   for (const next of ownRole.value === "owner" ? ROLES.filter((other) => other !== role) : []) {
@@ -116,14 +119,33 @@ function actionsOn(
       run: () => toastOnError(changeMembers(id, { roles: { [user]: next } })),
     });
   }
-  if (ownRole.value === "owner" || (ownRole.value === "admin" && role === "member")) {
+  if (outranks(conversation, role)) {
     actions.push({
       icon: "leave",
       label: t.remove,
       run: () => toastOnError(changeMembers(id, { remove: [user] })),
     });
   }
-  return actions;
+  return [...actions, ...restrictionsOn(conversation, user, role)];
+}
+
+export function restrictionsOn(
+  conversation: Conversation,
+  user: string,
+  role: Role = "member",
+): Action[] {
+  if (!outranks(conversation, role)) return [];
+  return (["mute", "ban"] as const).map((kind) => ({
+    icon: kind === "ban" ? "block" : "mute",
+    label: t[kind],
+    run: () => show(<Restrict id={conversation.id} user={user} kind={kind} />),
+  }));
+}
+
+function outranks(conversation: Conversation, role: Role): boolean {
+  return (
+    conversation.canModerate.value && (conversation.role.value === "owner" || role === "member")
+  );
 }
 
 /**
@@ -139,7 +161,7 @@ function ChangePeople({ conversation, group }: Props) {
     ...(conversation.role.value === "owner" && t.makeRole),
   };
   const submit = async ({ person, action = "add" }: Record<string, string>) => {
-    const users = people.all(person);
+    const users = await people.all(person);
     const role = ROLES.find((role) => role === action);
     await changeMembers(
       conversation.id,

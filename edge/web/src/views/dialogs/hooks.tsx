@@ -5,7 +5,9 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { t } from "../../text/language.ts";
+import { nameOf } from "../../model/people.ts";
+import { language, t } from "../../text/language.ts";
+import { formatDate } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { Dialog } from "../controls/dialog.tsx";
 import { Copyable, Field, Form, Select } from "../controls/form.tsx";
@@ -18,10 +20,15 @@ const ALL_EVENTS: WebhookEvent[] = [
   "conversation.updated",
 ];
 
+/** A shorter lag is normal, because a busy delivery reports its position only every 5 s. */
+const LAG_MIN_MS = 10_000;
+
 interface Item {
   id: string;
   name: string;
   detail: ComponentChildren;
+  /** Shown below the name. The list is polled while any item has a status. */
+  status?: ComponentChildren;
   remove(): Promise<unknown>;
 }
 
@@ -49,7 +56,7 @@ function Incoming({ id }: { id: string }) {
     (await http.get(route, { path: { id } })).hooks.map(({ hook_id, name, created_by }) => ({
       id: hook_id,
       name: name ?? hook_id,
-      detail: <bdi>@{created_by}</bdi>,
+      detail: <bdi>{nameOf(created_by)}</bdi>,
       remove: () => http.delete(`${route}/{hook_id}`, { path: { id, hook_id } }),
     }));
   return (
@@ -92,11 +99,13 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
       .map((it) => ({
         id: it.subscription_id,
         name: it.url,
-        detail: <Health {...it} />,
+        detail: <Test {...it} />,
+        status: <Health {...it} />,
         remove: () => http.delete(`${route}/{id}`, { path: { id: it.subscription_id } }),
       }));
   const create = async ({ url = "", scope }: Record<string, string>) => {
-    const events = scope === "all" ? ALL_EVENTS : ALL_EVENTS.slice(0, 1);
+    const single = scope === "digests" ? "user.offline_digest" : "message.new";
+    const events: WebhookEvent[] = scope === "all" ? ALL_EVENTS : [single];
     return (await http.post(route, { body: { url, events, conversation_id } })).secret;
   };
   return (
@@ -107,13 +116,58 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
       create={create}
     >
       <Field label={t.address} name="url" autocapitalize="none" required />
-      <Select label={t.send} name="scope" options={t.hookEvents} />
+      <Select<string>
+        label={t.send}
+        name="scope"
+        options={conversation_id ? t.hookEvents : { ...t.hookEvents, digests: t.hookDigests }}
+      />
     </Credentials>
   );
 }
 
-function Health({ subscription_id: id, state }: Subscription) {
-  const [outcome, setOutcome] = useState(state === "active" ? "" : t.off);
+function Health({ subscription_id: id, last_error: error, lag_ms, state }: Subscription) {
+  const isFailing = state === "failing";
+  const cause = error?.error === "address_forbidden" ? t.hookForbidden : t.hookUnreachable;
+  return (
+    <>
+      {(isFailing || lag_ms > LAG_MIN_MS) && <p class="error">{t.hookLag(formatLag(lag_ms))}</p>}
+      {error && (
+        <p class="hint">
+          {t.hookLastError} <bdi>{error.status ? `HTTP ${error.status}` : cause}</bdi>
+          {" · "}
+          {formatDate(error.failed_ms)}
+          <Abandoned key={`${error.failed_ms}/${lag_ms > 0}`} id={id} />
+        </p>
+      )}
+    </>
+  );
+}
+
+function Abandoned({ id }: { id: string }) {
+  const { data } = useFetch(() =>
+    http.get("/v1/subscriptions/{id}/dead-letters", { path: { id } }),
+  );
+  const last = data?.dead_letters.at(-1);
+  return last ? (
+    <>
+      <br />
+      {t.hookAbandoned} {formatDate(last.failed_ms)}
+    </>
+  ) : null;
+}
+
+function formatLag(ms: number): string {
+  const [unit, unitMs] =
+    ms < 120_000 ? ["second", 1_000] : ms < 7_200_000 ? ["minute", 60_000] : ["hour", 3_600_000];
+  return Math.ceil(ms / unitMs).toLocaleString(language.value, {
+    style: "unit",
+    unit,
+    unitDisplay: "long",
+  });
+}
+
+function Test({ subscription_id: id, state }: Subscription) {
+  const [outcome, setOutcome] = useState(["active", "failing"].includes(state) ? "" : t.off);
   const test = async () => {
     setOutcome("");
     const { delivered, status, error } = await http.post("/v1/subscriptions/{id}/test", {
@@ -142,7 +196,7 @@ interface Props {
 }
 
 function Credentials({ hint, label, list, create, children }: Props) {
-  const { data, status, reload } = useFetch(list);
+  const { data, status, reload } = useFetch(list, (items) => items.some((item) => item.status));
   const [secret, setSecret] = useState<string>();
   return (
     <>
@@ -175,11 +229,12 @@ function Credentials({ hint, label, list, create, children }: Props) {
   );
 }
 
-function Entry({ name, detail, remove }: Item) {
+function Entry({ name, detail, status, remove }: Item) {
   const [confirming, setConfirming] = useState(false);
   return (
     <div class="entry">
       <strong dir="auto">{name}</strong>
+      {status}
       <div class="setting">
         <span class="hint">{detail}</span>
         <button

@@ -1,10 +1,19 @@
 // Rarely used dialogs, whose code is loaded when they open.
 
+import type { MessagePayload as Message } from "@hearth/client";
+import { hasFeature } from "../../identity/config.ts";
+import type { Conversation } from "../../model/conversation.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { show } from "../controls/dialog.tsx";
+import { t } from "../../text/language.ts";
+import { type Action, show } from "../controls/dialog.tsx";
+import { onDemand } from "../controls/on-demand.tsx";
 
 export function showSearch(): void {
   toastOnError(import("./search.tsx").then(({ Search }) => show(<Search />)));
+}
+
+export function showFiles(conversation: string): void {
+  toastOnError(import("./files.tsx").then(({ Files }) => show(<Files id={conversation} />)));
 }
 
 export function showReports(): void {
@@ -24,4 +33,39 @@ export function showDataProtection(): void {
   toastOnError(
     import("./data-protection.tsx").then(({ DataProtection }) => show(<DataProtection />)),
   );
+}
+
+export function showReactors(conversation: Conversation, message: Message, emoji?: string): void {
+  const props = { conversation, message, emoji };
+  toastOnError(import("./reactors.tsx").then(({ Reactors }) => show(<Reactors {...props} />)));
+}
+
+export const AvatarEditor = onDemand(
+  async () => (await import("../controls/avatar-editor.tsx")).AvatarEditor,
+);
+export const Bans = onDemand(async () => (await import("./bans.tsx")).Bans);
+export const Forward = onDemand(async () => (await import("./forward.tsx")).Forward);
+const JumpToDate = onDemand(async () => (await import("./history.tsx")).JumpToDate);
+export const Restrict = onDemand(async () => (await import("./bans.tsx")).Restrict);
+const Threads = onDemand(async () => (await import("./history.tsx")).Threads);
+const Profile = onDemand(async () => (await import("./profile.tsx")).Profile);
+
+export function showProfile(user: string, conversation?: Conversation): void {
+  show(<Profile user={user} conversation={conversation} />);
+}
+
+/** The ways to browse a conversation. They appear in its header, or in its details on a phone. */
+export function historyActions(conversation: Conversation): Action[] {
+  const threads = () => show(<Threads conversation={conversation} />);
+  const jump = () => show(<JumpToDate conversation={conversation} />);
+  const all: (Action | false)[] = [
+    hasFeature("threads") && { icon: "thread", label: t.threads, run: threads },
+    hasFeature("search") && {
+      icon: "folder",
+      label: t.sharedFiles,
+      run: () => showFiles(conversation.id),
+    },
+    { icon: "calendar", label: t.jumpToDate, run: jump },
+  ];
+  return all.filter((action) => action !== false);
 }

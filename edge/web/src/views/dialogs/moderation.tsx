@@ -1,8 +1,10 @@
 // The moderators' lists: reports with their evidence, and suspended users.
 
-import type { MessageCopy, ReportView, ResolveReport } from "@hearth/client";
+import type { AttachmentPayload, MessageCopy, ReportView, ResolveReport } from "@hearth/client";
 import { useRef, useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
+import { kindOf, readImage, readThumbnail } from "../../model/media.ts";
+import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
 import { isolate, t } from "../../text/language.ts";
@@ -11,6 +13,8 @@ import { useFetch } from "../controls/answer.tsx";
 import { Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select } from "../controls/form.tsx";
 import { More } from "../controls/more.tsx";
+import { Attachments, useImage } from "../message/attachments.tsx";
+import "./file-lists.css";
 
 const LISTS = ["open", "resolved", "suspended"] as const;
 
@@ -82,6 +86,8 @@ function Entry({ initial }: { initial: ReportView }) {
       )}
       <blockquote>
         <Evidence sender={report.sender} body={t.deleted} {...message} />
+        {report.state === "open" &&
+          message?.attachments?.map((file) => <ReportedFile key={file.media_id} file={file} />)}
       </blockquote>
       {actions.map(({ action, by, ts_ms }) => (
         <p key={`${action} ${ts_ms}`} class="hint">
@@ -102,12 +108,34 @@ function Evidence({
   return (
     <p>
       <strong>
-        <bdi>@{sender}</bdi>
+        <bdi title={sender}>{nameOf(sender)}</bdi>
       </strong>{" "}
-      <bdi>{body}</bdi>{" "}
+      <bdi>{withNames(body)}</bdi>{" "}
       {media_ids.length > 0 && <span class="tag">{t.files(media_ids.length)}</span>}
     </p>
   );
+}
+
+/** A picture expands in place, because the viewer would replace the list of reports. */
+function ReportedFile({ file }: { file: AttachmentPayload }) {
+  const [isExpanded, setExpanded] = useState(false);
+  if (kindOf(file) !== "picture") return <Attachments files={[file]} />;
+  return (
+    <button
+      type="button"
+      class="reported-picture"
+      aria-expanded={isExpanded}
+      onClick={() => setExpanded(!isExpanded)}
+    >
+      <Picture key={isExpanded} id={file.media_id} read={isExpanded ? readImage : readThumbnail} />
+      <bdi class="hint">{file.name}</bdi>
+    </button>
+  );
+}
+
+function Picture({ id, read }: { id: string; read: typeof readThumbnail }) {
+  const { url, failed } = useImage(id, read);
+  return url ? <img src={url} alt="" /> : <span>{failed ? t.retry : t.loading}</span>;
 }
 
 /** Each action requires a confirming second press, because few can be undone. */
@@ -173,7 +201,9 @@ function Suspended() {
   return data.suspensions.map(({ user_id, reason, until_ms }) => (
     <div key={user_id} class="setting">
       <span class="lines">
-        <bdi class="clip">@{user_id}</bdi>
+        <bdi class="clip" title={user_id}>
+          {nameOf(user_id)}
+        </bdi>
         <span class="hint">
           <bdi>{reason}</bdi> · {until_ms ? t.until(formatShort(until_ms)) : t.noLimit}
         </span>

@@ -52,7 +52,7 @@ function NewGroup({ kind }: { kind: "group" | "channel" }) {
     };
     openGroup(
       await http.post("/v1/groups", {
-        body: { kind, name: name.trim(), members: people.all(person), ...placement },
+        body: { kind, name: name.trim(), members: await people.all(person), ...placement },
       }),
     );
   };

@@ -5,10 +5,10 @@ import type { MessagePayload as Message } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { excerpt } from "../../model/mentions.ts";
 import { blocked, nameOf, setBlocked } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
-import { excerpt } from "../../text/markdown.tsx";
 import { close, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 
@@ -32,7 +32,7 @@ export function Report({ id, message }: { id: string; message: Message }) {
         ) : (
           <>
             <p class="entry" dir="auto">
-              {excerpt(summaryOf(message))}
+              {excerpt(summaryOf(message), message.mentions ?? [])}
             </p>
             <Select label={t.reason} name="reason" options={t.reasons} />
             <Field label={t.note} name="note" />

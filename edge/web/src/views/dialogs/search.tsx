@@ -1,28 +1,42 @@
 // Searches messages as the user types. Selecting a hit jumps to it in its conversation.
 
-import type { SearchHit, SearchResponse } from "@hearth/client";
+import type { SearchHit } from "@hearth/client";
 import { signal } from "@preact/signals";
-import { useEffect, useState } from "preact/hooks";
-import { http } from "../../connection/session.ts";
-import { open } from "../../model/conversation.ts";
+import { useState } from "preact/hooks";
 import * as inbox from "../../model/inbox.ts";
-import { errorText, toastOnError } from "../../model/notices.ts";
+import { snippetParts } from "../../model/mentions.ts";
 import { nameOf } from "../../model/people.ts";
 import { openId } from "../../route.ts";
 import { t } from "../../text/language.ts";
+import { parseQuery, widened, withName } from "../../text/search-query.ts";
 import { formatShort } from "../../text/time.ts";
-import { Avatar } from "../controls/avatar.tsx";
-import { close, Dialog } from "../controls/dialog.tsx";
+import { Avatar, ConversationAvatar } from "../controls/avatar.tsx";
+import { Dialog } from "../controls/dialog.tsx";
 import { Switch } from "../controls/form.tsx";
+import { useSuggestions } from "../controls/suggestions.tsx";
+import { choose, mentionQueries, useResolved } from "./search-filters.ts";
+import { jumpTo, mergeHits, useHits } from "./search-hits.tsx";
 
-const DEBOUNCE_MS = 250;
+const SUGGESTIONS_MAX = 5;
 
 /** The query outlives the dialog, so that the user can return for the next hit. */
 const query = signal("");
 
 export function Search() {
   const [onlyHere, setOnlyHere] = useState(false);
-  const { results, error, loadMore } = useHits(query.value.trim(), onlyHere ? openId() : undefined);
+  const { q, sender, conversation, unresolved, suggestions } = useQuery();
+  const conversation_id = conversation ?? (onlyHere ? openId() : undefined);
+  const filters = { sender, conversation_id };
+  const [first, second] = unresolved ? [] : mentionQueries(q).map((q) => ({ q, ...filters }));
+  const exact = useHits((q || sender) && !unresolved ? { q, ...filters } : undefined);
+  const wider = q && !exact.isStale && exact.results?.hits.length === 0 && widened(q);
+  const { results, error, more, isStale } = mergeHits(
+    exact,
+    useHits(wider ? { q: wider, ...filters } : undefined),
+    useHits(first),
+    useHits(second),
+  );
+  const problem = unresolved && (unresolved.candidates.length > 0 ? t.chooseSuggestion : t.noHits);
   const count = results && (results.hits.length > 0 ? t.hits(results.hits.length) : t.noHits);
   return (
     <Dialog title={t.searchMessages} wide>
@@ -37,43 +51,72 @@ export function Search() {
           onInput={({ currentTarget }) => {
             query.value = currentTarget.value;
           }}
+          onKeyDown={suggestions.onKey}
+          {...suggestions.aria}
         />
-        {openId() && <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />}
+        {suggestions.list}
+        {openId() && !conversation && (
+          <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />
+        )}
         <p class={error ? "error" : "hint"} aria-live="polite">
-          {error ?? count ?? t.searchHint}
+          {problem ?? error ?? count ?? t.searchHint}
           {results?.complete === false && ` · ${t.searchIncomplete}`}
         </p>
-        <ul class="hits">
+        <ul class="hits" aria-busy={isStale}>
           {results?.hits.map((hit) => (
             <Hit key={`${hit.conversation_id} ${hit.seq}`} {...hit} />
           ))}
         </ul>
-        {results?.next && (
-          <button type="button" class="button" onClick={loadMore}>
-            {t.showMore}
-          </button>
-        )}
+        {more}
       </search>
     </Dialog>
   );
 }
 
-function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: SearchHit) {
+/** Suggestions are shown for the filter being typed, or else for one whose name is ambiguous. */
+function useQuery() {
+  const { words, filters } = parseQuery(query.value);
+  const resolved = useResolved(filters);
+  const unresolved = resolved.find(({ id }) => !id);
+  const active = resolved.find(({ end }) => end === query.value.length) ?? unresolved;
+  const suggestions = useSuggestions(
+    active?.candidates.slice(0, SUGGESTIONS_MAX) ?? [],
+    (id) => {
+      if (active) query.value = withName(query.value, active, choose(active.kind, id));
+    },
+    active?.kind === "in" ? { label: t.conversations, row: conversationRow } : undefined,
+  );
+  const [sender, conversation] = ["from", "in"].map(
+    (kind) => resolved.findLast((it) => it.kind === kind)?.id,
+  );
+  return { q: words || undefined, sender, conversation, unresolved, suggestions };
+}
+
+function conversationRow(id: string) {
+  const row = inbox.row(id);
+  return (
+    row && (
+      <>
+        <ConversationAvatar row={row} />
+        <bdi class="clip">{inbox.title(row)}</bdi>
+      </>
+    )
+  );
+}
+
+function Hit(hit: SearchHit) {
+  const { conversation_id, sender, ts_ms, attachments } = hit;
+  const parts = snippetParts(hit.snippet, hit.highlights);
   const row = inbox.row(conversation_id);
-  const boundaries = [0, ...highlights.flat()];
-  const parts = boundaries.map((from, index) => snippet.slice(from, boundaries[index + 1]));
-  const jump = () => {
-    close();
-    toastOnError(open(conversation_id).reveal(seq));
-  };
   return (
     <li>
-      <button type="button" class="item" onClick={jump}>
+      <button type="button" class="item" onClick={() => jumpTo(hit)}>
         <Avatar user={sender} />
         <span class="lines">
           <span class="hint clip">
             <bdi>{nameOf(sender)}</bdi> ·{" "}
             <bdi>{row?.counterpart === sender ? t.kinds.direct : row && inbox.title(row)}</bdi>
+            {attachments && ` · ${t.files(attachments.length)}`}
           </span>
           <span dir="auto">
             {parts.map((part, index) => (index % 2 ? <mark>{part}</mark> : part))}
@@ -91,46 +134,13 @@ function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: Searc
  */
 function onNavigationKey(event: KeyboardEvent): void {
   const focusable = [
-    ...(event.currentTarget as Element).querySelectorAll<HTMLElement>("input, .item"),
+    ...(event.currentTarget as Element).querySelectorAll<HTMLElement>(
+      "input, [aria-busy=false] .item",
+    ),
   ];
   const index = focusable.indexOf(event.target as HTMLElement);
   const offset = { ArrowDown: 1, ArrowUp: -1, Enter: Number(index === 0) }[event.key];
-  if (!offset || event.isComposing) return;
+  if (!offset || event.defaultPrevented) return;
   event.preventDefault();
   focusable[index + offset]?.focus();
-}
-
-function useHits(q: string, conversation_id?: string) {
-  const key = `${conversation_id} ${q}`;
-  const [state, setState] = useState<{ key?: string; results?: SearchResponse; error?: string }>(
-    {},
-  );
-  const [pageRequests, setPageRequests] = useState(0);
-  useEffect(() => {
-    if (!q) return setState({});
-    const controller = new AbortController();
-    const { signal } = controller;
-    const previous = state.key === key && state.results?.next ? state.results : undefined;
-    const read = () =>
-      http
-        .get("/v1/search", {
-          query: { q, conversation_id, cursor: previous?.next ?? undefined },
-          signal,
-        })
-        .then(
-          (page) =>
-            setState({
-              key,
-              results: { ...page, hits: [...(previous?.hits ?? []), ...page.hits] },
-            }),
-          (error) =>
-            signal.aborted || setState({ key, results: previous, error: errorText(error) }),
-        );
-    const timer = setTimeout(read, previous ? 0 : DEBOUNCE_MS);
-    return () => {
-      clearTimeout(timer);
-      controller.abort();
-    };
-  }, [key, pageRequests]);
-  return { ...state, loadMore: () => setPageRequests(pageRequests + 1) };
 }

@@ -26,10 +26,11 @@ import { storedSignal } from "../../storage/local.ts";
 import { LANGUAGES, language, t } from "../../text/language.ts";
 import { formatShort } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
+import { Avatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { showDataProtection, showHooks, showOwnData, showReports } from "./lazy.tsx";
+import { AvatarEditor, showDataProtection, showHooks, showOwnData, showReports } from "./lazy.tsx";
 
 const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
@@ -39,6 +40,12 @@ export function Settings() {
   const profile = ownProfile.value;
   return (
     <Dialog title={t.settings}>
+      {profile && hasFeature("media") && (
+        <div class="portrait">
+          <Avatar user={profile.user_id} />
+          <AvatarEditor current={profile.avatar_media_id} save={update} />
+        </div>
+      )}
       {profile && (
         <Form action={t.saveProfile} onSubmit={(values) => update(values).then(close)}>
           <Field label={t.displayName} name="display_name" initial={profile.display_name} />
@@ -116,6 +123,14 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
           onChange={(push_preview) => set({ push_preview })}
         />
       )}
+      {hasFeature("push") && (
+        <Switch
+          label={t.emailDigest}
+          on={settings.email_digest}
+          onChange={(email_digest) => set({ email_digest })}
+        />
+      )}
+      {settings.email_digest && <p class="hint">{t.emailDigestHint}</p>}
       {blocked.value.map((user) => (
         <div key={user} class="setting">
           <bdi class="clip">{nameOf(user)}</bdi>

@@ -1,12 +1,12 @@
 import { me } from "../../connection/session.ts";
 import { savedText } from "../../model/draft.ts";
 import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
+import { excerpt } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
-import { isBlocked, nameOf } from "../../model/people.ts";
+import { distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
 import { typingUsers } from "../../model/typing.ts";
 import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
-import { excerpt } from "../../text/markdown.tsx";
 import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
@@ -40,6 +40,9 @@ export function InboxRow({ row }: { row: Row }) {
                 @
               </span>
             )}
+            {count === 0 && row.settings.marked_unread && (
+              <span class="unread-dot" role="img" aria-label={t.filters.unread} />
+            )}
             {count > 0 && (
               <span
                 class="badge"
@@ -65,12 +68,12 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
     return (
       <>
         <em>{t.draft}: </em>
-        <bdi class="clip">{excerpt(draft)}</bdi>
+        <bdi class="clip">{excerpt(draft, [])}</bdi>
       </>
     );
   if (!last) return t.noMessages;
-  if (isBlocked(last.sender)) return <em class="clip">{t.folded}</em>;
-  const sender = last.sender === me ? t.you : kind === "group" && nameOf(last.sender).split(" ")[0];
+  if (isBlocked(last.sender)) return <span class="clip">{t.folded}</span>;
+  const sender = last.sender === me ? t.you : kind === "group" && shortName(last.sender);
   return (
     <>
       {sender && `${isolate(sender)}: `}
@@ -78,4 +81,8 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
       <bdi class="clip">{excerpt(last.preview) || t.noText}</bdi>
     </>
   );
+}
+
+function shortName(user: string) {
+  return distinguishingHandle(user) ? nameOf(user) : nameOf(user).split(" ")[0];
 }

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
-import { availability, matches, nameOf, ownProfile } from "../../model/people.ts";
+import { nameOf, ownPresence, ownProfile } from "../../model/people.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
@@ -21,7 +21,7 @@ const PAGE = 50;
 
 const FILTERS = {
   all: (row: inbox.Row) => !row.settings.archived,
-  unread: (row: inbox.Row) => !row.settings.archived && inbox.unread(row) > 0,
+  unread: (row: inbox.Row) => !row.settings.archived && inbox.isUnread(row),
   mentions: (row: inbox.Row) => row.mentions > 0,
   archive: (row: inbox.Row) => row.settings.archived,
 };
@@ -52,7 +52,7 @@ export function Sidebar() {
             <bdi>{nameOf(me)}</bdi>
           </strong>
           <span class="hint clip">
-            {ownProfile.value?.status_text ?? t.presence[availability.value]}
+            {ownProfile.value?.status_text ?? t.presence[ownPresence()]}
           </span>
         </span>
         <IconButton icon="keyboard" label={t.shortcuts} onClick={() => show(<Shortcuts />)} />
@@ -67,9 +67,7 @@ function Inbox() {
   const [query, setQuery] = useState("");
   const [limit, setLimit] = useState(PAGE);
   const all = inbox.sorted.value;
-  const rows = all.filter(
-    query ? (row) => matches(row.counterpart ?? row.name ?? "", query) : FILTERS[filter],
-  );
+  const rows = all.filter(query ? (row) => inbox.matchesTitle(row, query) : FILTERS[filter]);
   const openFirst = (event: Event) => {
     event.preventDefault();
     if (rows[0]) navigate(paths.conversation(rows[0].conversation_id));

@@ -1,9 +1,10 @@
 // The actions available on a message. The toolbar, the menu and the shortcuts all use this list.
 
 import type { MessagePayload as Message } from "@hearth/client";
-import { http, me } from "../../connection/session.ts";
+import { http, me, state } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { reaction } from "../../model/changes.ts";
+import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";
 import { navigate, paths } from "../../route.ts";
@@ -12,6 +13,7 @@ import { type Action, confirm, show, showMenu } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
 import type { PaneState } from "../conversation/pane.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
+import { Forward, showReactors } from "../dialogs/lazy.tsx";
 import { Report } from "../dialogs/report.tsx";
 
 const IN_TOOLBAR = 3;
@@ -30,23 +32,37 @@ export function actionsOf(
     pickEmoji(anchor, (emoji) => toggleReaction(id, message, emoji));
   const thread = () => navigate(paths.thread(id, message.thread ?? seq));
   const pin = () => toastOnError(setPinned(id, seq, !pinned));
-  const copy = () => toastOnError(navigator.clipboard.writeText(message.body));
+  const copy = () =>
+    toastOnError(navigator.clipboard.writeText(withNames(message.body, message.mentions ?? [])));
+  const copyLink = () => {
+    // The edge that served the page may be down.
+    const url = `${state.value.edge ?? location.origin}/${paths.message(id, seq)}`;
+    toastOnError(navigator.clipboard.writeText(url));
+  };
+  const forward = () => show(<Forward message={message} />);
+  const markUnread = () => toastOnError(conversation.markUnread(message.thread ?? seq));
   const remove = () =>
     confirm(t.delete, t.deleteWarning, () =>
       enqueue({ conversation: id, type: "message.delete", payload: { seq } }),
     );
+  const reactors = () => showReactors(conversation, message);
   const report = () => show(<Report id={id} message={message} />);
   const mayThread = hasFeature("threads") && mayPost && !timeline.thread;
   const mayEdit = hasFeature("edits") && mayPost && own;
   const mayDelete = hasFeature("edits") && (own || conversation.canModerate.value);
   const all: (Action | false)[] = [
-    hasFeature("reactions") && { key: "A", icon: "smile", label: t.react, run: react },
+    hasFeature("reactions") &&
+      !conversation.muted.value && { key: "A", icon: "smile", label: t.react, run: react },
     mayPost && { key: "R", icon: "reply", label: t.reply, run: () => draft.reply(seq) },
     mayThread && { key: "T", icon: "thread", label: t.replyInThread, run: thread },
     mayEdit && { key: "E", icon: "edit", label: t.edit, run: () => draft.edit(message) },
     hasFeature("pins") &&
       mayPost && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
     { key: "C", icon: "copy", label: t.copy, run: copy },
+    { key: "L", icon: "link", label: t.copyLink, run: copyLink },
+    !message.body_kind && { key: "S", icon: "forward", label: t.forward, run: forward },
+    { key: "U", icon: "unread", label: t.markUnread, run: markUnread },
+    Boolean(message.reactions?.length) && { icon: "group", label: t.whoReacted, run: reactors },
     hasFeature("moderation") && !own && { key: "F", icon: "flag", label: t.report, run: report },
     mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },
   ];

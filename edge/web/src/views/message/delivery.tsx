@@ -1,6 +1,6 @@
 // The delivery status of the user's own message: queued, sending, saved, delivered or read.
 
-import type { OutboxEntry } from "@hearth/client";
+import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
 import type { Conversation } from "../../model/conversation.ts";
 import { nameOf } from "../../model/people.ts";
 import { isolate, language, t } from "../../text/language.ts";
@@ -10,7 +10,7 @@ const NAMES_MAX = 3;
 
 interface Props {
   conversation: Conversation;
-  seq: number;
+  message: Message;
   entry?: OutboxEntry;
 }
 
@@ -32,7 +32,7 @@ export function DeliveryLine(props: Props) {
   );
 }
 
-function deliveryStatus({ conversation, seq, entry }: Props): {
+function deliveryStatus({ conversation, message: { seq, thread }, entry }: Props): {
   icon: IconName;
   text: string;
   read?: true;
@@ -42,9 +42,11 @@ function deliveryStatus({ conversation, seq, entry }: Props): {
   const group = conversation.group.value;
   const saved = group ? t.saved[group.durability] : t.sent;
   const readers = conversation.receipts.reached("read", seq);
-  if (readers.length > 0)
+  // A read cursor also passes the replies in threads that were never opened.
+  if (readers.length > 0 && !thread)
     return { icon: "checks", text: `${t.readBy(formatNames(readers))} · ${saved}`, read: true };
-  const delivered = conversation.receipts.reached("delivered", seq).length > 0;
+  const delivered =
+    readers.length > 0 || conversation.receipts.reached("delivered", seq).length > 0;
   return delivered
     ? { icon: "checks", text: `${t.delivered} · ${saved}` }
     : { icon: "check", text: saved };

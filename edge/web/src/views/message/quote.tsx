@@ -1,8 +1,8 @@
 import type { Conversation } from "../../model/conversation.ts";
+import { excerpt } from "../../model/mentions.ts";
 import { isBlocked, nameOf } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
-import { excerpt } from "../../text/markdown.tsx";
 import { hueOf } from "../controls/avatar.tsx";
 
 /**
@@ -19,7 +19,9 @@ export function Quote({
   onClick(): void;
 }) {
   const message = conversation.message(seq);
-  const text = message && (isBlocked(message.sender) ? t.folded : excerpt(summaryOf(message)));
+  const text =
+    message &&
+    (isBlocked(message.sender) ? t.folded : excerpt(summaryOf(message), message.mentions ?? []));
   return (
     <button type="button" class="quote" style={hueOf(message?.sender ?? "")} onClick={onClick}>
       <bdi class="sender clip">{message ? nameOf(message.sender) : "…"}</bdi>

@@ -4,26 +4,34 @@
 import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
+import { hasFeature } from "../../identity/config.ts";
+import { mentionsMe } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { isBlocked, nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
+import { unreadThreads } from "../../model/threads.ts";
 import { paths } from "../../route.ts";
-import { summaryOf } from "../../text/files.ts";
-import { isolate, t } from "../../text/language.ts";
-import { excerpt, markdown } from "../../text/markdown.tsx";
-import { splitMentions } from "../../text/mentions.ts";
+import { t } from "../../text/language.ts";
 import { daysBetween, formatDay, formatTime } from "../../text/time.ts";
 import { Avatar, hueOf } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
+import { Name } from "../controls/name.tsx";
+import { onDemand } from "../controls/on-demand.tsx";
 import type { PaneState } from "../conversation/pane.tsx";
-import { actionsOf, runByKey, Toolbar, toggleReaction } from "./actions.tsx";
+import { showProfile } from "../dialogs/lazy.tsx";
+import { actionsOf, runByKey, Toolbar } from "./actions.tsx";
+import { ActivityLines } from "./activity.tsx";
 import { Attachments } from "./attachments.tsx";
 import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
 import { Quote } from "./quote.tsx";
+import { Reaction } from "./reaction.tsx";
+import { Text } from "./text.tsx";
 
 /** Consecutive messages from one sender within this time are grouped under one name. */
 const GROUPING_MS = 5 * 60_000;
 const ONLY_EMOJI = /^\p{RGI_Emoji}{1,3}$/v;
+
+const LinkCard = onDemand(async () => (await import("./link-preview.tsx")).LinkCard);
 
 interface Props extends Omit<Row, "key"> {
   pane: PaneState;
@@ -35,7 +43,7 @@ interface Props extends Omit<Row, "key"> {
 }
 
 export const MessageRow = memo((props: Props) => {
-  const { pane, message, previous, current } = props;
+  const { pane, message, current } = props;
   const id = useId();
   const ref = useRef<HTMLElement>(null);
   const [hovered, setHovered] = useState(false);
@@ -49,18 +57,8 @@ export const MessageRow = memo((props: Props) => {
   });
   const { highlight, seq } = pane.timeline.target.value;
   const inThread = Boolean(pane.timeline.thread);
-  const newDay = !previous || daysBetween(previous.ts_ms, message.ts_ms) !== 0;
-  const unread = !inThread && pane.conversation.firstUnread.value === message.seq;
-  const heading = [newDay && formatDay(message.ts_ms), unread && t.unreadFromHere]
-    .filter(Boolean)
-    .join(" · ");
-  const continues =
-    !heading &&
-    !unfolded &&
-    previous?.sender === message.sender &&
-    previous.thread === message.thread &&
-    previous.username === message.username &&
-    message.ts_ms - previous.ts_ms < GROUPING_MS;
+  const { conversation } = pane;
+  const { heading, unread, continues } = layoutOf(props);
   return (
     <article
       ref={ref}
@@ -80,70 +78,141 @@ export const MessageRow = memo((props: Props) => {
       onMouseLeave={() => setHovered(false)}
       onKeyDown={(event) => runByKey(actionsOf(pane, message), event)}
     >
+      {!inThread && message.seq === 1 && (
+        <ActivityLines conversation={conversation} beforeVer={message.ver} />
+      )}
       {heading && (
         <h3 class={unread ? "divider unread" : "divider"}>
           <span>{heading}</span>
         </h3>
       )}
       {folded ? (
-        <p id={id} class="thread-reply">
+        <p id={id} class="folded">
           <em class="clip">{t.folded}</em>
           <button type="button" class="chip" onClick={() => setUnfolded(true)}>
             {t.unfold}
           </button>
         </p>
-      ) : message.thread && !inThread ? (
-        <ThreadReply {...props} id={id} />
       ) : (
-        <Message {...props} id={id} continues={continues} active={hovered || focused} />
+        <Message
+          {...props}
+          id={id}
+          continues={continues && !unfolded}
+          active={hovered || focused}
+        />
+      )}
+      {!inThread && (
+        <ActivityLines
+          conversation={conversation}
+          afterVer={message.ver}
+          beforeVer={props.nextVer ?? 0}
+        />
       )}
     </article>
   );
 });
 
+/** Returns the row's heading, and whether it continues the previous sender's group. */
+function layoutOf({ pane: { conversation, timeline }, message, previous }: Props) {
+  const { seq, ver, ts_ms } = message;
+  const newDay = !previous || daysBetween(previous.ts_ms, ts_ms) !== 0;
+  const firstUnread = timeline.thread ? 0 : (conversation.firstUnread.value ?? 0);
+  // The first unread message may be a hidden reply.
+  const unread = seq > 0 && firstUnread > (previous?.seq ?? seq - 1) && firstUnread <= seq;
+  const heading = [newDay && formatDay(ts_ms), unread && t.unreadFromHere]
+    .filter(Boolean)
+    .join(" · ");
+  const continues =
+    !heading &&
+    previous?.sender === message.sender &&
+    previous.thread === message.thread &&
+    previous.username === message.username &&
+    ts_ms - previous.ts_ms < GROUPING_MS &&
+    conversation.activity.between(previous.ver || Infinity, ver || Infinity).length === 0;
+  return { heading, unread, continues };
+}
+
 function Message(props: Props & { id: string; continues: boolean; active: boolean }) {
   const { pane, message, entry, continues } = props;
-  const { sender, seq } = message;
+  const { sender } = message;
   const own = sender === me;
   const showSender = !own && !continues;
   return (
     <div class="message" data-own={own} data-continues={continues}>
-      {showSender && <Avatar user={sender} name={message.username} />}
+      {showSender && (
+        <button
+          type="button"
+          class="author"
+          aria-label={t.profile}
+          onClick={() => showProfile(sender, pane.conversation)}
+        >
+          <Avatar user={sender} name={message.username} />
+        </button>
+      )}
       <div class="said">
         <div id={props.id}>
-          <p
-            class={showSender ? "sender byline" : "visually-hidden"}
-            style={hueOf(sender)}
-            title={`@${sender}`}
-          >
-            <bdi class="clip">{message.username ?? nameOf(sender)}</bdi>
-            {message.bot && <span class="tag">{t.bot}</span>}
-          </p>
+          {showSender ? (
+            <Byline {...props} />
+          ) : (
+            <p class="visually-hidden">{message.username ?? nameOf(sender)}</p>
+          )}
           <Bubble {...props} />
         </div>
         {props.active && <Toolbar actions={actionsOf(pane, message)} />}
       </div>
       <ReactionsAndReplies {...props} />
       {own && props.last && (
-        <DeliveryLine conversation={pane.conversation} seq={seq} entry={entry} />
+        <DeliveryLine conversation={pane.conversation} message={message} entry={entry} />
       )}
     </div>
+  );
+}
+
+function Byline({ pane, message: { sender, username, bot } }: Props) {
+  return (
+    <button
+      type="button"
+      class="sender byline"
+      style={hueOf(sender)}
+      onClick={() => showProfile(sender, pane.conversation)}
+    >
+      {username ? <bdi class="clip">{username}</bdi> : <Name user={sender} />}
+      {bot && <span class="tag">{t.bot}</span>}
+    </button>
   );
 }
 
 function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
   const { body, mentions, reply_to, seq, ts_ms } = message;
   const placeholder = message.deleted ? t.deleted : message.body_kind && t.unreadable;
+  const hasLink = !placeholder && /https?:\/\//i.test(body);
   return (
-    <div class="bubble" data-mentioned={mentions?.includes(me)}>
+    <div class="bubble" data-mentioned={message.sender !== me && mentionsMe(mentions)}>
+      {(message.meta as { forwarded?: unknown } | undefined)?.forwarded === true && (
+        <span class="forwarded">
+          <Icon name="forward" />
+          {t.forwarded}
+        </span>
+      )}
       {reply_to && !message.deleted && (
         <Quote
           conversation={conversation}
           seq={reply_to}
-          onClick={() => toastOnError(timeline.jump({ seq: reply_to, focus: true }))}
+          onClick={() =>
+            toastOnError(
+              timeline.shows(conversation.message(reply_to) ?? {})
+                ? timeline.jump({ seq: reply_to, focus: true })
+                : conversation.reveal(reply_to),
+            )
+          }
         />
       )}
-      {message.attachments && <Attachments files={message.attachments} />}
+      {message.attachments && (
+        <Attachments
+          files={message.attachments}
+          gallery={message.seq ? () => loadedFiles(timeline, message.sender) : undefined}
+        />
+      )}
       <div class="body" data-large={ONLY_EMOJI.test(body)}>
         {placeholder ? (
           <em class="hint">{placeholder}</em>
@@ -151,36 +220,19 @@ function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
           <Text body={body} mentions={mentions} />
         )}
       </div>
+      {seq > 0 && hasLink && !message.sender.startsWith("hook:") && hasFeature("hooks") && (
+        <LinkCard conversation={conversation.id} seq={seq} editedMs={message.edited_ts_ms} />
+      )}
       <span class="meta">
         {conversation.group.value?.pins.includes(seq) && <Icon name="pin" label={t.pinned} />}
         {message.recovered && <span title={t.recoveredHint}>{t.recovered}</span>}
         {message.edited_ts_ms && !message.deleted && <span>{t.edited}</span>}
         <time title={formatDay(ts_ms)}>{formatTime(ts_ms)}</time>
         {message.sender === me && (
-          <DeliveryMark conversation={conversation} seq={seq} entry={entry} />
+          <DeliveryMark conversation={conversation} message={message} entry={entry} />
         )}
       </span>
     </div>
-  );
-}
-
-// Uses `memo` instead of `useMemo`: a cached element references its first parent, and would retain
-// every row that has scrolled by.
-const Text = memo(({ body, mentions }: { body: string; mentions?: string[] }) =>
-  markdown(body, (text) => withMentions(text, mentions)),
-);
-
-function withMentions(text: string, mentions: string[] = []) {
-  return splitMentions(text, mentions).map((part, index) =>
-    index % 2 ? <Mention user={part} /> : part,
-  );
-}
-
-function Mention({ user }: { user: string }) {
-  return (
-    <bdi class="mention" title={user}>
-      @{nameOf(user)}
-    </bdi>
   );
 }
 
@@ -188,37 +240,25 @@ function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Prop
   const replies = timeline.thread ? 0 : (message.thread_replies ?? 0);
   return (
     <div class="chips">
-      {message.reactions?.map(({ emoji, count, me }) => (
-        <button
-          key={emoji}
-          type="button"
-          class="chip"
-          aria-pressed={me}
-          onClick={() => toggleReaction(conversation.id, message, emoji)}
-        >
-          <bdi class="clip">{emoji}</bdi> {count}
-        </button>
+      {message.reactions?.map((entry) => (
+        <Reaction key={entry.emoji} conversation={conversation} message={message} {...entry} />
       ))}
       {replies > 0 && (
         <a class="chip accent" href={paths.thread(conversation.id, message.seq)}>
           <Icon name="thread" />
           {t.replies(replies)}
+          {unreadThreads(conversation.id).includes(message.seq) && (
+            <span class="unread-dot" role="img" aria-label={t.newReplies} />
+          )}
         </a>
       )}
     </div>
   );
 }
 
-/**
- * A one-line summary of a thread reply. It is shown in the conversation because it counts as unread
- * like any other message.
- */
-function ThreadReply({ id, pane, message }: Props & { id: string }) {
-  return (
-    <a id={id} class="thread-reply" href={paths.thread(pane.conversation.id, message.thread ?? 0)}>
-      <Icon name="thread" />
-      <span class="clip">{t.inThread(isolate(nameOf(message.sender)))}</span>
-      <bdi class="clip">{excerpt(summaryOf(message)) || t.deleted}</bdi>
-    </a>
-  );
+/** Returns the files of the loaded messages, except those of blocked users other than `sender`. */
+function loadedFiles(timeline: PaneState["timeline"], sender: string) {
+  return (timeline.window.value?.messages ?? [])
+    .filter((message) => message.sender === sender || !isBlocked(message.sender))
+    .flatMap(({ attachments = [] }) => attachments);
 }

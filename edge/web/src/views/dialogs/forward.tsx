@@ -1,0 +1,87 @@
+// Sends a copy of a message, with its files, to other conversations. The copy does not name the
+// author, because its readers could not verify that, and it mentions nobody.
+
+import { type MessagePayload as Message, newMessageId } from "@hearth/client";
+import { useRef, useState } from "preact/hooks";
+import { tabs } from "../../connection/session.ts";
+import * as inbox from "../../model/inbox.ts";
+import { excerpt, withNames } from "../../model/mentions.ts";
+import { errorText, toastOnError } from "../../model/notices.ts";
+import { enqueue, entries } from "../../model/outbox.ts";
+import { ERASED } from "../../model/people.ts";
+import { summaryOf } from "../../text/files.ts";
+import { t } from "../../text/language.ts";
+import { ConversationAvatar } from "../controls/avatar.tsx";
+import { Dialog } from "../controls/dialog.tsx";
+
+const SHOWN_MAX = 20;
+
+export function Forward({ message }: { message: Message }) {
+  const [query, setQuery] = useState("");
+  // The order is frozen, so that a new message cannot move another recipient under the pointer.
+  const [rows] = useState(() => inbox.sorted.peek().filter((row) => row.counterpart !== ERASED));
+  const [sentAs, setSentAs] = useState<Record<string, string>>({});
+  const found = rows.filter((row) => inbox.matchesTitle(row, query)).slice(0, SHOWN_MAX);
+  const send = async (conversation: string) => {
+    const earlier = entries.value.find(({ id }) => id === sentAs[conversation]);
+    if (earlier?.status === "failed") tabs.call("retry", earlier.id);
+    if (sentAs[conversation]) return;
+    const id = newMessageId();
+    setSentAs((all) => ({ ...all, [conversation]: id }));
+    const { body, mentions = [], attachments } = message;
+    const payload = { body: withNames(body, mentions), attachments, meta: { forwarded: true } };
+    await enqueue({ conversation, type: "message.send", payload }, id).catch((error) => {
+      setSentAs((all) => ({ ...all, [conversation]: "" }));
+      throw error;
+    });
+  };
+  return (
+    <Dialog title={t.forward}>
+      <p class="entry" dir="auto">
+        {excerpt(summaryOf(message), message.mentions ?? [])}
+      </p>
+      <input
+        type="search"
+        autoFocus
+        aria-label={t.findConversation}
+        placeholder={t.findConversation}
+        onInput={({ currentTarget }) => setQuery(currentTarget.value)}
+      />
+      <ul>
+        {found.map((row) => (
+          <li key={row.conversation_id}>
+            <button
+              type="button"
+              class="item"
+              onClick={() => toastOnError(send(row.conversation_id))}
+            >
+              <ConversationAvatar row={row} />
+              <span class="lines">
+                <span class="clip">
+                  <bdi>{inbox.title(row)}</bdi>
+                </span>
+              </span>
+              <Progress id={sentAs[row.conversation_id]} />
+            </button>
+          </li>
+        ))}
+      </ul>
+      {found.length === 0 && <p class="hint">{t.nothingHere}</p>}
+    </Dialog>
+  );
+}
+
+function Progress({ id }: { id?: string }) {
+  // The outbox keeps only the latest acknowledged entries.
+  const isSent = useRef(false);
+  if (!id) return <span class="chip accent">{t.send}</span>;
+  const entry = entries.value.find((entry) => entry.id === id);
+  isSent.current ||= Boolean(entry?.ack);
+  if (entry?.status === "failed")
+    return (
+      <span class="lines error" role="alert">
+        {errorText(entry.error)}
+      </span>
+    );
+  return <span class="hint">{isSent.current ? t.sent : t.queued}</span>;
+}
