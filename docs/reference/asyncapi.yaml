@@ -522,7 +522,7 @@ components:
         body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
         body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
-        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}, "maxItems": 64}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
         sender: {"type": "string", "description": "The user who edited the message."}
@@ -627,6 +627,16 @@ components:
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
         - {"by": "alice", "epoch": 3, "ver": 44}
+    Listing:
+      type: "object"
+      description: "Describes the conversations in the `unknown` field of `sync.done`."
+      required: ["partial", "pending", "joined_seqs"]
+      properties:
+        joined_seqs: {"type": "object", "description": "The user's `joined_seq` in each conversation in which it is greater than 1.", "additionalProperties": {"type": "integer", "minimum": 0}}
+        partial: {"type": "boolean", "description": "Whether conversations may be missing, because the user's home has not responded yet."}
+        pending: {"type": "array", "description": "The conversations whose latest `seq` is not known, because their home has not responded yet.", "items": {"$ref": "./openapi.yaml#/components/schemas/ConversationId"}}
+      examples:
+        - {"joined_seqs": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17}, "partial": false, "pending": []}
     MessageContent:
       type: "object"
       description: "The sender-supplied content of a message."
@@ -634,7 +644,7 @@ components:
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
         body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
-        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
@@ -738,7 +748,8 @@ components:
       required: ["heads", "vers", "unknown"]
       properties:
         heads: {"type": "object", "description": "The latest `seq` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
-        unknown: {"type": "object", "description": "The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only for the first `sync` or `resume` of a session.", "additionalProperties": {"type": "integer", "minimum": 0}}
+        listing: {"$ref": "#/components/schemas/Listing", "description": "Present for the first `sync` or `resume` of a session, and for the next `sync` after a listing that was partial or had pending conversations."}
+        unknown: {"type": "object", "description": "The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only if `listing` is present.", "additionalProperties": {"type": "integer", "minimum": 0}}
         vers: {"type": "object", "description": "The latest `ver` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
       examples:
         - {"heads": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42}, "unknown": {}, "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47}}

@@ -175,6 +175,20 @@ paths:
       responses:
         "204": { description: The caller is no longer a member. }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/permissions:
+    get:
+      operationId: readPermissions
+      tags: [conversations]
+      summary: Check whether the caller may post in a group
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      responses:
+        "200":
+          description: The caller's current permissions.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/PermissionsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/groups/{id}/bans:
     get:
       operationId: listBans
@@ -788,6 +802,7 @@ paths:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
         - $ref: "#/components/parameters/Watch"
+        - $ref: "#/components/parameters/List"
         - name: Last-Event-ID
           in: header
           description: The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge.
@@ -808,6 +823,7 @@ paths:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
         - $ref: "#/components/parameters/Watch"
+        - $ref: "#/components/parameters/List"
         - name: cursor
           in: query
           description: The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned.
@@ -989,6 +1005,27 @@ paths:
                 properties:
                   public_key: { type: string, description: "The `applicationServerKey`, a P-256 point in base64url." }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/unsubscribe/{ticket}:
+    get:
+      operationId: readUnsubscribeForm
+      tags: [push]
+      summary: Show the form behind the unsubscribe link of an email digest
+      security: []
+      parameters:
+        - { name: ticket, in: path, required: true, schema: { type: string } }
+      responses:
+        "200": { description: A form that posts to the same URL., content: { text/html: {} } }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: unsubscribeFromDigests
+      tags: [push]
+      summary: Turn email digests off with one click (RFC 8058)
+      security: []
+      parameters:
+        - { name: ticket, in: path, required: true, schema: { type: string } }
+      responses:
+        "200": { description: The setting is off., content: { text/html: {} } }
+        default: { $ref: "#/components/responses/Problem" }
   # search
   /v1/search:
     get:
@@ -999,9 +1036,9 @@ paths:
       parameters:
         - name: q
           in: query
-          required: true
-          description: 'At most 32 words, `"phrases"` and `prefixes*`. A message must match all of them.'
+          description: 'At most 32 words, `"phrases"` and `prefixes*`. A message''s text and file names must match all of them. The last word also matches as a prefix. Required unless `sender` or `has` is given.'
           schema: { type: string, minLength: 1, maxLength: 256 }
+        - { name: has, in: query, description: Only messages with such an attachment., schema: { type: string, enum: [file, image, video, audio] } }
         - { name: conversation_id, in: query, schema: { $ref: "#/components/schemas/ConversationId" } }
         - { name: sender, in: query, schema: { type: string, minLength: 1, maxLength: 128 } }
         - { name: before_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, minimum: 0 } }
@@ -1310,6 +1347,22 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/DeadLetterList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/messages/{seq}/preview:
+    get:
+      operationId: getLinkPreview
+      tags: [hooks]
+      summary: Get a preview of the first link in a message
+      description: The server fetches the page and its image, subject to the egress rules of the tenant's zone.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Seq"
+      responses:
+        "200":
+          description: The preview, if there is one.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LinkPreviewResponse" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/bots:
     post:
@@ -2156,6 +2209,71 @@ paths:
             application/json:
               schema: { type: array, items: { type: object } }
         default: *refused
+  /v1/mesh/conversations/{id}:
+    servers: *admin
+    get:
+      operationId: lookUpConversation
+      tags: [admin]
+      summary: Find where a conversation is served
+      security: *operators
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: The console API reference describes the fields.
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
+  /v1/drill:
+    servers: *admin
+    get:
+      operationId: readDrill
+      tags: [admin]
+      summary: Get the latest drill report
+      security: []
+      responses:
+        "200":
+          description: The console API reference describes the fields.
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
+    post:
+      operationId: startDrill
+      tags: [admin]
+      summary: Start demo traffic in a local mesh
+      security: *operators
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                seconds: { type: integer, minimum: 1, maximum: 600, default: 120 }
+      responses:
+        "202":
+          description: The console API reference describes the fields.
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
+  /v1/drill/stop:
+    servers: *admin
+    post:
+      operationId: stopDrill
+      tags: [admin]
+      summary: Stop the demo traffic and check its messages
+      security: *operators
+      responses:
+        "200":
+          description: The console API reference describes the fields.
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
   /v1/orders/{id}:
     servers: *admin
     get:
@@ -2254,6 +2372,11 @@ components:
       in: query
       description: The latest `ver` that the client has seen. The response is at least this recent.
       schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+    List:
+      name: list
+      in: query
+      description: Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`.
+      schema: { type: boolean, default: false }
     Watch:
       name: watch
       in: query
@@ -2350,10 +2473,11 @@ components:
       properties:
         bytes: {"type": "integer", "description": "The download size in bytes.", "maximum": 18446744073709551615, "minimum": 0}
         content_type: {"type": "string", "description": "The media type, detected from the content."}
-        height: {"type": "integer", "description": "Image height in pixels.", "maximum": 4294967295, "minimum": 0}
+        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "maximum": 18446744073709551615, "minimum": 0}
+        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "maximum": 4294967295, "minimum": 0}
         media_id: {"type": "string", "description": "The file's id. `GET /v1/media/{id}` returns its URL.", "maxLength": 64, "minLength": 1}
         name: {"type": "string", "description": "The file name given by the uploader."}
-        width: {"type": "integer", "description": "Image width in pixels.", "maximum": 4294967295, "minimum": 0}
+        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "maximum": 4294967295, "minimum": 0}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "height": 600, "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "width": 800}
     Attestation:
@@ -2523,6 +2647,7 @@ components:
       required: ["region", "edges", "dev_login", "issuers", "features"]
       properties:
         dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client."}
+        dev_tenants: {"type": "array", "description": "The tenants that the development login offers, with the default first. Absent without it.", "items": {"type": "string"}}
         edges: {"type": "array", "description": "The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`.", "items": {"$ref": "#/components/schemas/EdgeEntry"}}
         features: {"type": "array", "description": "The optional features that the mesh currently supports, such as `receipts`.", "items": {"type": "string"}}
         issuers: {"type": "array", "description": "The identity providers at which users can sign in.", "items": {"$ref": "#/components/schemas/IssuerEntry"}}
@@ -2633,9 +2758,10 @@ components:
       description: "A range of undeliverable events in one conversation, with the result of the last attempt."
       required: ["from_ver", "to_ver", "failed_ms", "status", "error"]
       properties:
-        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased`."}
-        erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`. Both versions are then 0."}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased` and `user.offline_digest`. Both versions are then 0."}
+        erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`."}
         error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
+        event_id: {"type": "string", "description": "The `webhook-id`, if the event belongs to no conversation."}
         failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
         from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
         status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
@@ -2650,12 +2776,23 @@ components:
         dead_letters: {"type": "array", "items": {"$ref": "#/components/schemas/DeadLetter"}}
       examples:
         - {"dead_letters": [{"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}]}
+    DeliveryError:
+      type: "object"
+      description: "A failed attempt to deliver an event."
+      required: ["failed_ms", "status", "error"]
+      properties:
+        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
+        failed_ms: {"type": "integer", "description": "When the attempt failed, in Unix milliseconds.", "minimum": 0}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
+      examples:
+        - {"error": "status", "failed_ms": 1767312000123, "status": 503}
     DevTokenRequest:
       type: "object"
       description: "Request body of `POST /v1/dev/token`."
       required: ["user"]
       additionalProperties: false
       properties:
+        email: {"type": ["string", "null"], "description": "The `email` claim of the token."}
         roles: {"type": "array", "description": "The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`.", "items": {"type": "string", "pattern": "^(tenant_admin|moderator|compliance)$"}}
         tenant: {"type": ["string", "null"], "description": "The user's tenant. Defaults to the first tenant in the world file."}
         user: {"type": "string", "description": "The user to issue the token for.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
@@ -2834,6 +2971,7 @@ components:
       description: "A conversation in a user's inbox."
       required: ["conversation_id", "kind", "name", "head_seq", "read_seq", "unread", "last_ts_ms", "mentions", "settings"]
       properties:
+        avatar_media_id: {"type": "string", "description": "The media id of the group's avatar. Absent if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         counterpart: {"type": "string", "description": "The other user in a direct conversation."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
@@ -2959,6 +3097,7 @@ components:
         conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "minimum": 0}
         conversations_per_minute: {"type": "integer", "description": "New conversations per minute.", "minimum": 0}
         conversations_per_user: {"type": "integer", "description": "Number of conversations at which a user can no longer open another.", "minimum": 0}
+        custom_reactions: {"type": "array", "description": "The reactions that the tenant allows in addition to emoji, each as `:name:`.", "items": {"type": "string"}}
         frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "minimum": 0}
         frames_per_second: {"type": "integer", "description": "Frames other than messages per second.", "minimum": 0}
         group_members: {"type": "integer", "description": "Maximum number of members in a group.", "minimum": 0}
@@ -2974,6 +3113,34 @@ components:
         sessions_per_user: {"type": "integer", "description": "Maximum concurrent sessions over all transports and device types.", "minimum": 0}
       examples:
         - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50}
+    LinkPreview:
+      type: "object"
+      description: "A summary of a linked page. The linked site controls its texts, so display them as plain text."
+      required: ["url", "title", "description", "image"]
+      properties:
+        description: {"type": ["string", "null"]}
+        image: {"anyOf": [{"$ref": "#/components/schemas/LinkPreviewImage"}, {"type": "null"}]}
+        title: {"type": "string"}
+        url: {"type": "string", "description": "The link in the message, before any redirect."}
+      examples:
+        - {"description": "A guide to oil lamps.", "image": null, "title": "Lamps", "url": "https://example.com/lamps"}
+    LinkPreviewImage:
+      type: "object"
+      description: "The image of a link preview."
+      required: ["content_type", "data"]
+      properties:
+        content_type: {"type": "string", "description": "`image/png`, `image/jpeg`, `image/gif` or `image/webp`."}
+        data: {"type": "string", "description": "The file, in base64."}
+      examples:
+        - {"content_type": "image/gif", "data": "R0lGODlhAQABAAAAADs="}
+    LinkPreviewResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/messages/{seq}/preview`."
+      required: ["preview"]
+      properties:
+        preview: {"description": "Null if the message has no link, or its target is forbidden, unreachable or has no title.", "anyOf": [{"$ref": "#/components/schemas/LinkPreview"}, {"type": "null"}]}
+      examples:
+        - {"preview": null}
     LinksCondition:
       type: "object"
       description: "The text links to a host in `deny`, or to a host that is not in `allow`."
@@ -2997,7 +3164,7 @@ components:
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
         user_id: {"type": "string", "description": "The user id."}
       examples:
-        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}, "status_text": "On watch", "user_id": "alice"}
+        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"email_digest": false, "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}, "status_text": "On watch", "user_id": "alice"}
     MediaPayload:
       type: "object"
       description: "Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`."
@@ -3005,16 +3172,17 @@ components:
       properties:
         bytes: {"type": "integer", "description": "The size in bytes. Once the file is ready, this is the download size.", "minimum": 0}
         content_type: {"type": "string", "description": "The media type. Once the file is ready, this is detected from the content."}
+        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "minimum": 0}
         expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "minimum": 0}
-        height: {"type": "integer", "description": "Image height in pixels.", "minimum": 0}
+        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "minimum": 0}
         media_id: {"type": "string", "description": "The file's id."}
         name: {"type": "string", "description": "The file name given by the uploader."}
         reason: {"type": "string", "description": "The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large` or `scanner`."}
         sha256: {"type": "string", "description": "The SHA-256 of the download, in hex."}
         state: {"$ref": "#/components/schemas/MediaState", "description": "The processing state. Only a ready file has URLs."}
-        thumbnail_url: {"type": "string", "description": "For an image, the URL of a thumbnail of at most 480 pixels per side."}
+        thumbnail_url: {"type": "string", "description": "For a decoded image, the URL of a thumbnail of at most 480 pixels per side."}
         url: {"type": "string", "description": "A signed URL that needs no token."}
-        width: {"type": "integer", "description": "Image width in pixels.", "minimum": 0}
+        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "minimum": 0}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "state": "scanning"}
     MediaState:
@@ -3036,8 +3204,9 @@ components:
       description: "A copy of a message, kept as evidence."
       required: ["seq", "sender", "ts_ms", "body"]
       properties:
+        attachments: {"type": "array", "description": "The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while the report is open.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
         body: {"type": "string", "description": "The text. Empty if the server cannot read it."}
-        media_ids: {"type": "array", "description": "The ids of the attachments. The files themselves are not copied.", "items": {"type": "string"}}
+        media_ids: {"type": "array", "description": "The ids of the attachments.", "items": {"type": "string"}}
         mentions: {"type": "array", "items": {"type": "string"}}
         meta_json: {"type": "string", "description": "The message's `meta` as JSON text, because it may be nested too deeply for a parser."}
         reply_to: {"type": "integer", "minimum": 0}
@@ -3062,7 +3231,7 @@ components:
         device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device, and absent if the sender has been erased."}
         edited_ts_ms: {"type": "integer", "description": "When the message was last edited, in Unix milliseconds.", "minimum": 0}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
-        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}, "maxItems": 64}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
         message_id: {"type": "string", "description": "The message id. It is the same for every retry."}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reactions: {"type": "array", "description": "The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
@@ -3128,12 +3297,21 @@ components:
       description: "Changes to a user's settings. Omitted fields are left unchanged."
       additionalProperties: false
       properties:
+        email_digest: {"type": ["boolean", "null"], "description": "Whether unread direct messages and mentions are mailed while the user is offline."}
         push_preview: {"description": "The amount of detail shown in push notifications.", "anyOf": [{"$ref": "#/components/schemas/PushPreview"}, {"type": "null"}]}
         read_receipts: {"type": ["boolean", "null"], "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": ["boolean", "null"], "description": "Whether other users can see when the user was last online."}
         show_presence: {"description": "Who can see the user's presence and last-seen time.", "anyOf": [{"$ref": "#/components/schemas/ShowPresence"}, {"type": "null"}]}
       examples:
         - {"show_last_seen": false}
+    PermissionsResponse:
+      type: "object"
+      description: "Response to `GET /v1/groups/{id}/permissions`."
+      required: ["may_post"]
+      properties:
+        may_post: {"type": "boolean", "description": "False if the caller is muted, or if `post_policy` excludes their role."}
+      examples:
+        - {"may_post": true}
     PlaceLegalHold:
       type: "object"
       description: "Body of `POST /v1/legal-holds`. It must name at least one user or conversation."
@@ -3165,7 +3343,7 @@ components:
         body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
         client_msg_id: {"type": "string", "description": "The sender's idempotency key for the message, remembered for 30 days.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
-        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
         thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
@@ -3418,11 +3596,12 @@ components:
       description: "A message that matches a search."
       required: ["conversation_id", "seq", "sender", "ts_ms", "snippet", "highlights"]
       properties:
+        attachments: {"type": "array", "description": "The message's files. Absent if it has none.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
         highlights: {"type": "array", "description": "The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap.", "items": {"type": "array", "items": {"type": "integer", "minimum": 0}, "maxItems": 2, "minItems": 2}}
         sender: {"type": "string"}
         seq: {"type": "integer", "minimum": 1}
-        snippet: {"type": "string", "description": "Up to 200 characters of the message as plain text."}
+        snippet: {"type": "string", "description": "Up to 200 characters of the message or its file names, as plain text."}
         ts_ms: {"type": "integer", "description": "When the message was sent, in Unix milliseconds.", "minimum": 0}
       examples:
         - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "highlights": [[0, 3]], "sender": "bob", "seq": 42, "snippet": "Fog from the west", "ts_ms": 1767225600123}
@@ -3461,18 +3640,20 @@ components:
     Subscription:
       type: "object"
       description: "An outgoing webhook."
-      required: ["subscription_id", "url", "events", "conversation_id", "state", "created_by", "created_ms"]
+      required: ["subscription_id", "url", "events", "conversation_id", "state", "last_error", "lag_ms", "created_by", "created_ms"]
       properties:
         conversation_id: {"description": "Null if the subscription covers the whole tenant.", "anyOf": [{"$ref": "#/components/schemas/ConversationId"}, {"type": "null"}]}
         created_by: {"type": "string"}
         created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "minimum": 0}
         events: {"type": "array", "items": {"$ref": "#/components/schemas/WebhookEvent"}}
+        lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "minimum": 0}
+        last_error: {"description": "The latest failed attempt to deliver an event. It remains after later attempts succeed.", "anyOf": [{"$ref": "#/components/schemas/DeliveryError"}, {"type": "null"}]}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.", "enum": ["active", "gone", "left", "demoted"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.\n- `failing`: An attempt has failed, and events are waiting for a retry.", "enum": ["active", "gone", "left", "demoted", "failing"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:
-        - {"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}
+        - {"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}
     SubscriptionList:
       type: "object"
       description: "Response to `GET /v1/subscriptions`."
@@ -3480,7 +3661,7 @@ components:
       properties:
         subscriptions: {"type": "array", "items": {"$ref": "#/components/schemas/Subscription"}}
       examples:
-        - {"subscriptions": [{"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}]}
+        - {"subscriptions": [{"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}]}
     SubscriptionTest:
       type: "object"
       description: "The result of delivering a test event."
@@ -3598,14 +3779,15 @@ components:
     UserSettingsPayload:
       type: "object"
       description: "The user's privacy and notification settings."
-      required: ["read_receipts", "show_last_seen", "push_preview", "show_presence"]
+      required: ["read_receipts", "show_last_seen", "push_preview", "show_presence", "email_digest"]
       properties:
+        email_digest: {"type": "boolean", "description": "Whether unread direct messages and mentions are mailed while the user is offline."}
         push_preview: {"$ref": "#/components/schemas/PushPreview", "description": "The amount of detail shown in push notifications."}
         read_receipts: {"type": "boolean", "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": "boolean", "description": "Whether other users can see when the user was last online."}
         show_presence: {"$ref": "#/components/schemas/ShowPresence", "description": "Who can see the user's presence and last-seen time."}
       examples:
-        - {"push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}
+        - {"email_digest": false, "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}
     UsersResponse:
       type: "object"
       description: "Response to `GET /v1/users`."
@@ -3617,7 +3799,7 @@ components:
     WebhookEvent:
       type: "string"
       description: "An event type that a subscription can receive."
-      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated", "user.erased"]
+      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated", "user.erased", "user.offline_digest"]
     WordsCondition:
       type: "object"
       description: "The text contains one of these words or phrases."
