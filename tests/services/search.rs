@@ -44,8 +44,10 @@ fn is_indexed_in(mesh: &Mesh, region: &str, word: &str) -> bool {
 async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
     let Some(server) = OpenSearch::start().await else { return };
     let url = &server.url;
+    // Searches are charged by their duration, so a slow machine would exhaust the default budget.
     let mesh = Mesh::with_services(&format!(
-        "[search]\npurge_after_s = 1\n[search.opensearch.eu]\nurl = '{url}'\nshards = 2\nreplicas = 0"
+        "[search]\npurge_after_s = 1\nuser_cost_per_minute = 60000\n\
+         [search.opensearch.eu]\nurl = '{url}'\nshards = 2\nreplicas = 0"
     ));
     tokio::join!(
         Box::pin(conformance::run(&mesh, "demo", "embedded")),

@@ -186,6 +186,10 @@ impl<'a> Lane<'a> {
         let (trace, Peer { edge, token, .. }) = (&self.driver.trace, &self.peer);
         self.ledger.until_acked(trace).await?;
         for conversation in self.groups.values() {
+            // The peer reads in its own region, which can lag behind the home.
+            let ver = self.ledger.acked_ver(*conversation, trace);
+            let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
+            self.peer.request("GET", &path, "").await;
             let history = http::history(edge, &conversation.to_string(), token).await;
             let last = history.last().expect("a check needs a message");
             let last = json!({"seq": last["seq"], "epoch": last["epoch"]});

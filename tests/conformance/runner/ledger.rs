@@ -42,6 +42,14 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns the `ver` of the conversation's latest ack, or 0 if it has none.
+    pub(crate) fn acked_ver(&self, conversation: ConversationId, trace: &Trace) -> u64 {
+        let sends = self.0.iter().filter(|sent| sent.conversation == conversation);
+        let acks = sends.flat_map(|sent| sent.acks(trace));
+        let latest = acks.map(|ack| (ack["epoch"].as_u64(), ack["ver"].as_u64())).max();
+        latest.and_then(|(_, ver)| ver).unwrap_or(0)
+    }
+
     /// Checks that sends, acks, the stored history and the client's events are consistent.
     pub(crate) fn check(
         &self,
@@ -77,12 +85,17 @@ impl Ledger {
 }
 
 impl Sent {
+    fn acks(&self, trace: &Trace) -> Vec<Value> {
+        let mut acks = payloads(trace, &json!({"event": "acked", "id": self.id}));
+        acks.extend(self.ack.clone());
+        acks
+    }
+
     fn report_to(&self, checker: &mut Checker, trace: &Trace) {
         let id = ClientMsgId::new(&self.id).unwrap();
         let is_peer = self.ack.is_some();
         checker.sent(is_peer.into(), self.conversation, &self.sender, &id, &self.body);
-        let acks = payloads(trace, &json!({"event": "acked", "id": self.id}));
-        for ack in acks.iter().chain(&self.ack) {
+        for ack in self.acks(trace) {
             let client::Ack { seq, ver, epoch, ts_ms, duplicate, .. } =
                 client::Ack::deserialize(ack).unwrap();
             let (ver, epoch) = (ver.unwrap_or(0), Epoch(epoch));
