@@ -104,10 +104,16 @@ pub async fn post(base: &str, path: &str, token: &str, body: Value) -> HttpRespo
 
 /// Fetches all pages of a conversation's history.
 pub async fn history(base: &str, conversation: &str, token: &str) -> Vec<Value> {
+    history_as_of(base, conversation, token, 0).await
+}
+
+/// Like [`history`], but includes at least the changes up to `ver`.
+pub async fn history_as_of(base: &str, conversation: &str, token: &str, ver: u64) -> Vec<Value> {
     let mut messages: Vec<Value> = Vec::new();
     loop {
         let after = messages.last().map_or(0, |message| message["seq"].as_u64().unwrap());
-        let path = format!("/v1/conversations/{conversation}/messages?after={after}&limit=200");
+        let query = format!("after={after}&limit=200&at_least_ver={ver}");
+        let path = format!("/v1/conversations/{conversation}/messages?{query}");
         let page = get(base, &path, token).await;
         assert_eq!(page.status, 200, "{}", page.body);
         messages.extend(page.body["messages"].as_array().unwrap().iter().cloned());

@@ -188,9 +188,7 @@ impl<'a> Lane<'a> {
         for conversation in self.groups.values() {
             // The peer reads in its own region, which can lag behind the home.
             let ver = self.ledger.acked_ver(*conversation, trace);
-            let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
-            self.peer.request("GET", &path, "").await;
-            let history = http::history(edge, &conversation.to_string(), token).await;
+            let history = http::history_as_of(edge, &conversation.to_string(), token, ver).await;
             let last = history.last().expect("a check needs a message");
             let last = json!({"seq": last["seq"], "epoch": last["epoch"]});
             let last = json!({"event": "message", "conversation": conversation, "payload": last});
