@@ -21,6 +21,7 @@
 //! | [`log`] | The contents of one slot of the shard log |
 //! | [`shard`] | The right to write the log (lease, takeover), and when an append may be acknowledged (owner) |
 //! | [`moving`] | Moves of a conversation between shards |
+//! | [`restore`] | The epochs of moved conversations and of restored zones |
 //! | [`projection`] | The rows derived from a committed frame |
 //! | [`completeness`] | Whether a region has all rows of a page |
 //! | [`known_heads`] | Whether a region's rows are current |
@@ -54,6 +55,7 @@ pub mod rebuild;
 pub mod receipts;
 mod redact;
 pub mod request_queue;
+pub mod restore;
 pub mod roles;
 pub mod scrub;
 pub mod sequencer;

@@ -31,9 +31,10 @@ use serde::{Deserialize, Serialize};
 use wire::change::{Change, Home, MovedIn, MovedOut, Tenure};
 use wire::command::Refusal;
 use wire::limits::DEDUPE_MS;
-use wire::{Durability, Epoch, ErrorCode, Position, ShardId, Slot};
+use wire::{Durability, Epoch, Era, ErrorCode, Position, ShardId, Slot};
 
 use crate::dedupe::DedupeEntry;
+use crate::restore;
 use crate::shard::Starts;
 
 pub use mover::{Mover, Offer};
@@ -43,10 +44,6 @@ pub use mover::{Mover, Offer};
 pub const TENURES_MAX: usize = 8;
 /// Maximum number of a single-region shard's epoch starts that a conversation can carry.
 pub const STARTS_MAX: usize = 128;
-/// The highest client-visible epoch at which a conversation may still move. Stores keep only about
-/// 22 bits of the epoch.
-pub const EPOCH_TO_MOVE_MAX: Epoch = Epoch(1 << 20);
-
 /// The inputs to a decision other than the conversation's state.
 #[derive(Clone, Copy, Debug)]
 pub struct DecisionContext<'a> {
@@ -65,6 +62,8 @@ pub struct DecisionContext<'a> {
     /// Whether the shard has yet to salvage changes from a lost region. A request that changes
     /// nothing is then committed too, so that it takes precedence over older stranded changes.
     pub has_forks: bool,
+    /// The era of the zone's last restore.
+    pub era: Era,
 }
 
 /// A conversation's shard, and the state that it carries from earlier shards.
@@ -75,7 +74,7 @@ pub struct Location {
     /// Whether the conversation has arrived in that shard. Until then no shard sequences changes
     /// for it.
     pub arrived: bool,
-    /// Offset added to the shard's epoch to obtain the client-visible epoch.
+    /// The client-visible epoch at which the conversation left its previous shard.
     pub epoch_base: Epoch,
     /// See [`MovedOut::tenures`].
     pub tenures: Vec<Tenure>,
@@ -125,7 +124,7 @@ impl Location {
     /// a move is higher than all epochs before it.
     #[must_use]
     pub fn visible_epoch(&self, epoch: Epoch) -> Epoch {
-        Epoch(self.epoch_base.0.saturating_add(epoch.0))
+        restore::visible_epoch(self.epoch_base, epoch)
     }
 
     /// Returns whether this location, as read from the projections, may be reported to clients.
@@ -171,8 +170,10 @@ impl Location {
     /// Returns `None` if the row's tenure is too old to be retained.
     #[must_use]
     pub(crate) fn is_row_valid(&self, stamp: Position, starts: &Starts) -> Option<bool> {
-        let relative_to =
-            |base: Epoch| Position { epoch: Epoch(stamp.epoch.0 - base.0), slot: stamp.slot };
+        let relative_to = |base: Epoch| Position {
+            epoch: restore::shard_epoch(base, stamp.epoch),
+            slot: stamp.slot,
+        };
         if self.arrived && (stamp.epoch > self.epoch_base || self.tenures.is_empty()) {
             return Some(starts.is_current_or_newer(relative_to(self.epoch_base)));
         }
@@ -212,10 +213,11 @@ impl Location {
             );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
-        if epoch > EPOCH_TO_MOVE_MAX {
+        let epoch_max = restore::epoch_to_move_max(context.era);
+        if epoch > epoch_max {
             let message = format!(
                 "the conversation cannot be moved because its epoch exceeds {}",
-                EPOCH_TO_MOVE_MAX.0
+                epoch_max.0
             );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }

@@ -207,7 +207,8 @@ mod tests {
     #[test]
     fn a_page_of_changes_keeps_a_placeholder_for_each_hidden_change() {
         let page = |first: Change| {
-            let changes = [first, sent(4)].map(|it| Delivery { change: it.into(), view: None });
+            let changes =
+                [first, sent(4)].map(|it| Delivery { change: it.into(), view: None, trace: None });
             Answer::Changes { changes: Vec::from(changes), head_ver: 9 }
         };
         let mut answer = page(sent(3));

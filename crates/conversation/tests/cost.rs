@@ -97,6 +97,7 @@ fn commit(frames: u64) {
         edit_window_ms: None,
         custom_reactions: &[],
         has_forks: false,
+        era: wire::Era(0),
     };
     let mut group = Conversation::empty(id);
     let mut decide = |command, slot| {
@@ -133,7 +134,7 @@ fn send_command(id: ConversationId, actor: &Actor, name: &str) -> wire::command:
         panic!("expected a send request")
     };
     let (actor, command) = (actor.clone(), UserCommand::Send(draft).into());
-    let bytes = ToOwner::Command { rid: 2, actor, conversation, command }.to_bytes();
+    let bytes = ToOwner::Command { rid: 2, actor, conversation, command, trace: None }.to_bytes();
     let ToOwner::Command { command, .. } = ToOwner::from_bytes(&bytes).unwrap() else {
         panic!("expected a command frame")
     };

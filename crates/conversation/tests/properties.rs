@@ -156,6 +156,7 @@ fn context(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
         edit_window_ms: None,
         custom_reactions: &[],
         has_forks: false,
+        era: wire::Era(0),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::limits;
 pub use conversation::{ConversationId, ConversationKind};
 pub use invite::{InviteCode, InviteKey};
 pub use message::{ClientMsgId, MessageId};
-pub use node::{NodeId, NodeName, NodeRole};
+pub use node::{NodeId, NodeName, NodePattern, NodeRole};
 pub use principal::{DeviceId, Subject, TenantId, UserId};
 pub use shard::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 

@@ -14,6 +14,7 @@
 //! | [`command`] | commands, queries and their responses | edges and cores |
 //! | [`change`] | entries of the log and the feed | cores and their consumers |
 //! | [`stream`] | frames, by direction | nodes |
+//! | [`trace`] | the identity of a span | clients and nodes |
 //! | [`version`] | feature negotiation | nodes |
 //! | [`codec`] | the binary encoding and its compatibility rules | |
 //!
@@ -34,11 +35,13 @@ pub mod message;
 pub mod person;
 pub mod presence;
 pub mod receipt;
+mod restore;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod service;
 pub mod signal;
 pub mod stream;
+pub mod trace;
 pub mod version;
 
 #[cfg(test)]
@@ -47,6 +50,7 @@ mod tests;
 pub use code::ErrorCode;
 pub use ids::{
     ClientMsgId, ConversationId, ConversationKind, DeviceId, Durability, Epoch, InviteCode,
-    InviteKey, MessageId, NodeId, NodeRole, Position, RegionId, ShardId, Slot, Subject, TenantId,
-    UserId, ZoneId,
+    InviteKey, MessageId, NodeId, NodePattern, NodeRole, Position, RegionId, ShardId, Slot,
+    Subject, TenantId, UserId, ZoneId,
 };
+pub use restore::{Era, Restore};

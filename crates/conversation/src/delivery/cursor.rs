@@ -94,6 +94,12 @@ impl Cursor {
         self.since_ms
     }
 
+    /// Returns the `ver` and epoch of the client's last change, if the conversation is listed.
+    #[must_use]
+    pub fn last_in(&self, conversation: &ConversationId) -> Option<(u64, Epoch)> {
+        self.named.get(&ConversationKey::new(conversation)).copied()
+    }
+
     /// Returns the changes that the client is missing in a conversation whose last change is
     /// `head`.
     #[must_use]

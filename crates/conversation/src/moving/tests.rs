@@ -28,6 +28,7 @@ fn moved(durability: Durability, epoch_starts: &Starts) -> Location {
         edit_window_ms: None,
         custom_reactions: &[],
         has_forks: false,
+        era: wire::Era(0),
     };
     let out = initial.move_out(context, Epoch(3), shard(1, durability), 9).unwrap();
     Location { placement: out.to, arrived: true, epoch_base: Epoch(3), tenures: out.tenures }
@@ -123,6 +124,7 @@ fn carried_tenures_are_bounded_and_expire() {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: false,
+            era: wire::Era(0),
         };
         let to = shard(2 + location.placement.generation as u16, Durability::Region);
         location.move_out(context, location.visible_epoch(Epoch(1)), to, 9)
@@ -161,6 +163,7 @@ fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
         edit_window_ms: None,
         custom_reactions: &[],
         has_forks: false,
+        era: wire::Era(0),
     };
     let to = shard(1, Durability::MultiRegion);
     for to in [shard(1, Durability::Region), ShardId { zone: ZoneId(2), ..to }] {
@@ -169,8 +172,8 @@ fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
             ErrorCode::BadRequest
         );
     }
-    assert!(location.move_out(context, Epoch(EPOCH_TO_MOVE_MAX.0 + 1), to, 0).is_err());
-    assert!(location.move_out(context, EPOCH_TO_MOVE_MAX, to, 0).is_ok());
+    assert!(location.move_out(context, Epoch((1 << 20) + 1), to, 0).is_err());
+    assert!(location.move_out(context, Epoch(1 << 20), to, 0).is_ok());
 }
 
 #[test]

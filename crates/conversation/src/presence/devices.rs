@@ -110,6 +110,13 @@ impl Devices {
         });
     }
 
+    /// Returns the presence that was published for a connected user, and the time of publication.
+    #[must_use]
+    pub fn published(&self, user: &TenantUser) -> Option<(Presence, u64)> {
+        let entry = self.users.get(user).filter(|entry| !entry.reported.is_offline())?;
+        Some((entry.reported, entry.reported_ms?))
+    }
+
     /// Returns the presence set by a session's device.
     #[must_use]
     pub fn state(&self, user: &TenantUser, session: u64) -> Option<Presence> {

@@ -22,6 +22,14 @@ pub struct Uncommitted {
 }
 
 impl Uncommitted {
+    /// The maximum number of receipts.
+    pub const CAPACITY: usize = WAITING_MAX;
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.buffered.len() + self.released.len()
+    }
+
     /// Adds a receipt. Returns `false` if the buffer is full.
     pub fn add(&mut self, receipt: Receipt) -> bool {
         let device = (!receipt.read).then(|| device_number(receipt.device.as_ref()));
@@ -30,7 +38,7 @@ impl Uncommitted {
         // conversations.
         let is_channel = receipt.conversation.kind == ConversationKind::Channel;
         let limit = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
-        let has_room = self.buffered.len() + self.released.len() < limit;
+        let has_room = self.len() < limit;
         let rank = |receipt: &Receipt| (receipt.seq, !receipt.private, !receipt.away);
         match self.buffered.get_mut(&key) {
             Some(existing) if rank(existing) < rank(&receipt) => *existing = receipt,

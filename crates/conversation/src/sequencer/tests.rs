@@ -73,6 +73,7 @@ fn context(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
         edit_window_ms: None,
         custom_reactions: &[],
         has_forks: false,
+        era: wire::Era(0),
     }
 }
 

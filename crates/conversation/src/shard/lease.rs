@@ -6,7 +6,7 @@
 //! logic as conditional statements.
 
 use serde::{Deserialize, Serialize};
-use wire::{Durability, Epoch, NodeId, RegionId, Slot};
+use wire::{Durability, Epoch, Era, NodeId, RegionId, Slot};
 
 use super::starts::Starts;
 
@@ -95,6 +95,19 @@ pub struct Fork {
 }
 
 impl Lease {
+    /// Returns the row as a claimant in `era` must see it, so that its claim enters the era (B2).
+    #[must_use]
+    pub fn in_era(self, era: Era) -> Self {
+        Self { epoch: self.epoch.max(era.floor()), ..self }
+    }
+
+    /// Returns whether a claim that observed this epoch applies. The floor of an era stands for all
+    /// earlier epochs.
+    #[must_use]
+    pub fn is_claimable_after(&self, observed: Epoch) -> bool {
+        self.epoch.max(Era::of(observed).floor()) == observed
+    }
+
     /// Returns the row after a claim that observed epoch `observed`, or `None` if another claim
     /// came first.
     #[must_use]
@@ -105,7 +118,7 @@ impl Lease {
         nonce: Nonce,
         fence_mode: FenceMode,
     ) -> Option<Self> {
-        (self.epoch == observed).then(|| Self {
+        self.is_claimable_after(observed).then(|| Self {
             epoch: observed.next(),
             owner: Some(owner.clone()),
             nonce,

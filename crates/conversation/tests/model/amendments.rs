@@ -187,6 +187,7 @@ impl Amendments {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: false,
+            era: wire::Era(0),
         };
         let decision = state.owner.decide(context, &actor, command, dedupe_entry.as_ref());
         if let Decision::Commit(changes) = &decision {

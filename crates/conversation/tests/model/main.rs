@@ -16,7 +16,8 @@
 //! | a zombie projects late | | `tests/properties.rs` |
 //!
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
-//! to its clients ([`delivery`]), changes to a message ([`amendments`]), and [`scrubbing`].
+//! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`], and
+//! [`restoring`] a backup.
 //!
 //! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
@@ -29,6 +30,7 @@ mod delivery;
 mod lease;
 mod moving;
 mod regions;
+mod restoring;
 mod scrubbing;
 mod search;
 mod world;

@@ -96,6 +96,9 @@ pub struct Hello {
     pub resume: String,
     /// Size limits of the session.
     pub limits: HelloLimits,
+    /// The last restore of the tenant's zone. Absent if the edge has not reached the zone yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<crate::Restore>,
 }
 
 /// Size limits of the session.
@@ -225,8 +228,9 @@ pub struct SyncResetPayload {
     pub head_seq: u64,
     /// The `ver` of the latest change.
     pub ver: u64,
-    /// `ahead` if the client's position is beyond the head, so that it has changes which no longer
-    /// exist. Absent if too many changes are missing, or if missing messages have expired.
+    /// `ahead` if the client's position is beyond the head or in a history that a restore has
+    /// abandoned, so that it has changes which no longer exist.
+    /// Absent if too many changes are missing, or if missing messages have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The messages before this `seq` have expired. Discard them with their reactions and pins.

@@ -15,6 +15,7 @@ use crate::code::ErrorCode;
 use crate::command::{Amendment, Draft};
 use crate::ids::{ClientMsgId, ConversationId, UserId};
 use crate::limits;
+use crate::trace::TraceParent;
 
 /// Maximum nesting depth of a frame. The protocol needs only a few levels; the rest is for `meta`.
 const DEPTH_MAX: usize = 32;
@@ -144,6 +145,10 @@ pub struct RawEnvelope<'a> {
     /// The payload, which depends on `type`.
     #[serde(borrow, default)]
     payload: Option<&'a RawValue>,
+    /// The client's span, in the W3C Trace Context format. An invalid value is ignored.
+    #[serde(borrow, default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
+    traceparent: Option<&'a RawValue>,
 }
 
 /// Payload of `sync`.
@@ -284,6 +289,14 @@ impl Request {
     /// # Errors
     /// Returns the protocol error to send to the client.
     pub fn parse(text: &str) -> Result<Self, RequestError> {
+        Self::parse_traced(text).map(|(request, _)| request)
+    }
+
+    /// Like [`Request::parse`], and also returns the frame's `traceparent`.
+    ///
+    /// # Errors
+    /// Returns the protocol error to send to the client.
+    pub fn parse_traced(text: &str) -> Result<(Self, Option<TraceParent>), RequestError> {
         let frame_error = |code, message: &str| RequestError {
             code,
             message: message.into(),
@@ -303,15 +316,17 @@ impl Request {
         }
         let unique = check_unique_fields(text.as_bytes());
         let unique = unique.map_err(|error| (ErrorCode::BadFrame, error.to_string()));
-        unique.and_then(|()| raw.body()).map(|body| Self { id: id.clone(), body }).map_err(
-            |(code, message)| RequestError {
+        let parent = raw.traceparent.and_then(|it| TraceParent::parse(it.get().trim_matches('"')));
+        unique
+            .and_then(|()| raw.body())
+            .map(|body| (Self { id: id.clone(), body }, parent))
+            .map_err(|(code, message)| RequestError {
                 code,
                 message,
                 re: id,
                 conversation_id: raw.conversation_id.as_deref().map(truncate_field),
                 client_msg_id: raw.client_msg_id.as_deref().map(truncate_field),
-            },
-        )
+            })
     }
 }
 

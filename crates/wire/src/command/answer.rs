@@ -11,6 +11,7 @@ use crate::code::ErrorCode;
 use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
 use crate::receipt::MemberReceipts;
+use crate::trace::TraceContext;
 
 use super::query::InboxCursor;
 use crate::person::{ConversationSettings, Profile, UserSettings};
@@ -284,6 +285,8 @@ pub enum Answer {
         joined_seqs: Vec<u64>,
         /// The group's setting.
         visibility: HistoryVisibility,
+        /// The last restore of the zone.
+        restore: crate::Restore,
     },
     /// Response to [`MeshCommand::Move`](super::MeshCommand::Move): the conversation is moving or
     /// has moved to this shard.
@@ -393,7 +396,7 @@ kinds! {
     4 => Changes { changes, head_ver },
     5 => Inbox { lines, next, head_ver },
     6 => Noted,
-    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility },
+    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility, restore },
     8 => Moving(home),
     9 => TransferAccepted { everywhere },
     16 => Recent { lines, next },
@@ -424,6 +427,9 @@ pub struct Delivery {
     /// For a membership change, the view right after it (or a later one during replay), without the
     /// member list.
     pub view: Option<Box<View>>,
+    /// The span of the change's commit, if it was sampled. Set only on the live feed.
+    #[serde(default)]
+    pub trace: Option<TraceContext>,
 }
 
 impl Delivery {
@@ -431,17 +437,21 @@ impl Delivery {
     /// [`crate::stream::feed_frame`].
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
-        Self::encode(&self.change, &self.view)
+        Self::encode(&self.change, &self.view, self.trace)
     }
 
     /// Like [`Delivery::to_bytes`], for borrowed parts. The change is not re-encoded.
     #[must_use]
-    pub fn encode(change: &Recorded, view: &Option<Box<View>>) -> Bytes {
+    pub fn encode(
+        change: &Recorded,
+        view: &Option<Box<View>>,
+        trace: Option<TraceContext>,
+    ) -> Bytes {
         // Rewritten rows never leave the cores.
         let bare = change.bare().map(Recorded::from);
         let change = bare.as_ref().unwrap_or(change);
         let mut fields = Vec::with_capacity(change.bytes().len() + 16);
-        codec::write(&(change, view), &mut fields);
+        codec::write(&(change, view, trace), &mut fields);
         let mut record = Vec::with_capacity(fields.len() + 4);
         codec::write(&fields, &mut record);
         record.into()

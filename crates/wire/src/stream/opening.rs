@@ -36,6 +36,19 @@ pub enum StreamHeader {
     Relay(NodeId),
     /// The rest of this stream is forwarded from the given node, which authenticates itself.
     Relayed(NodeId),
+    /// Names both ends of a new TLS session, and is followed by another header. Sent only if either
+    /// end has a wildcard certificate.
+    Between {
+        /// The sender, which must match its certificate.
+        origin: NodeId,
+        /// The node that the sender means to reach.
+        target: NodeId,
+    },
+    /// Takes the place of `Control` on a diagnostic connection, which never becomes a link.
+    Probe {
+        /// Whether the receiver should also open such a connection to the sender's node.
+        dial_back: bool,
+    },
     /// A header from a newer node.
     Unknown(Unknown),
 }
@@ -128,6 +141,8 @@ kinds! {
     2 => Open { purpose, features },
     3 => Relay(target),
     4 => Relayed(origin),
+    5 => Between { origin, target },
+    6 => Probe { dial_back },
 }
 
 kinds! {

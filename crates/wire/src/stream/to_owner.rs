@@ -5,6 +5,7 @@ use crate::codec::{Unknown, kinds};
 use crate::command::{Actor, Command, Query};
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::signal::Signal;
+use crate::trace::TraceContext;
 
 /// A frame to the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub enum ToOwner {
         conversation: ConversationId,
         /// The command.
         command: Command,
+        /// The sender's span, if the request is sampled.
+        trace: Option<TraceContext>,
     },
     /// Runs a query.
     Query {
@@ -85,7 +88,7 @@ impl ToOwner {
 
 kinds! {
     ToOwner:
-    1 => Command { rid, actor, conversation, command },
+    1 => Command { rid, actor, conversation, command; trace },
     2 => Query { rid, actor, conversation, query },
     3 => Watch { rid, conversation, after_ver, users; after_epoch, relayed },
     4 => Unwatch { conversation },

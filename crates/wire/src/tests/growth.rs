@@ -203,6 +203,7 @@ fn unknown_kinds_are_preserved_byte_for_byte() {
         actor: samples::actor(),
         conversation: samples::conversation(),
         command: Command::Unknown(unknown.clone()),
+        trace: None,
     };
     assert_eq!(ToOwner::from_bytes(&frame.to_bytes()), Ok(frame));
     let frame = ToOwner::Query {
@@ -224,6 +225,7 @@ fn unknown_kinds_are_preserved_byte_for_byte() {
         actor: samples::actor(),
         conversation: samples::conversation(),
         command,
+        trace: None,
     };
     assert_eq!(ToOwner::from_bytes(&frame.to_bytes()), Ok(frame));
     let change = samples::change(Event::Message(Message { draft, ..samples::message() }));

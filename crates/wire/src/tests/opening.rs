@@ -35,6 +35,11 @@ fn headers() -> Vec<(String, StreamHeader)> {
         ("control".to_owned(), StreamHeader::Control),
         ("relay".to_owned(), StreamHeader::Relay(node("r3/core/1"))),
         ("relayed".to_owned(), StreamHeader::Relayed(node("r1/edge/2"))),
+        (
+            "between".to_owned(),
+            StreamHeader::Between { origin: node("r1/edge/2"), target: node("r3/core/1") },
+        ),
+        ("probe".to_owned(), StreamHeader::Probe { dial_back: true }),
         ("unknown".to_owned(), StreamHeader::Unknown(samples::unknown())),
     ])
     .collect()

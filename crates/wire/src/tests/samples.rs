@@ -487,7 +487,7 @@ pub(super) fn inbox_cursor() -> InboxCursor {
 
 pub(super) fn delivery() -> Delivery {
     let change = change(Event::MembersChanged(members_changed()));
-    Delivery { change: change.into(), view: Some(Box::new(view())) }
+    Delivery { change: change.into(), view: Some(Box::new(view())), trace: None }
 }
 
 pub(super) fn refusal() -> Refusal {
@@ -546,6 +546,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
                 pair: vec![user("ann"), user("bob")],
                 head_ts_ms: Some(1_767_225_600_000),
                 joined_seqs: vec![4],
+                restore: crate::Restore { era: crate::Era(2), shared_until_ms: Some(9) },
                 visibility: crate::change::HistoryVisibility::Joined,
             },
         ),
@@ -566,7 +567,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
 pub(super) fn to_owner() -> Vec<(String, ToOwner)> {
     let conversation = conversation();
     let commands = commands().into_iter().map(|(name, command)| {
-        let frame = ToOwner::Command { rid: 1, actor: actor(), conversation, command };
+        let frame = ToOwner::Command { rid: 1, actor: actor(), conversation, command, trace: None };
         (format!("command-{name}"), frame)
     });
     let queries = queries().into_iter().map(|(name, query)| {

@@ -203,6 +203,7 @@ impl Shard {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: false,
+            era: wire::Era(0),
         }
     }
 
