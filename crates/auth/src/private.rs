@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
@@ -58,12 +58,19 @@ pub fn remove_temp_files(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether users other than the owner can read a file.
+/// Returns whether users other than the owner can access a file. The group may read a file that
+/// root owns, because that is how Kubernetes (`fsGroup`) and systemd provide secrets to a process
+/// that does not run as root.
 ///
 /// # Errors
 /// Returns any I/O error, for example if the file does not exist.
 pub fn is_exposed(path: &Path) -> io::Result<bool> {
-    Ok(fs::metadata(path)?.permissions().mode() & 0o077 != 0)
+    fs::metadata(path).map(|file| is_exposed_mode(file.uid(), file.mode()))
+}
+
+fn is_exposed_mode(owner: u32, mode: u32) -> bool {
+    let forbidden = if owner == 0 { 0o037 } else { 0o077 };
+    mode & forbidden != 0
 }
 
 /// A file that does not have its final name yet. It is deleted on drop.
@@ -125,10 +132,17 @@ mod tests {
         assert!(!is_exposed(&path).unwrap());
         let names: Vec<_> = fs::read_dir(data.path().join("folder")).unwrap().collect();
         assert_eq!(names.len(), 1, "no temporary file remains: {names:?}");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o604)).unwrap();
         assert!(is_exposed(&path).unwrap());
         replace(&path, b"four").unwrap();
         assert!(!is_exposed(&path).unwrap(), "replacing an exposed file makes it private again");
+    }
+
+    #[test]
+    fn the_group_may_read_only_a_file_that_root_owns() {
+        let exposed = |owner| [0o400, 0o440, 0o460, 0o444].map(|mode| is_exposed_mode(owner, mode));
+        assert_eq!(exposed(0), [false, false, true, true]);
+        assert_eq!(exposed(1000), [false, true, true, true]);
     }
 
     #[test]

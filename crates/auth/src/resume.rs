@@ -5,9 +5,9 @@
 //! A ticket grants no access: the client must already have presented a token for the same user.
 //! Edges enforce single use by remembering used tickets.
 
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use serde::{Deserialize, Serialize};
-use wire::{NodeId, TenantId, UserId};
+use wire::{Era, NodeId, TenantId, UserId};
 
 use crate::error::AuthError;
 use crate::signatures::signature_only;
@@ -43,12 +43,24 @@ struct Payload {
     session: u64,
     jti: String,
     iat_ms: u64,
+    #[serde(default)]
+    era: Era,
+}
+
+impl ResumeTicket {
+    /// Returns the era in which a ticket was issued, without verifying it, because a ticket from
+    /// before a restore may have expired or lost its key. A false era affects only its bearer.
+    #[must_use]
+    pub fn era_of(ticket: &str) -> Option<Era> {
+        let payload = BASE64URL_NOPAD.decode(ticket.split('.').nth(1)?.as_bytes()).ok()?;
+        serde_json::from_slice::<Payload>(&payload).ok().map(|payload| payload.era)
+    }
 }
 
 impl Verifier {
     /// Signs a ticket.
     #[must_use]
-    pub fn issue_resume(&self, ticket: &ResumeTicket) -> String {
+    pub fn issue_resume(&self, ticket: &ResumeTicket, era: Era) -> String {
         let ResumeTicket { tenant, user, edge, session, id, issued_ms } = ticket.clone();
         let payload = Payload {
             iss: MESH_ISSUER.to_owned(),
@@ -58,6 +70,7 @@ impl Verifier {
             session,
             jti: HEXLOWER.encode(&id.to_be_bytes()),
             iat_ms: issued_ms,
+            era,
         };
         self.stream_key().sign(RESUME_TYPE, &payload)
     }
@@ -126,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_ticket_is_valid_at_any_edge_of_the_mesh_for_a_day() {
-        let signed = edge(5).issue_resume(&ticket());
+        let signed = edge(5).issue_resume(&ticket(), Era(3));
+        assert_eq!(ResumeTicket::era_of(&signed), Some(Era(3)));
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS), Ok(ticket()));
         let day = RESUME_TTL_S * 1_000;
         assert!(edge(5).verify_resume(&signed, NOW_MS + day - 1).is_ok());
@@ -139,7 +153,7 @@ mod tests {
     #[test]
     fn tickets_and_tokens_are_not_interchangeable() {
         let (edge, day_s) = (edge(5), 3_600);
-        let signed = edge.issue_resume(&ticket());
+        let signed = edge.issue_resume(&ticket(), Era(0));
         assert_eq!(edge.verify_any(&signed, NOW_MS), Err(AuthError::Type));
         let ResumeTicket { tenant, user, .. } = ticket();
         let identity = DevIssuer::from_seed([1; 32]).issue(&tenant, &user, None, day_s, NOW_MS);

@@ -15,7 +15,7 @@ use crate::handshake::{self, HandshakeError};
 use crate::handshake_limiter::HandshakeLimiter;
 use crate::link::Link;
 use crate::proof::IdentityError;
-use crate::{codes, review, tls};
+use crate::{codes, probe, review, tls, wildcard};
 
 /// Accepts connections until the node stops.
 pub(crate) async fn accept(ctx: Arc<NodeContext>) {
@@ -31,6 +31,9 @@ pub(crate) async fn accept(ctx: Arc<NodeContext>) {
             let limit = task.timings.dial;
             match timeout(limit, admit(&task, incoming)).await {
                 Ok(Ok(())) => {}
+                Ok(Err(error)) if !error.is_refusal() => {
+                    tracing::debug!(node = %task.node, %from, %error, "handshake interrupted")
+                }
                 // Nodes with a bad certificate or a mismatched world end up here. So can any
                 // unauthenticated client, which is why this log line is rate limited.
                 Ok(Err(error)) => {
@@ -49,19 +52,26 @@ pub(crate) async fn accept(ctx: Arc<NodeContext>) {
 
 async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialError> {
     let connection = incoming.await?;
-    let peer = verified_id(&connection)?;
-    if peer == ctx.node {
-        // The dialer has this node's own id: it is either this process or a duplicate of it.
-        connection.close(codes::PROTOCOL, b"the dialer has this node's own id");
-        return Err(DialError::Identity(IdentityError::Name("this node itself".to_owned())));
+    let subject = tls::verified_subject(review::peer_chain(&connection).as_deref())?;
+    if let Some(peer) = subject.node() {
+        check_peer(ctx, &peer, &connection)?;
     }
-    review::admit(ctx, &peer, &connection)?;
     let (send, recv) = connection.accept_bi().await?;
-    let mut control = Channel::direct(peer.clone(), send, recv, None);
-    if StreamHeader::from_bytes(&handshake::recv_frame(&mut control).await?)
-        .map_err(HandshakeError::from)?
-        != StreamHeader::Control
-    {
+    // The dialer's name may not be known yet, and is never read from the control channel.
+    let mut control = Channel::direct(ctx.node.clone(), send, recv, None);
+    let (peer, header) = wildcard::identify(&ctx.node, &subject, &mut control)
+        .await
+        .inspect_err(|error| connection.close(codes::ID_MISMATCH, error.to_string().as_bytes()))?;
+    if subject.name.is_none() {
+        check_peer(ctx, &peer, &connection)?;
+    }
+    if let StreamHeader::Probe { dial_back } = header {
+        // The prober reports a failure.
+        let _ = Box::pin(probe::respond(ctx, &peer, &mut control, dial_back)).await;
+        connection.closed().await;
+        return Ok(());
+    }
+    if header != StreamHeader::Control {
         connection.close(codes::PROTOCOL, b"the first stream must be the control stream");
         return Err(HandshakeError::Missing.into());
     }
@@ -74,7 +84,12 @@ async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialErr
     Ok(())
 }
 
-/// Returns the peer's node id from the certificate that TLS verified.
-fn verified_id(connection: &Connection) -> Result<NodeId, IdentityError> {
-    tls::verified_id(review::peer_chain(connection).as_deref())
+/// Closes the connection unless `peer` may have a link to this node.
+fn check_peer(ctx: &NodeContext, peer: &NodeId, connection: &Connection) -> Result<(), DialError> {
+    if *peer == ctx.node {
+        // The dialer has this node's own id: it is either this process or a duplicate of it.
+        connection.close(codes::PROTOCOL, b"the dialer has this node's own id");
+        return Err(DialError::Identity(IdentityError::Name("this node itself".to_owned())));
+    }
+    Ok(review::admit(ctx, peer, connection)?)
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use rustls_pki_types::CertificateDer;
-use wire::NodeId;
+use wire::{NodeId, NodeRole, RegionId};
 
 use crate::proof;
 
@@ -14,6 +14,8 @@ use crate::proof;
 pub struct Admission {
     /// The nodes allowed in the mesh. `None` allows any node with a valid certificate.
     pub allowlist: Option<BTreeSet<NodeId>>,
+    /// The regions whose edges are allowed even if they are not on the allowlist.
+    pub edge_pools: BTreeSet<RegionId>,
     /// Serial numbers of revoked certificates, in lowercase hexadecimal without leading zeros.
     pub revoked: BTreeSet<String>,
 }
@@ -31,12 +33,16 @@ pub struct InvalidSerial {
 /// The reason a node is rejected despite having passed the TLS handshake.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotAdmitted {
-    #[error("{0} is not on the allowlist: add it to nodes.toml on every node and reload")]
+    #[error("{0} is not on the allowlist: add it to nodes.toml on every node")]
     NotListed(NodeId),
     #[error("certificate {serial} of {node} is revoked: issue a new one")]
     Revoked { node: NodeId, serial: String },
     #[error("the certificate of {0} is no longer trusted")]
     Distrusted(NodeId),
+    #[error("the region of {0} already has the maximum number of edges")]
+    PoolFull(NodeId),
+    #[error("no core is connected to {0}")]
+    Unconfirmed(NodeId),
 }
 
 impl Admission {
@@ -61,8 +67,17 @@ impl Admission {
         Ok(serials)
     }
 
-    /// Returns whether the allowlist permits `node`.
+    /// Returns whether the allowlist or an edge pool permits `node`.
     pub(crate) fn allows(&self, node: &NodeId) -> bool {
+        self.lists(node) || self.is_pooled(node)
+    }
+
+    /// Returns whether `node` is permitted only as a member of an edge pool.
+    pub(crate) fn is_pooled(&self, node: &NodeId) -> bool {
+        node.role == NodeRole::Edge && self.edge_pools.contains(&node.region) && !self.lists(node)
+    }
+
+    fn lists(&self, node: &NodeId) -> bool {
         self.allowlist.as_ref().is_none_or(|allowlist| allowlist.contains(node))
     }
 

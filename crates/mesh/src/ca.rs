@@ -13,7 +13,7 @@ use rcgen::{
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use tasks::clock;
-use wire::NodeId;
+use wire::{NodeId, NodePattern};
 
 use crate::proof::{self, IdentityError};
 
@@ -86,7 +86,7 @@ impl MeshCa {
     /// # Errors
     /// Fails if the key or certificate cannot be generated.
     pub fn issue(&self, node: &NodeId) -> Result<Identity, CaError> {
-        let (cert, key) = self.sign(node, validity(CertificateParams::default()))?;
+        let (cert, key) = self.sign(&node.into(), validity(CertificateParams::default()))?;
         Ok(Identity {
             chain: vec![cert.der().clone()],
             key: PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
@@ -99,7 +99,7 @@ impl MeshCa {
     ///
     /// # Errors
     /// Fails if the key or certificate cannot be generated.
-    pub fn issue_pem(&self, node: &NodeId, days: u32) -> Result<IssuedPem, CaError> {
+    pub fn issue_pem(&self, node: &NodePattern, days: u32) -> Result<IssuedPem, CaError> {
         let mut params = CertificateParams::default();
         let now = rcgen::date_time_ymd(1970, 1, 1) + clock::unix_time();
         params.not_before = now - CLOCK_SLACK;
@@ -110,7 +110,7 @@ impl MeshCa {
 
     fn sign(
         &self,
-        node: &NodeId,
+        node: &NodePattern,
         mut params: CertificateParams,
     ) -> Result<(Certificate, KeyPair), CaError> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
@@ -166,12 +166,19 @@ impl Identity {
         Ok(Self { chain, key, authorities })
     }
 
-    /// Returns the node id in the certificate.
+    /// Returns the nodes that the certificate authenticates.
     ///
     /// # Errors
     /// Fails if the certificate does not contain exactly one valid node id.
-    pub fn node(&self) -> Result<NodeId, IdentityError> {
-        proof::node_of(&self.chain[0])
+    pub fn subject(&self) -> Result<NodePattern, IdentityError> {
+        proof::subject_of(&self.chain[0])
+    }
+
+    /// Returns the earliest expiry of the certificate, its intermediates and the authority that
+    /// signed them, in seconds since the Unix epoch.
+    #[must_use]
+    pub fn expires_at(&self) -> u64 {
+        proof::expires_at(&self.chain, &self.authorities)
     }
 }
 
@@ -184,12 +191,12 @@ fn certificates(
     found.ok().filter(|found| !found.is_empty()).ok_or(IdentityError::Pem(part))
 }
 
-/// Returns the node id in the first certificate in `pem`.
+/// Returns the nodes that the first certificate in `pem` authenticates.
 ///
 /// # Errors
 /// Fails if there is no certificate, or if it does not contain exactly one valid node id.
-pub fn node_of_pem(pem: &str) -> Result<NodeId, IdentityError> {
-    proof::node_of(&certificates(pem, "certificate")?[0])
+pub fn subject_of_pem(pem: &str) -> Result<NodePattern, IdentityError> {
+    proof::subject_of(&certificates(pem, "certificate")?[0])
 }
 
 /// Returns the serial number of the first certificate in `pem`, in the format of a revocation list.
@@ -212,7 +219,7 @@ impl Clone for Identity {
 
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Identity").field(&self.node().ok()).finish()
+        f.debug_tuple("Identity").field(&self.subject().ok()).finish()
     }
 }
 
@@ -226,11 +233,12 @@ mod tests {
         let ca = MeshCa::load(created.cert_pem(), &created.key_pem()).unwrap();
         let node: NodeId = "r3/edge/west-1".parse().unwrap();
         let identity = ca.issue(&node).unwrap();
-        assert_eq!(identity.node().unwrap(), node);
+        assert_eq!(identity.subject().unwrap().node(), Some(node));
         assert_eq!(identity.authorities, [created.cert]);
+        let node: NodePattern = "r3/edge/*".parse().unwrap();
         let pem = ca.issue_pem(&node, 90).unwrap();
         assert_eq!(
-            Identity::from_pem(&pem.cert, &pem.key, ca.cert_pem()).unwrap().node().unwrap(),
+            Identity::from_pem(&pem.cert, &pem.key, ca.cert_pem()).unwrap().subject().unwrap(),
             node
         );
         assert!(MeshCa::load("no", "pem").is_err());

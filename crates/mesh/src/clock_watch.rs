@@ -6,10 +6,13 @@ use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 use crate::context::NodeContext;
+use crate::review;
 
 /// Clock skew above which a warning is logged, in milliseconds.
 const WARN_SKEW_MS: i64 = 10_000;
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Number of intervals between checks for a link whose certificate has expired.
+const TICKS_PER_EXPIRY_CHECK: u64 = 10;
 
 /// Returns how far this machine's clock is ahead of the lower median of all clocks, in milliseconds
 /// (negative if it is behind). `others` holds each peer's clock minus ours.
@@ -19,12 +22,12 @@ fn skew_ms(others: impl IntoIterator<Item = i64>) -> i64 {
     -differences[(differences.len() - 1) / 2]
 }
 
-/// Periodically corrects the wall clock and logs skew, until the node stops.
+/// Periodically corrects the wall clock, logs skew and closes expired links, until the node stops.
 pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_skewed = false;
-    loop {
+    for tick in 1..u64::MAX {
         ticks.tick().await;
         let links = ctx.peers.links();
         let jump_ms = ctx.wall_clock.sample();
@@ -38,9 +41,15 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
                 "this machine's wall clock jumped, or the machine was suspended"
             );
         }
-        let differences = links.iter().filter(|link| link.is_healthy());
+        // Pooled edges have no vote, because one certificate can start any number of them.
+        let admission = ctx.admission();
+        let differences =
+            links.iter().filter(|link| link.is_healthy() && !admission.is_pooled(&link.peer));
         let ahead = skew_ms(differences.filter_map(|link| link.clock_difference()));
         ctx.wall_clock.correct(ahead);
+        if tick.is_multiple_of(TICKS_PER_EXPIRY_CHECK) {
+            review::close_expired_link(&ctx, ctx.wall_clock.unix_ms() / 1000);
+        }
         #[expect(
             clippy::cast_precision_loss,
             reason = "realistic millisecond offsets fit in an f64"

@@ -32,6 +32,11 @@ pub(crate) const PURPOSE: VarInt = VarInt::from_u32(21);
 /// The stream was aborted by the application.
 pub(crate) const ABORTED: VarInt = VarInt::from_u32(20);
 
+/// Returns whether a link that was closed with `code` needs an operator's attention.
+pub(crate) fn is_refusal(code: VarInt) -> bool {
+    [ID_MISMATCH, PROTOCOL, NOT_ADMITTED, STALE_INCARNATION, WORLD_MISMATCH, CLOCK].contains(&code)
+}
+
 /// Returns a human-readable description of `code`.
 pub(crate) fn name(code: VarInt) -> String {
     let code = u32::try_from(code.into_inner()).unwrap_or(u32::MAX);

@@ -59,6 +59,7 @@ pub(crate) struct NodeContext {
     pub(crate) tls: RwLock<Arc<Tls>>,
     pub(crate) transport: Arc<TransportConfig>,
     pub(crate) endpoint: Endpoint,
+    pub(crate) net: Arc<dyn net::Net>,
     pub(crate) peers: Arc<PeerTable>,
     pub(crate) gossip: GossipHandle,
     pub(crate) draining: watch::Sender<bool>,
@@ -138,6 +139,7 @@ impl NodeContext {
             &self.arrivals
         };
         if let Err(error) = queue.try_send(arrival) {
+            instruments::queue::dropped("mesh_accept");
             let (peer, purpose, channel) = error.into_inner();
             tracing::warn!(node = %self.node, %peer, ?purpose, "accept queue is full, rejecting a channel");
             channel.refuse(crate::codes::BUSY);

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::{ClientConfig, Connection, ConnectionError};
+use quinn::{ClientConfig, Connection, ConnectionError, TransportErrorCode};
 use tasks::Backoff;
 use tokio::time::{Instant, timeout};
 use wire::NodeId;
@@ -19,12 +19,14 @@ use crate::admission::NotAdmitted;
 use crate::channel::Channel;
 use crate::codes;
 use crate::context::NodeContext;
+use crate::error::RecvError;
 use crate::handshake::{self, HandshakeError};
 use crate::link::Link;
 use crate::link_driver;
 use crate::peer_table::Installed;
 use crate::proof::IdentityError;
-use crate::{review, tls};
+use crate::tls::{self, Tls};
+use crate::{edge_pool, review, wildcard};
 
 /// Time that the node with the larger id waits to be dialed.
 const DIAL_GRACE: Duration = Duration::from_millis(200);
@@ -55,16 +57,23 @@ pub(crate) enum DialError {
 impl DialError {
     /// Returns whether one side rejected the other. Retrying does not fix a rejection, so it is
     /// logged as a warning for the operator.
-    fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         match self {
             Self::Identity(_) | Self::NotAdmitted(_) => true,
-            Self::Handshake(error) => !matches!(error, HandshakeError::Send(_)),
-            Self::Connection(error) => matches!(
+            Self::Handshake(error) => !matches!(
                 error,
-                ConnectionError::ApplicationClosed(_)
-                    | ConnectionError::TransportError(_)
-                    | ConnectionError::ConnectionClosed(_)
+                HandshakeError::Send(_) | HandshakeError::Recv(RecvError::Broken(_))
             ),
+            Self::Connection(error) => match error {
+                ConnectionError::TransportError(_) => true,
+                ConnectionError::ApplicationClosed(close) => codes::is_refusal(close.error_code),
+                // An endpoint sends these while it is busy or shutting down.
+                ConnectionError::ConnectionClosed(close) => {
+                    ![TransportErrorCode::CONNECTION_REFUSED, TransportErrorCode::APPLICATION_ERROR]
+                        .contains(&close.error_code)
+                }
+                _ => false,
+            },
             Self::NoAddress | Self::Timeout(_) | Self::Connect(_) => false,
         }
     }
@@ -85,7 +94,13 @@ pub(crate) fn add_learned(
     incarnation: u64,
     addr: SocketAddr,
 ) {
-    if ctx.admission().allows(node) && ctx.peers.add_learned(node, incarnation, addr) {
+    if ctx.admission().allows(node) && edge_pool::has_room(ctx, node) {
+        add_admitted(ctx, node, incarnation, addr);
+    }
+}
+
+fn add_admitted(ctx: &Arc<NodeContext>, node: &NodeId, incarnation: u64, addr: SocketAddr) {
+    if ctx.peers.add_learned(node, incarnation, addr) {
         ctx.spawn("dial", maintain_link(ctx.clone(), node.clone()));
     }
 }
@@ -95,8 +110,13 @@ pub(crate) async fn maintain_link(ctx: Arc<NodeContext>, peer: NodeId) {
     let wanted = ctx.peers.dial_signal(&peer);
     let mut backoff = Backoff::new(ctx.timings.redial_min, ctx.timings.redial_max);
     let mut last_seen = Instant::now();
+    let mut has_warned = false;
     loop {
-        wait_for_link_loss(&ctx, &peer).await;
+        if ctx.peers.link(&peer).is_some() {
+            wait_for_link_loss(&ctx, &peer).await;
+            last_seen = Instant::now();
+        }
+        let has_left = edge_pool::has_left(&ctx, &peer).await;
         if !ctx.admission().allows(&peer) {
             ctx.peers.remove(&peer);
             tracing::info!(node = %ctx.node, %peer, "peer was removed from the allowlist, no longer dialing it");
@@ -104,7 +124,9 @@ pub(crate) async fn maintain_link(ctx: Arc<NodeContext>, peer: NodeId) {
         }
         if ctx.membership.borrow().is_alive(&peer) {
             last_seen = Instant::now();
-        } else if last_seen.elapsed() > FORGET_TIMEOUT && ctx.peers.forget(&peer) {
+        } else if (has_left || last_seen.elapsed() > FORGET_TIMEOUT)
+            && ctx.peers.forget(&peer, has_left)
+        {
             tracing::info!(node = %ctx.node, %peer, "forgotten");
             return;
         }
@@ -120,13 +142,13 @@ pub(crate) async fn maintain_link(ctx: Arc<NodeContext>, peer: NodeId) {
                 last_seen = Instant::now();
             }
             Err(error) => {
-                if ctx.peers.on_dial_failed(&peer, error.to_string()) {
-                    let node = &ctx.node;
-                    if error.is_refusal() {
-                        tracing::warn!(%node, %peer, %error, "link refused, retrying");
-                    } else {
-                        tracing::info!(%node, %peer, %error, "cannot reach a node, retrying");
-                    }
+                let is_first = ctx.peers.on_dial_failed(&peer, error.to_string());
+                has_warned &= !is_first;
+                if error.is_refusal() && !has_warned {
+                    has_warned = true;
+                    tracing::warn!(node = %ctx.node, %peer, %error, "link refused, retrying");
+                } else if is_first {
+                    tracing::info!(node = %ctx.node, %peer, %error, "cannot reach a node, retrying");
                 }
                 tokio::time::sleep(REDIAL_INTERVAL_MIN).await;
                 tokio::select! {
@@ -163,11 +185,12 @@ async fn dial(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
 
 async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
     let addr = ctx.peers.address(peer).ok_or(DialError::NoAddress)?;
-    let mut config = ClientConfig::new(Arc::new(ctx.tls().quic_client(peer)?));
+    let own_tls = ctx.tls();
+    let mut config = ClientConfig::new(Arc::new(own_tls.quic_client(peer)?));
     config.transport_config(ctx.transport.clone());
     let connection = ctx.endpoint.connect_with(config, addr, tls::SERVER_NAME)?.await?;
     review::admit(ctx, peer, &connection)?;
-    let result = exchange_hellos(ctx, peer, &connection).await;
+    let result = exchange_hellos(ctx, &own_tls, peer, &connection).await;
     match connection.close_reason() {
         // The peer's close reason is more informative than the stream error.
         Some(ConnectionError::ApplicationClosed(close)) if result.is_err() => {
@@ -183,11 +206,16 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
 
 async fn exchange_hellos(
     ctx: &Arc<NodeContext>,
+    own_tls: &Tls,
     peer: &NodeId,
     connection: &Connection,
 ) -> Result<(), DialError> {
     let (send, recv) = connection.open_bi().await?;
     let mut control = Channel::direct(peer.clone(), send, recv, None);
+    let peer_chain = review::peer_chain(connection);
+    wildcard::introduce((&ctx.node, own_tls), peer_chain.as_deref(), &mut control)
+        .await
+        .map_err(HandshakeError::from)?;
     let id = ctx.random();
     let hello = handshake::hello(ctx, id, ctx.peers.last_lost_id(peer));
     handshake::send_hello(&mut control, Some(&StreamHeader::Control), hello).await?;
@@ -239,7 +267,7 @@ pub(crate) fn install(
             let (peer, rtt) = (&link.peer, link.rtt());
             let (features, draining) = (&peer_hello.features, peer_hello.draining);
             tracing::info!(node = %ctx.node, %peer, ?rtt, %features, draining, "link up");
-            add_learned(ctx, peer, peer_hello.incarnation, peer_hello.addr);
+            add_admitted(ctx, peer, peer_hello.incarnation, peer_hello.addr);
             ctx.gossip.link_up(peer);
         }
     }

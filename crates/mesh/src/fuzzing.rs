@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
-use wire::NodeId;
+use wire::{NodeId, NodePattern};
 
 use crate::ca::{CaError, MeshCa};
 use crate::frames::Inbox;
@@ -14,9 +14,9 @@ pub use crate::gossip::fuzzing::{Listener, sample_datagrams};
 ///
 /// # Errors
 /// Fails if `der` is not a certificate or contains no valid node id.
-pub fn certificate(der: &[u8]) -> Result<(NodeId, String), IdentityError> {
+pub fn certificate(der: &[u8]) -> Result<(NodePattern, String), IdentityError> {
     let der = CertificateDer::from(der);
-    Ok((proof::node_of(&der)?, proof::serial_of(&der)?))
+    Ok((proof::subject_of(&der)?, proof::serial_of(&der)?))
 }
 
 /// Returns a certificate for `node`, issued by a new authority.

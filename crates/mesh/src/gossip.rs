@@ -32,6 +32,7 @@ use wire::NodeId;
 use self::handle::Event;
 use crate::context::NodeContext;
 use crate::dial;
+use crate::edge_pool;
 use crate::incarnation;
 use crate::membership::Membership;
 use filter::LocalView;
@@ -225,7 +226,7 @@ impl Gossip {
 
 impl LocalView for NodeContext {
     fn admits(&self, node: &NodeId) -> bool {
-        self.admission().allows(node)
+        self.admission().allows(node) && edge_pool::is_confirmed(self, node)
     }
 
     fn has_healthy_link(&self, node: &NodeId) -> bool {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use quinn::{Connection, VarInt};
 use wire::codec::CodecError;
 use wire::stream::{HEADER_BYTES_MAX, Hello, Notice, StreamHeader, WorldDigests};
-use wire::{NodeId, ZoneId};
+use wire::{NodeId, NodePattern, ZoneId};
 
 use crate::channel::Channel;
 use crate::codes;
@@ -18,7 +18,9 @@ use crate::incarnation;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("the node claims to be {claimed}, but its certificate is for {verified}")]
-    IdMismatch { claimed: NodeId, verified: NodeId },
+    IdMismatch { claimed: NodeId, verified: NodePattern },
+    #[error("a connection for {target} reached {actual}")]
+    Misdirected { target: NodeId, actual: NodeId },
     #[error("{0}")]
     World(#[from] WorldMismatch),
     #[error("the clock of {node} is more than a day ahead of this node's: synchronize both clocks")]
@@ -119,7 +121,7 @@ fn validate_hello(
     hello: &Hello,
 ) -> Result<(), (HandshakeError, VarInt)> {
     if hello.node != *verified {
-        let (claimed, verified) = (hello.node.clone(), verified.clone());
+        let (claimed, verified) = (hello.node.clone(), verified.into());
         return Err((HandshakeError::IdMismatch { claimed, verified }, codes::ID_MISMATCH));
     }
     check_worlds(&ctx.world.borrow(), &hello.world).map_err(|mismatch| {

@@ -14,6 +14,7 @@ use governor::clock::MonotonicClock;
 use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::HashMapStateStore;
 use governor::{Quota, RateLimiter};
+use instruments::queue;
 use quinn::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -43,8 +44,8 @@ pub(crate) struct HandshakeLimiter {
 impl HandshakeLimiter {
     pub(crate) fn new() -> Self {
         Self {
-            known: Arc::new(Semaphore::new(KNOWN_MAX)),
-            unknown: Arc::new(Semaphore::new(UNKNOWN_MAX)),
+            known: queue::semaphore("mesh_handshakes", KNOWN_MAX),
+            unknown: queue::semaphore("mesh_handshakes", UNKNOWN_MAX),
             known_rate: limiter(KNOWN_RATE),
             unknown_rate: limiter(UNKNOWN_RATE),
         }
@@ -78,6 +79,7 @@ impl HandshakeLimiter {
         if let Ok(permit) = permits.clone().try_acquire_owned() {
             Some((incoming, permit))
         } else {
+            queue::dropped("mesh_handshakes");
             incoming.refuse();
             None
         }

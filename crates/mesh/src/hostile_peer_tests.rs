@@ -11,7 +11,7 @@ use wire::codec::Unknown;
 use wire::stream::{Hello, Notice, Purpose, StreamHeader, WorldDigests};
 use wire::version::Features;
 
-use crate::ca::MeshCa;
+use crate::ca::{Identity, MeshCa};
 use crate::channel::Channel;
 use crate::error::{RecvError, SendError};
 use crate::node::Mesh;
@@ -53,7 +53,15 @@ impl Rogue {
         name: &str,
         to: &Mesh,
     ) -> Result<Self, ConnectionError> {
-        let tls = Tls::new(&node(name), ca.issue(&node(name)).unwrap()).unwrap();
+        Self::connect_with(ca.issue(&node(name)).unwrap(), name, to).await
+    }
+
+    pub(crate) async fn connect_with(
+        identity: Identity,
+        name: &str,
+        to: &Mesh,
+    ) -> Result<Self, ConnectionError> {
+        let tls = Tls::new(&node(name), identity).unwrap();
         let udp = net::Net::udp(&net::OsNet, "127.0.0.1:0".parse().unwrap()).unwrap();
         let socket = socket::wrap(udp, Mute::default(), PacketFilter::new(|_| true)).unwrap();
         let config = transport::endpoint(&[1; 32], 1, 1);

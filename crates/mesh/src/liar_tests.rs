@@ -4,7 +4,6 @@
 
 #![expect(clippy::disallowed_types, reason = "the unauthenticated client uses its own socket")]
 
-use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::time::Duration;
 
@@ -26,10 +25,10 @@ use crate::tls::{SERVER_NAME, Tls};
 
 fn admit_only(names: &[&str]) -> Admission {
     let allowlist = names.iter().map(|name| node(name)).collect();
-    Admission { allowlist: Some(allowlist), revoked: BTreeSet::new() }
+    Admission { allowlist: Some(allowlist), ..Admission::default() }
 }
 
-async fn close_reason(rogue: &Rogue) -> (VarInt, String) {
+pub(crate) async fn close_reason(rogue: &Rogue) -> (VarInt, String) {
     match timeout(DEADLINE, rogue.connection.closed()).await.unwrap() {
         ConnectionError::ApplicationClosed(close) => {
             (close.error_code, String::from_utf8_lossy(&close.reason).into_owned())
@@ -71,7 +70,7 @@ async fn an_unlisted_or_revoked_node_loses_its_link_and_reconnects_when_readmitt
     assert!(one.links().iter().all(|link| !link.up));
     one.set_admission(admit_only(&["r1/core/1", "r2/core/1"]));
     wait_for_liveness(&one, "r2/core/1", true).await;
-    one.set_admission(Admission { allowlist: None, revoked: [serial].into() });
+    one.set_admission(Admission { revoked: [serial].into(), ..Admission::default() });
     wait_for_liveness(&one, "r2/core/1", false).await;
     one.set_admission(Admission::default());
     wait_for_liveness(&one, "r2/core/1", true).await;
@@ -90,6 +89,35 @@ async fn a_link_is_closed_when_its_certificate_is_no_longer_trusted() {
     wait_for_liveness(&one, "r2/core/1", false).await;
     two.renew(new_ca.issue(two.node()).unwrap()).unwrap();
     wait_for_liveness(&one, "r2/core/1", true).await;
+}
+
+#[tokio::test]
+async fn links_with_expired_certificates_are_closed_one_at_a_time() {
+    let ca = MeshCa::create().unwrap();
+    let [one, two, three] = ["r1/core/1", "r1/core/2", "r1/core/3"]
+        .map(|name| Mesh::start(options(&ca, name)).unwrap());
+    for peer in [&two, &three] {
+        one.add_peer(peer.node(), peer.local_addr());
+        wait_for_liveness(&one, &peer.node().to_string(), true).await;
+    }
+    let links = one.ctx().peers.links();
+    for (after_s, expected) in [(0, 0), (1, 1)] {
+        crate::review::close_expired_link(one.ctx(), two.certificate_expiry() + after_s);
+        let closed = links.iter().filter(|link| link.connection.close_reason().is_some());
+        assert_eq!(closed.count(), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_untrusted_certificate_is_a_refusal_but_a_shutdown_is_not() {
+    let is_refusal = |error: ConnectionError| crate::dial::DialError::from(error).is_refusal();
+    let (ca, foreign) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
+    let [mesh, other] = [&ca, &foreign].map(|ca| Mesh::start(options(ca, "r1/core/1")).unwrap());
+    assert!(is_refusal(Rogue::connect(&ca, "r1/core/2", &other).await.err().unwrap()));
+    let (rogue, _control) = Rogue::handshake(&ca, "r1/core/2", &mesh).await;
+    mesh.ctx().endpoint.close(codes::SHUTDOWN, b"shutdown");
+    assert!(!is_refusal(rogue.connection.closed().await));
+    assert!(!is_refusal(Rogue::connect(&ca, "r1/core/2", &mesh).await.err().unwrap()));
 }
 
 #[tokio::test]

@@ -8,7 +8,8 @@
 //! `proof`) and send a hello that must match the certificate (`handshake`). If both dialed, the
 //! peer table keeps one of the two links. `link_driver` then serves the link: it accepts streams
 //! (`streams`), passes datagrams to `gossip`, and monitors the link's health. When the link is
-//! lost, `dial` starts over.
+//! lost, `dial` starts over. Autoscaled edges need not be listed (`edge_pool`), and can share a
+//! certificate (`wildcard`).
 //!
 //! # Channel lifecycle
 //! [`Mesh::open`] uses the direct link or a relay, depending on measured round-trip times
@@ -48,6 +49,7 @@ mod clock_watch;
 mod codes;
 mod context;
 mod dial;
+mod edge_pool;
 mod error;
 mod frames;
 #[cfg(feature = "fuzzing")]
@@ -70,6 +72,7 @@ mod options;
 mod packet_filter;
 mod peer_feedback;
 mod peer_table;
+mod probe;
 mod proof;
 mod raw_stream;
 mod relay;
@@ -81,14 +84,16 @@ mod streams;
 mod tls;
 mod transport;
 mod wall_clock;
+mod wildcard;
 
 pub use admission::{Admission, InvalidSerial};
-pub use ca::{CaError, Identity, IssuedPem, MeshCa, node_of_pem, serial_of_pem};
+pub use ca::{CaError, Identity, IssuedPem, MeshCa, serial_of_pem, subject_of_pem};
 pub use channel::{Channel, FEED_BYTES_MAX, Receiver, Sender};
 pub use error::{OpenError, RecvError, SendError, StartError};
 pub use membership::{Membership, NodeState};
 pub use node::{LinkStatus, Mesh};
 pub use options::{MeshOptions, PoolTimings, Timings};
+pub use probe::{ProbeReport, Prober};
 pub use proof::IdentityError;
 pub use transport::{CHANNELS_PER_LINK, LINK_SEND_BYTES, LINK_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 pub use wall_clock::WallClock;

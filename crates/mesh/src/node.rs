@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::queue;
 use parking_lot::{Mutex, RwLock};
 use quinn::{Endpoint, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tasks::Tasks;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 use wire::NodeId;
@@ -90,7 +91,7 @@ impl Mesh {
             features,
         } = options;
         let tls = Tls::new(&node, identity)?;
-        let secret = secret.unwrap_or_else(|| transport::secret_of(&tls));
+        let secret = secret.unwrap_or_else(|| transport::secret_of(&node, &tls));
         let server = transport::server(&tls, &timings)?;
         let mute = Mute::default();
         let failed = |error| StartError::Bind { bind, error };
@@ -109,9 +110,9 @@ impl Mesh {
         let tasks = Tasks::new("mesh");
         let (gossip, events) = GossipHandle::new();
         let (membership_out, membership) = watch::channel(Arc::default());
-        let (arrival_tx, arrivals) = mpsc::channel(ACCEPT_QUEUE);
-        let (call_tx, calls) = mpsc::channel(ACCEPT_QUEUE);
-        let (report_tx, reports) = mpsc::channel(ACCEPT_QUEUE);
+        let (arrival_tx, arrivals) = queue::channel("mesh_accept", ACCEPT_QUEUE);
+        let (call_tx, calls) = queue::channel("mesh_accept", ACCEPT_QUEUE);
+        let (report_tx, reports) = queue::channel("mesh_accept", ACCEPT_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: table,
             node,
@@ -127,13 +128,14 @@ impl Mesh {
             refusals: Mutex::default(),
             tls: RwLock::new(Arc::new(tls)),
             endpoint,
+            net,
             gossip,
             draining: watch::Sender::new(false),
             membership,
             arrivals: arrival_tx,
             report_arrivals: report_tx,
             call_arrivals: call_tx,
-            relays: Arc::new(Semaphore::new(RELAYED_MAX)),
+            relays: queue::semaphore("mesh_relays", RELAYED_MAX),
             rng: Mutex::new(StdRng::seed_from_u64(seed)),
             loopbacks: TaskTracker::new(),
             stop: tasks.stopping(),
@@ -260,6 +262,13 @@ impl Mesh {
         review::recheck_links(ctx);
     }
 
+    /// Returns whether this node's region admits unlisted edges. [`Mesh::links`] omits those that
+    /// have been down for a while.
+    #[must_use]
+    pub fn has_edge_pool(&self) -> bool {
+        self.ctx().admission().edge_pools.contains(&self.node().region)
+    }
+
     /// Updates this node's world and notifies the peers.
     pub fn set_world(&self, world: WorldDigests) {
         self.ctx().world.send_if_modified(|now| std::mem::replace(now, world.clone()) != world);
@@ -317,7 +326,7 @@ impl Mesh {
         ctx.peer_feedback.superseded_reason().filter(|_| !is_linked)
     }
 
-    /// Returns when this node's certificate expires, in seconds since the Unix epoch.
+    /// Returns when this node's certificate chain expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn certificate_expiry(&self) -> u64 {
         self.ctx().tls().expires_at()

@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use wire::NodeId;
 use wire::stream::REPORTED_LINKS_MAX;
+use wire::{NodeId, NodeRole, RegionId};
 
 use crate::link::Link;
 use crate::packet_filter::PacketFilter;
@@ -33,6 +33,8 @@ pub(crate) struct PeerTable {
 
 #[derive(Default)]
 struct Peer {
+    /// Whether an address has been recorded, which starts the peer's dial task.
+    has_dial_task: bool,
     /// The address configured by the operator.
     static_addr: Option<SocketAddr>,
     /// The latest known incarnation and its address, learned through gossip or from the peer's
@@ -125,8 +127,26 @@ impl PeerTable {
             tracing::warn!(node = %self.me, peer = %node, "peer table is full, ignoring this node");
             return false;
         }
-        change(peers.entry(node.clone()).or_default());
-        new
+        let peer = peers.entry(node.clone()).or_default();
+        change(peer);
+        !std::mem::replace(&mut peer.has_dial_task, true)
+    }
+
+    pub(crate) fn contains(&self, node: &NodeId) -> bool {
+        self.peers.lock().contains_key(node)
+    }
+
+    /// Returns the number of known edges in `region`.
+    pub(crate) fn edge_count(&self, region: RegionId) -> usize {
+        let peers = self.peers.lock();
+        peers.keys().filter(|node| (node.region, node.role) == (region, NodeRole::Edge)).count()
+    }
+
+    /// Returns whether another core has recently reported a link to `node`.
+    pub(crate) fn is_linked_to_a_core(&self, node: &NodeId) -> bool {
+        self.peers.lock().iter().any(|(id, peer)| {
+            id.role == NodeRole::Core && peer.has_reported() && peer.reported.contains_key(node)
+        })
     }
 
     /// Returns all peers with their addresses.
@@ -146,7 +166,7 @@ impl PeerTable {
 
     /// Returns the signal that requests an immediate dial to `node`.
     pub(crate) fn dial_signal(&self, node: &NodeId) -> Arc<Notify> {
-        self.peers.lock().entry(node.clone()).or_default().dial_now.clone()
+        self.peers.lock().get(node).map(|peer| peer.dial_now.clone()).unwrap_or_default()
     }
 
     /// Returns whether any known peer has this IP address.
@@ -241,11 +261,12 @@ impl PeerTable {
     }
 
     /// Removes a peer that is known only through gossip. Returns `false` if the peer has a link or
-    /// a configured address.
-    pub(crate) fn forget(&self, node: &NodeId) -> bool {
+    /// a configured address. A pooled edge has one only if it used to be listed, so that is ignored.
+    pub(crate) fn forget(&self, node: &NodeId, is_pooled: bool) -> bool {
         let mut peers = self.peers.lock();
-        let removable =
-            peers.get(node).is_some_and(|peer| peer.link.is_none() && peer.static_addr.is_none());
+        let removable = peers
+            .get(node)
+            .is_some_and(|peer| peer.link.is_none() && (is_pooled || peer.static_addr.is_none()));
         if removable {
             peers.remove(node);
         }

@@ -1,10 +1,10 @@
-//! Extracts the node id from a certificate, which must have exactly one URI SAN of the form
-//! `hearth://mesh/r1/core/2`.
+//! Extracts the subject from a certificate, which must have exactly one URI SAN of the form
+//! `hearth://mesh/r1/core/2`, or `hearth://mesh/r1/edge/*` for all nodes of a region and role.
 //!
 //! This module only parses certificates. `tls` verifies the chain.
 
 use rustls_pki_types::CertificateDer;
-use wire::NodeId;
+use wire::{NodeId, NodePattern};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -27,22 +27,25 @@ pub enum IdentityError {
     #[error("the certificate is that of {actual}, not of {expected}")]
     WrongNode {
         /// The node id in the certificate.
-        actual: NodeId,
+        actual: NodePattern,
         /// The expected node id.
         expected: NodeId,
     },
+    /// The certificate, an intermediate or the authority has expired.
+    #[error("the certificate, an intermediate or the CA has expired")]
+    Expired,
     /// The key and the certificate, or the authority, cannot be used for TLS.
     #[error("unusable for TLS: {0}")]
     Tls(String),
 }
 
-/// Returns the URI SAN that identifies `node`.
-pub(crate) fn uri_of(node: &NodeId) -> String {
-    format!("{PREFIX}{node}")
+/// Returns the URI SAN that identifies `subject`.
+pub(crate) fn uri_of(subject: &NodePattern) -> String {
+    format!("{PREFIX}{subject}")
 }
 
-/// Returns the node id in the certificate.
-pub(crate) fn node_of(cert: &CertificateDer<'_>) -> Result<NodeId, IdentityError> {
+/// Returns the nodes that the certificate authenticates.
+pub(crate) fn subject_of(cert: &CertificateDer<'_>) -> Result<NodePattern, IdentityError> {
     let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
     let names = cert.subject_alternative_name().map_err(|_| IdentityError::Malformed)?;
     let uris: Vec<&str> = names
@@ -76,10 +79,21 @@ pub(crate) fn normalize_serial(serial: &str) -> String {
     }
 }
 
-/// Returns when the certificate expires, in seconds since the Unix epoch.
-pub(crate) fn expires_at(cert: &CertificateDer<'_>) -> Result<u64, IdentityError> {
-    let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
-    Ok(u64::try_from(cert.validity().not_after.timestamp()).unwrap_or_default())
+/// Returns the earliest expiry in a chain, including the authority that signed it, in seconds since
+/// the Unix epoch. Other authorities, such as the previous one during a rotation, do not count.
+pub(crate) fn expires_at(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> u64 {
+    let (chain, authorities) = (parse_all(chain), parse_all(authorities));
+    let not_after = |cert: &X509Certificate<'_>| cert.validity().not_after.timestamp();
+    let signers = authorities.iter().filter(|authority| {
+        chain.iter().any(|cert| cert.verify_signature(Some(authority.public_key())).is_ok())
+    });
+    // An authority that was reissued with the same key is valid as long as its last certificate.
+    let earliest = chain.iter().map(not_after).chain(signers.map(not_after).max()).min();
+    earliest.and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or_default()
+}
+
+fn parse_all<'a>(certs: &'a [CertificateDer<'_>]) -> Vec<X509Certificate<'a>> {
+    certs.iter().filter_map(|cert| Some(X509Certificate::from_der(cert).ok()?.1)).collect()
 }
 
 #[cfg(test)]
@@ -98,16 +112,42 @@ mod tests {
 
     #[test]
     fn a_certificate_must_contain_exactly_one_node_id() {
-        let actual = node_of(&certificate(&["https://elsewhere/", "hearth://mesh/r1/core/2"]));
+        let actual = subject_of(&certificate(&["https://elsewhere/", "hearth://mesh/r1/core/2"]));
         assert_eq!(actual.unwrap().to_string(), "r1/core/2");
         for bad in [
             &[][..],
             &["hearth://mesh/r1/core/2", "hearth://mesh/r1/core/3"],
             &["hearth://mesh/r1/king/2"],
             &["hearth://mesh/r1/core/2/3"],
+            &["hearth://mesh/r1/*/2"],
+            &["hearth://mesh/*/edge/*"],
             &["hearth://other/r1/core/2"],
         ] {
-            assert!(matches!(node_of(&certificate(bad)), Err(IdentityError::Name(_))), "{bad:?}");
+            assert!(
+                matches!(subject_of(&certificate(bad)), Err(IdentityError::Name(_))),
+                "{bad:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_chain_expires_with_its_leaf_intermediate_or_own_authority() {
+        let params = |year: i32| {
+            let mut params = CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            params
+        };
+        let retired = params(2020).self_signed(&KeyPair::generate().unwrap()).unwrap();
+        for years in [[2030, 2040, 2040], [2040, 2030, 2040], [2040, 2040, 2030]] {
+            let [root, middle, leaf] =
+                years.map(|year| (params(year), KeyPair::generate().unwrap()));
+            let chain = [(&leaf, &middle), (&middle, &root)].map(|(subject, issuer)| {
+                let issuer = rcgen::Issuer::from_params(&issuer.0, &issuer.1);
+                subject.0.signed_by(&subject.1, &issuer).unwrap().der().clone()
+            });
+            let root = root.0.self_signed(&root.1).unwrap();
+            let authorities = [retired.der().clone(), root.der().clone()];
+            assert_eq!(expires_at(&chain, &authorities), 1_893_456_000, "{years:?}");
         }
     }
 
@@ -118,11 +158,11 @@ mod tests {
             at in 0usize..300,
             to: u8,
         ) {
-            let _ = node_of(&CertificateDer::from(bytes));
+            let _ = subject_of(&CertificateDer::from(bytes));
             let mut corrupted = certificate(&["hearth://mesh/r1/core/2"]).to_vec();
             let at = at % corrupted.len();
             corrupted[at] = to;
-            let _ = node_of(&CertificateDer::from(corrupted));
+            let _ = subject_of(&CertificateDer::from(corrupted));
         }
     }
 }

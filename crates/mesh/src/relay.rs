@@ -16,13 +16,14 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use wire::NodeId;
 use wire::stream::{Purpose, StreamHeader};
 
+use crate::admission::NotAdmitted;
 use crate::channel::Channel;
 use crate::codes;
 use crate::context::NodeContext;
 use crate::link::Link;
 use crate::open::open_header;
-use crate::streams::{self, HEADER_TIMEOUT};
-use crate::tls;
+use crate::streams::HEADER_TIMEOUT;
+use crate::{edge_pool, tls, wildcard};
 
 /// Maximum number of chunks forwarded per read.
 const READ_CHUNKS_MAX: usize = 32;
@@ -39,7 +40,9 @@ pub(crate) enum RelayError {
     #[error("{0}")]
     Identity(#[from] crate::proof::IdentityError),
     #[error("{0}")]
-    NotAdmitted(#[from] crate::admission::NotAdmitted),
+    NotAdmitted(#[from] NotAdmitted),
+    #[error("{0}")]
+    Handshake(#[from] crate::handshake::HandshakeError),
     #[error("end-to-end TLS: {0}")]
     Tls(#[from] std::io::Error),
     #[error("unexpected stream type or header on a relayed channel")]
@@ -58,12 +61,14 @@ pub(crate) async fn open(
     let mut outer = Channel::direct(via.peer.clone(), send, recv, None);
     outer.halves().0.send(StreamHeader::Relay(target.clone()).to_bytes()).await?;
     let raw = outer.into_raw().ok_or(RelayError::UnexpectedStream)?;
-    let connector = TlsConnector::from(Arc::new(ctx.tls().relayed_client(target)?));
+    let own_tls = ctx.tls();
+    let connector = TlsConnector::from(Arc::new(own_tls.relayed_client(target)?));
     let name = ServerName::try_from(tls::SERVER_NAME).expect("the constant is a valid server name");
     let tunnel = connector.connect(name, raw.into_pipe()).await?;
-    let peer_chain = tunnel.get_ref().1.peer_certificates();
-    ctx.admission().check(target, peer_chain.and_then(|chain| chain.first()))?;
+    let peer_chain = tunnel.get_ref().1.peer_certificates().map(<[_]>::to_vec);
+    ctx.admission().check(target, peer_chain.as_ref().and_then(|chain| chain.first()))?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
+    wildcard::introduce((&ctx.node, &*own_tls), peer_chain.as_deref(), &mut channel).await?;
     channel.halves().0.send(open_header(ctx, purpose)).await?;
     let link = ctx.peers.link(target);
     Ok(channel.with_features(link.map(|link| ctx.features.intersection(&link.features))))
@@ -77,6 +82,7 @@ pub(crate) async fn forward(
     channel: Channel,
 ) {
     let Ok(_permit) = ctx.relays.try_acquire() else {
+        instruments::queue::dropped("mesh_relays");
         tracing::warn!(node = %ctx.node, peer = %from.peer, %target, "too many relayed channels, rejecting a new one");
         return channel.refuse(codes::BUSY);
     };
@@ -146,9 +152,14 @@ pub(crate) async fn accept_relayed(
     origin: &NodeId,
     channel: Channel,
 ) {
-    let accepted = timeout(HEADER_TIMEOUT, handshake(ctx, via, channel)).await;
+    let accepted = timeout(HEADER_TIMEOUT, handshake(ctx, via, origin, channel)).await;
     let (peer, purpose, channel) = match accepted {
         Ok(Ok(arrival)) => arrival,
+        // Invalid certificates and records are reported as `InvalidData`.
+        Ok(Err(RelayError::Tls(error))) if error.kind() != std::io::ErrorKind::InvalidData => {
+            tracing::debug!(node = %ctx.node, via = %via.peer, %origin, %error, "relayed handshake interrupted");
+            return;
+        }
         Ok(Err(error)) => {
             tracing::warn!(node = %ctx.node, via = %via.peer, %origin, %error, "relayed channel rejected");
             return;
@@ -168,20 +179,22 @@ pub(crate) async fn accept_relayed(
 async fn handshake(
     ctx: &NodeContext,
     via: &Arc<Link>,
+    origin: &NodeId,
     channel: Channel,
 ) -> Result<(NodeId, Purpose, Channel), RelayError> {
     let raw = channel.into_raw().ok_or(RelayError::UnexpectedStream)?;
     let acceptor = TlsAcceptor::from(Arc::new(ctx.tls().relayed_server()?));
     let tunnel = acceptor.accept(raw.into_pipe()).await?;
     let peer_chain = tunnel.get_ref().1.peer_certificates();
-    let peer = tls::verified_id(peer_chain)?;
-    ctx.admission().check(&peer, peer_chain.and_then(|chain| chain.first()))?;
-    let mut channel = Channel::relayed(peer.clone(), TlsStream::Server(tunnel), via.hold());
-    match streams::read_header(&mut channel).await {
-        Ok(StreamHeader::Open { purpose, features }) => {
-            let shared = ctx.features.intersection(&features);
-            Ok((peer, purpose, channel.with_features(Some(shared))))
-        }
-        _ => Err(RelayError::UnexpectedStream),
+    let subject = tls::verified_subject(peer_chain)?;
+    ctx.admission().check(origin, peer_chain.and_then(|chain| chain.first()))?;
+    if !edge_pool::is_confirmed(ctx, origin) {
+        return Err(NotAdmitted::Unconfirmed(origin.clone()).into());
     }
+    let mut channel = Channel::relayed(origin.clone(), TlsStream::Server(tunnel), via.hold());
+    let (peer, header) = wildcard::identify(&ctx.node, &subject, &mut channel).await?;
+    let StreamHeader::Open { purpose, features } = header else {
+        return Err(RelayError::UnexpectedStream);
+    };
+    Ok((peer, purpose, channel.with_features(Some(ctx.features.intersection(&features)))))
 }

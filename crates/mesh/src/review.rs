@@ -7,7 +7,7 @@ use wire::NodeId;
 
 use crate::admission::NotAdmitted;
 use crate::context::NodeContext;
-use crate::{codes, tls};
+use crate::{codes, edge_pool, proof, tls};
 
 /// Returns the peer's certificate chain, leaf first.
 pub(crate) fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
@@ -22,7 +22,25 @@ pub(crate) fn admit(
 ) -> Result<(), NotAdmitted> {
     let chain = peer_chain(connection);
     let leaf = chain.as_deref().and_then(<[_]>::first);
-    ctx.admission().check(node, leaf).inspect_err(|error| refuse(connection, error))
+    let checked = if edge_pool::has_room(ctx, node) {
+        ctx.admission().check(node, leaf)
+    } else {
+        Err(NotAdmitted::PoolFull(node.clone()))
+    };
+    checked.inspect_err(|error| refuse(connection, error))
+}
+
+/// Closes one link that was authenticated with a certificate that has since expired. A peer that
+/// has renewed its certificate reconnects immediately. Certificates tend to expire together, and
+/// closing all links at once would look like a node failure.
+pub(crate) fn close_expired_link(ctx: &NodeContext, unix_s: u64) {
+    let expired = ctx.peers.links().into_iter().find(|link| {
+        peer_chain(&link.connection).is_some_and(|chain| proof::expires_at(&chain, &[]) < unix_s)
+    });
+    if let Some(link) = expired {
+        tracing::info!(node = %ctx.node, peer = %link.peer, "reauthenticating a link whose certificate has expired");
+        link.connection.close(codes::SUPERSEDED, b"the certificate of this link has expired");
+    }
 }
 
 /// Closes links whose peer is no longer admitted or trusted. Wakes the dial tasks of unlisted peers

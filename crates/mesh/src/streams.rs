@@ -38,7 +38,11 @@ pub(crate) async fn serve(
             return relay::accept_relayed(&ctx, &link, &origin, channel).await;
         }
         Ok(Ok(StreamHeader::Unknown(_))) => codes::UNSUPPORTED,
-        Ok(Ok(StreamHeader::Control)) | Err(_) => codes::PROTOCOL,
+        Ok(Ok(
+            StreamHeader::Control | StreamHeader::Between { .. } | StreamHeader::Probe { .. },
+        ))
+        | Err(_) => codes::PROTOCOL,
+        Ok(Err(_)) if link.connection.close_reason().is_some() => return,
         Ok(Err(_)) => codes::MALFORMED,
     };
     let (node, peer, reason) = (&ctx.node, &link.peer, codes::name(refusal));
@@ -47,7 +51,7 @@ pub(crate) async fn serve(
 }
 
 /// Reads the stream header, which is the first frame.
-pub(crate) async fn read_header(channel: &mut Channel) -> Result<StreamHeader, CodecError> {
+async fn read_header(channel: &mut Channel) -> Result<StreamHeader, CodecError> {
     match channel.halves().1.recv_up_to(HEADER_BYTES_MAX).await {
         Ok(Some(frame)) => StreamHeader::from_bytes(&frame),
         Ok(None) | Err(_) => Err(CodecError::Short),

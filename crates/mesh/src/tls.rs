@@ -6,6 +6,7 @@
 //! certificate verification.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -20,7 +21,7 @@ use rustls::{
     RootCertStore, ServerConfig, SignatureScheme, version,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use wire::NodeId;
+use wire::{NodeId, NodePattern};
 
 use crate::ca::Identity;
 use crate::proof::{self, IdentityError};
@@ -37,16 +38,24 @@ pub(crate) struct Tls {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
     identity: Identity,
+    /// The nodes that `identity` authenticates.
+    pub(crate) subject: NodePattern,
     client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Tls {
     /// Creates the builder for `identity`, which must belong to `node`.
     pub(crate) fn new(node: &NodeId, identity: Identity) -> Result<Self, IdentityError> {
-        let actual = identity.node()?;
-        if actual != *node {
+        let actual = identity.subject()?;
+        if !actual.matches(node) {
             return Err(IdentityError::WrongNode { actual, expected: node.clone() });
         }
+        let tls = Self::of(identity)?;
+        tls.client(node, wire::version::ALPN)?;
+        Ok(tls)
+    }
+
+    fn of(identity: Identity) -> Result<Self, IdentityError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         for authority in &identity.authorities {
@@ -59,11 +68,11 @@ impl Tls {
         let tls = Self {
             provider,
             roots,
+            subject: identity.subject()?,
             identity,
             client_verifier: Arc::new(AnyNodeVerifier { chain }),
         };
         tls.server(wire::version::ALPN)?;
-        tls.client(node, wire::version::ALPN)?;
         Ok(tls)
     }
 
@@ -94,13 +103,9 @@ impl Tls {
         self.identity.key.secret_der()
     }
 
-    /// Returns when this node's certificate expires, in seconds since the Unix epoch.
+    /// Returns when this node's certificate chain expires, in seconds since the Unix epoch.
     pub(crate) fn expires_at(&self) -> u64 {
-        self.identity
-            .chain
-            .first()
-            .and_then(|leaf| proof::expires_at(leaf).ok())
-            .unwrap_or_default()
+        self.identity.expires_at()
     }
 
     fn client(&self, expected: &NodeId, alpn: &[u8]) -> Result<ClientConfig, IdentityError> {
@@ -136,6 +141,20 @@ impl Tls {
     }
 }
 
+impl Identity {
+    /// Checks that peers with the same authorities would accept this identity now.
+    ///
+    /// # Errors
+    /// Fails if the key belongs to another certificate, the chain does not lead to one of the
+    /// authorities, or a certificate is not currently valid.
+    pub fn verify(&self) -> Result<(), IdentityError> {
+        if self.expires_at() <= UnixTime::now().as_secs() {
+            return Err(IdentityError::Expired);
+        }
+        verify_chain(&Tls::of(self.clone())?, &self.chain)
+    }
+}
+
 fn unusable(error: Error) -> IdentityError {
     IdentityError::Tls(error.to_string())
 }
@@ -156,17 +175,19 @@ impl std::fmt::Debug for Refused {
     }
 }
 
-/// Returns the peer's node id from the certificates that a completed handshake has verified.
-pub(crate) fn verified_id(
+/// Returns the peer's subject from the certificates that a completed handshake has verified.
+pub(crate) fn verified_subject(
     certificates: Option<&[CertificateDer<'_>]>,
-) -> Result<NodeId, IdentityError> {
-    proof::node_of(certificates.and_then(|chain| chain.first()).ok_or(IdentityError::Malformed)?)
+) -> Result<NodePattern, IdentityError> {
+    proof::subject_of(certificates.and_then(|chain| chain.first()).ok_or(IdentityError::Malformed)?)
 }
 
-/// Checks whether this chain would currently be accepted from a dialer.
+/// Checks whether this chain would currently be accepted from a dialer, had it not expired.
 pub(crate) fn verify_chain(tls: &Tls, chain: &[CertificateDer<'_>]) -> Result<(), IdentityError> {
     let (leaf, rest) = chain.split_first().ok_or(IdentityError::Malformed)?;
-    tls.client_verifier.verify_client_cert(leaf, rest, UnixTime::now()).map(drop).map_err(unusable)
+    let seconds = UnixTime::now().as_secs().min(proof::expires_at(chain, &[]));
+    let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+    tls.client_verifier.verify_client_cert(leaf, rest, at).map(drop).map_err(unusable)
 }
 
 /// A server certificate verifier that accepts only the expected node.
@@ -194,8 +215,8 @@ impl ServerCertVerifier for ExpectedNodeVerifier {
             now,
             self.algorithms.all,
         )?;
-        let actual = proof::node_of(end_entity).map_err(refused)?;
-        if actual != self.expected {
+        let actual = proof::subject_of(end_entity).map_err(refused)?;
+        if !actual.matches(&self.expected) {
             return Err(refused(IdentityError::WrongNode {
                 actual,
                 expected: self.expected.clone(),
@@ -246,7 +267,7 @@ impl ClientCertVerifier for AnyNodeVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        proof::node_of(end_entity).map_err(refused)?;
+        proof::subject_of(end_entity).map_err(refused)?;
         Ok(verified)
     }
 

@@ -11,6 +11,7 @@ use quinn::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use ring::hmac;
+use wire::NodeId;
 
 use crate::options::Timings;
 use crate::proof::IdentityError;
@@ -97,10 +98,16 @@ impl ConnectionIdGenerator for Cids {
 }
 
 /// Derives the node's secret from its private key, for use when none is configured.
-pub(crate) fn secret_of(tls: &Tls) -> [u8; 32] {
+pub(crate) fn secret_of(node: &NodeId, tls: &Tls) -> [u8; 32] {
     let mut secret = [0; 32];
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"hearth mesh node secret");
-    secret.copy_from_slice(hmac::sign(&key, tls.key_bytes()).as_ref());
+    let mut input = hmac::Context::with_key(&key);
+    input.update(tls.key_bytes());
+    if tls.subject.name.is_none() {
+        // Nodes that share a key must not reveal each other's reset tokens (RFC 9000, section 21.11).
+        input.update(node.name.as_str().as_bytes());
+    }
+    secret.copy_from_slice(input.sign().as_ref());
     secret
 }
 

@@ -39,7 +39,7 @@ fn a_key_readable_by_other_users_is_rejected() {
     let data = tempfile::tempdir().unwrap();
     DevIssuer::load_or_create(data.path()).unwrap();
     let path = data.path().join("dev.pem");
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o604)).unwrap();
     let error = DevIssuer::load(data.path()).unwrap_err();
     assert!(matches!(error, KeyError::Exposed(_)));
     assert!(error.to_string().contains("chmod 600"));

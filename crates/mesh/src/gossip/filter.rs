@@ -17,7 +17,7 @@ use super::member::Member;
 
 /// The local knowledge that updates are checked against.
 pub(super) trait LocalView {
-    /// Returns whether the allowlist permits `node`.
+    /// Returns whether `node` is listed, or is a pooled edge that is known to exist.
     fn admits(&self, node: &NodeId) -> bool;
     /// Returns whether this node has a healthy direct link to `node`.
     fn has_healthy_link(&self, node: &NodeId) -> bool;

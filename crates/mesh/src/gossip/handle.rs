@@ -1,6 +1,7 @@
 //! The handle through which the rest of the node sends events to the gossip task.
 
 use bytes::Bytes;
+use instruments::queue;
 use tokio::sync::{mpsc, oneshot};
 use wire::NodeId;
 
@@ -31,29 +32,35 @@ pub(crate) struct GossipHandle {
 
 impl GossipHandle {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Event>) {
-        let (events, received) = mpsc::channel(EVENTS_MAX);
+        let (events, received) = queue::channel("mesh_gossip", EVENTS_MAX);
         (Self { events }, received)
+    }
+
+    fn offer(&self, event: Event) {
+        if let Err(mpsc::error::TrySendError::Full(_)) = self.events.try_send(event) {
+            queue::dropped("mesh_gossip");
+        }
     }
 
     /// Queues a received datagram, or drops it if the queue is full.
     pub(crate) fn datagram(&self, from: &NodeId, datagram: Bytes) {
-        let _ = self.events.try_send(Event::Datagram { from: from.clone(), datagram });
+        self.offer(Event::Datagram { from: from.clone(), datagram });
     }
 
     /// Reports a new link. If the queue is full, the next periodic announcement covers it.
     pub(crate) fn link_up(&self, peer: &NodeId) {
-        let _ = self.events.try_send(Event::LinkUp(peer.clone()));
+        self.offer(Event::LinkUp(peer.clone()));
     }
 
     /// Reports that a peer has shut down. If the queue is full, the peer is detected as failed
     /// instead.
     pub(crate) fn left(&self, peer: &NodeId, incarnation: u64) {
-        let _ = self.events.try_send(Event::Left { peer: peer.clone(), incarnation });
+        self.offer(Event::Left { peer: peer.clone(), incarnation });
     }
 
     /// Triggers one round of false gossip, unless the queue is full.
     pub(crate) fn send_false_gossip(&self) {
-        let _ = self.events.try_send(Event::SendFalseGossip);
+        self.offer(Event::SendFalseGossip);
     }
 
     /// Announces that this node is leaving. Completes once the datagrams have been handed to the

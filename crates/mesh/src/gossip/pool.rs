@@ -14,7 +14,7 @@ use foca::{
 use rand_pcg::Pcg64Mcg;
 use rand_pcg::rand_core::SeedableRng;
 use tokio::time::Instant;
-use wire::{NodeId, RegionId};
+use wire::{NodeId, NodeRole, RegionId};
 
 use super::filter::{LocalView, Update};
 use super::member::Member;
@@ -31,6 +31,8 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 const ANNOUNCE_TO_DOWN_INTERVAL: Duration = Duration::from_secs(2);
 /// Retention time of a dead member's record.
 const REMEMBER_DOWN: Duration = Duration::from_secs(24 * 60 * 60);
+/// The same for edges, whose records would pile up because an autoscaler never reuses a name.
+const REMEMBER_DOWN_EDGE: Duration = Duration::from_secs(10 * 60);
 
 /// Minimum interval between refutations of this node's death. Bounds the cost of a peer that keeps
 /// declaring it dead.
@@ -405,6 +407,10 @@ impl Runtime<Member> for &mut Effects {
     }
 
     fn submit_after(&mut self, timer: Timer<Member>, after: Duration) {
+        let after = match &timer {
+            Timer::RemoveDown(member) if member.node.role == NodeRole::Edge => REMEMBER_DOWN_EDGE,
+            _ => after,
+        };
         self.timer_seq += 1;
         self.timers.insert((Instant::now() + after, self.timer_seq), timer);
     }

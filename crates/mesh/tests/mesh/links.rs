@@ -123,7 +123,7 @@ async fn a_mesh_rotates_its_authority_without_a_restart_or_a_lost_channel() {
     let both = format!("{}{}", old.ca.cert_pem(), new.cert_pem());
     for authority in [&old.ca, &new] {
         for mesh in [&a, &b] {
-            let pem = authority.issue_pem(mesh.node(), 90).unwrap();
+            let pem = authority.issue_pem(&mesh.node().into(), 90).unwrap();
             mesh.renew(Identity::from_pem(&pem.cert, &pem.key, &both).unwrap()).unwrap();
         }
     }

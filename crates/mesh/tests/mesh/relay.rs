@@ -141,11 +141,11 @@ async fn no_channel_is_relayed_to_a_node_with_a_revoked_certificate() {
     rig.conditions.cut(1, 3);
     relayed_via(&rig, &nodes).await;
     // The direct link was authenticated with the previous certificate, so it is not closed.
-    let pem = rig.ca.issue_pem(target, 1).unwrap();
+    let pem = rig.ca.issue_pem(&target.into(), 1).unwrap();
     nodes[2].renew(Identity::from_pem(&pem.cert, &pem.key, rig.ca.cert_pem()).unwrap()).unwrap();
     assert!(assert_echo(open(&nodes[0], target).await, "not revoked").await.is_relayed());
     let revoked = [serial_of_pem(&pem.cert).unwrap()].into();
-    nodes[0].set_admission(Admission { allowlist: None, revoked });
+    nodes[0].set_admission(Admission { revoked, ..Admission::default() });
     // The fallback is the silent direct link.
     let opened = nodes[0].open(target, wire::stream::Purpose::Control).await;
     assert!(!opened.is_ok_and(|channel| channel.is_relayed()));
