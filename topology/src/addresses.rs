@@ -14,16 +14,26 @@ use wire::{NodeId, NodeRole, RegionId};
 use crate::World;
 
 config::section! {
-    /// One node. Repeat the section for each node.
+    /// One node, or the edge pool of one region. Repeat the section for each.
     struct NodeEntry {
         /// The node's identity as region/role/name, where role is core, edge or worker. Must match
-        /// its certificate.
+        /// its certificate. "region/edge/*" admits every edge with a certificate for that region.
         id: String = required(r#""eu-west/core/1""#),
         /// UDP host:port at which other nodes reach it. Host names are resolved periodically.
-        mesh: HostPort = required(r#""10.0.0.1:7400""#),
+        /// Required, except for "region/edge/*", whose edges announce their own addresses.
+        mesh: Option<HostPort> = optional(r#""10.0.0.1:7400""#),
         /// Public URL for clients, without a trailing slash. Required for edges and not allowed for
-        /// other roles.
+        /// other roles. For "region/edge/*", the URL of the load balancer.
         url: Option<String> = optional(r#""https://eu-west.chat.example.org""#),
+    }
+    validate NodeEntry::validate;
+}
+
+impl NodeEntry {
+    fn validate(&self, table: &Table<'_>) {
+        if !table.contains("mesh") && !self.id.ends_with("/*") {
+            table.error("missing key \"mesh\" in [[node]]", "example: mesh = \"10.0.0.1:7400\"");
+        }
     }
 }
 
@@ -99,7 +109,11 @@ pub struct Address {
 
 /// The addresses of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Addresses(BTreeMap<NodeId, Address>);
+pub struct Addresses {
+    listed: BTreeMap<NodeId, Address>,
+    /// The client URL of each region that admits unlisted edges.
+    pools: BTreeMap<RegionId, String>,
+}
 
 impl Addresses {
     /// Reads `nodes.toml`. The file may list nodes beyond the world's initial ones, because regions
@@ -120,52 +134,79 @@ impl Addresses {
     }
 
     fn check(root: &Table<'_>, world: &World) -> Option<Self> {
-        let (mut addresses, errors) = (BTreeMap::new(), root.errors());
-        for Located { value: NodeEntry { id, mesh, url }, line } in root.read::<NodesFile>()?.nodes
-        {
-            let node = match world.parse_node_name(&id) {
-                Ok(node) => node,
-                Err(error) => {
-                    errors.add(line, error.to_string(), "example: id = \"eu-west/core/1\"");
-                    continue;
-                }
-            };
-            if let Some((problem, hint)) = url_error(&node, url.as_deref()) {
-                errors.add(line, format!("{id}: {problem}"), hint);
-            }
-            if let Some((other, _)) =
-                addresses.iter().find(|(_, it): &(_, &Address)| it.mesh == mesh)
-            {
-                let problem = format!("{} and {id} both use {mesh}", world.name_of(other));
-                errors.add(line, problem, "give each node a unique address");
-            } else if addresses.insert(node, Address { mesh, url }).is_some() {
-                errors.add(line, format!("{id} is listed twice"), "remove one of the entries");
+        let mut addresses = Self::default();
+        for Located { value: entry, line } in root.read::<NodesFile>()?.nodes {
+            if let Err((problem, hint)) = addresses.insert(entry, world) {
+                root.errors().add(line, problem, hint);
             }
         }
-        Some(Self(addresses))
+        Some(addresses)
     }
 
-    /// Returns the addresses of `node`.
+    /// Adds an entry. On failure, returns the problem and a hint.
+    fn insert(&mut self, entry: NodeEntry, world: &World) -> Result<(), (String, &'static str)> {
+        let NodeEntry { id, mesh, url } = entry;
+        let pattern = world
+            .parse_node_pattern(&id)
+            .map_err(|error| (error.to_string(), "example: id = \"eu-west/core/1\""))?;
+        let invalid = |problem: &str, hint: &'static str| Err((format!("{id}: {problem}"), hint));
+        if let Some((problem, hint)) = url_error(pattern.role, url.as_deref()) {
+            return invalid(problem, hint);
+        }
+        let is_duplicate = match (pattern.node(), mesh) {
+            (Some(node), Some(mesh)) => {
+                if let Some((other, _)) = self.iter().find(|(_, other)| other.mesh == mesh) {
+                    let problem = format!("{} and {id} both use {mesh}", world.name_of(other));
+                    return Err((problem, "give each node a unique address"));
+                }
+                self.listed.insert(node, Address { mesh, url }).is_some()
+            }
+            // The missing or invalid address has already been reported.
+            (Some(_), None) => false,
+            (None, _) if pattern.role != NodeRole::Edge => {
+                return invalid("only edges can join by pattern", "list each core and worker");
+            }
+            (None, Some(_)) => return invalid("each edge announces its address", "remove mesh"),
+            (None, None) => self.pools.insert(pattern.region, url.unwrap_or_default()).is_some(),
+        };
+        if is_duplicate {
+            return Err((format!("{id} is listed twice"), "remove one of the entries"));
+        }
+        Ok(())
+    }
+
+    /// Returns the addresses of a node that is listed by name.
     #[must_use]
     pub fn get(&self, node: &NodeId) -> Option<&Address> {
-        self.0.get(node)
+        self.listed.get(node)
     }
 
-    /// Returns all nodes and their addresses, ordered by ID.
+    /// Returns the nodes that are listed by name and their addresses, ordered by ID.
     pub fn iter(&self) -> impl Iterator<Item = (&NodeId, &Address)> {
-        self.0.iter()
+        self.listed.iter()
     }
 
-    /// Returns each edge with its region and client URL.
-    pub fn edges(&self) -> impl Iterator<Item = (&NodeId, RegionId, &str)> {
-        self.0
-            .iter()
-            .filter_map(|(node, address)| Some((node, node.region, address.url.as_deref()?)))
+    /// Returns the regions that admit unlisted edges.
+    pub fn pools(&self) -> impl Iterator<Item = RegionId> {
+        self.pools.keys().copied()
+    }
+
+    /// Returns the client URL of an edge: that of its own entry, or else that of its region's pool.
+    #[must_use]
+    pub fn url_of(&self, node: &NodeId) -> Option<&str> {
+        let pool = self.pools.get(&node.region).filter(|_| node.role == NodeRole::Edge);
+        self.get(node).map_or(pool, |address| address.url.as_ref()).map(String::as_str)
+    }
+
+    /// Returns the client URLs of all listed edges and pools.
+    pub fn urls(&self) -> impl Iterator<Item = &str> {
+        let listed = self.listed.values().filter_map(|address| address.url.as_ref());
+        listed.chain(self.pools.values()).map(String::as_str)
     }
 }
 
-fn url_error(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static str)> {
-    match (node.role, url) {
+fn url_error(role: NodeRole, url: Option<&str>) -> Option<(&'static str, &'static str)> {
+    match (role, url) {
         (NodeRole::Core | NodeRole::Worker, None) => None,
         (NodeRole::Core | NodeRole::Worker, Some(_)) => {
             Some(("only edges have a url", "remove it"))
@@ -189,8 +230,9 @@ fn url_error(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static
 #[must_use]
 pub fn example() -> String {
     let intro = "The addresses of all nodes in the mesh. Every node reads the same nodes.toml.\n\
-                 A running node applies changes on SIGHUP, except changes to its own entry.";
+                 A running node applies changes automatically, except changes to its own entry.";
     config::example(intro, FIELDS)
+        .replace("#mesh = \"10.0.0.1:7400\"  # optional", "mesh = \"10.0.0.1:7400\"")
 }
 
 #[cfg(test)]
@@ -212,12 +254,21 @@ mod tests {
             (core.mesh.host.as_str(), core.mesh.to_string().as_str()),
             ("::1", "[::1]:7400")
         );
-        let edges: Vec<_> = addresses
-            .edges()
-            .map(|(node, region, url)| (node.to_string(), region.0, url))
-            .collect();
-        assert_eq!(edges, [("r1/edge/spare".to_owned(), 1, "http://e:80")]);
+        assert_eq!(addresses.urls().collect::<Vec<_>>(), ["http://e:80"]);
         assert_eq!(addresses.iter().count(), 2);
+    }
+
+    #[test]
+    fn a_pool_covers_only_the_unlisted_edges_of_its_region() {
+        let pool = "[[node]]\nid = 'eu-west/edge/*'\nurl = 'http://pool'\n";
+        let listed = "[[node]]\nid = 'eu-west/edge/1'\nmesh = 'a:1'\nurl = 'http://own'\n";
+        let addresses = read(&format!("{pool}{listed}")).unwrap();
+        let urls = ["r1/edge/1", "r1/edge/x", "r2/edge/x", "r1/core/x"]
+            .map(|node| addresses.url_of(&node.parse().unwrap()));
+        assert_eq!(urls, [Some("http://own"), Some("http://pool"), None, None]);
+        assert!(read(&pool.repeat(2)).unwrap_err().contains("listed twice"));
+        assert!(read(&format!("{pool}mesh = 'a:1'")).unwrap_err().contains("remove mesh"));
+        assert!(read("[[node]]\nid = 'eu-west/core/*'").unwrap_err().contains("only edges"));
     }
 
     #[test]
@@ -273,6 +324,6 @@ mod tests {
     fn the_example_file_parses() {
         assert_eq!(read(&example()).unwrap().iter().count(), 1);
         let edge = example().replace("eu-west/core/1", "eu-west/edge/1").replace("#url", "url");
-        assert_eq!(read(&edge).unwrap().edges().count(), 1);
+        assert_eq!(read(&edge).unwrap().urls().count(), 1);
     }
 }

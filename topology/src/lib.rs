@@ -12,6 +12,7 @@
 //! | [`world`] | regions, zones, tenants and links, with lookups, delays and residency checks |
 //! | [`World::new_group_id`] and related | the ID and shard of a new conversation |
 //! | [`placement`] | the core that serves each shard, given the live cores |
+//! | [`region_change`] | the steps that add or remove a region |
 //!
 //! Placement only *proposes* an owner. Nodes with different views may propose different ones. The
 //! conditional claim in the store decides, and the losing node accepts the result.
@@ -21,10 +22,12 @@
 pub mod addresses;
 pub mod file;
 pub mod placement;
+pub mod region_change;
 pub mod world;
 
 pub use addresses::{Address, Addresses, HostPort};
 pub use placement::LiveNodes;
 pub use world::{
-    Fence, IdentityProvider, Jwks, Link, Region, ServeDecision, Tenant, Transit, World, Zone,
+    Fence, IdentityProvider, Jwks, Link, Region, RegionState, ServeDecision, Tenant, Transit,
+    World, Zone,
 };

@@ -6,7 +6,7 @@
 //! core, a multi-region shard moves to the first region in its successor order that has one. A
 //! single-region shard waits for its home region, because its data may exist nowhere else. If the
 //! home region is failed over, the shard moves to a successor too and stays there until the
-//! failback.
+//! failback. The first successor of a retired region acts as the home of its shards.
 //!
 //! The hash is SHA-256 over explicit bytes, because placement must be the same in every process of
 //! every build. `hashring`'s own hasher has fixed keys, but the bytes that `#[derive(Hash)]` feeds
@@ -113,7 +113,8 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<Nod
 pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
     let Some(zone) = world.zone(shard.zone) else { return false };
     owner(world, shard, live).as_ref() == Some(me)
-        && (me.region == shard.home || regions_with_live_cores(zone, live) >= zone.majority())
+        && (me.region == world.serving_home(shard)
+            || regions_with_live_cores(zone, live) >= zone.majority())
 }
 
 /// Returns whether `me` sees enough of a zone to conclude that an unreachable owner has failed. It
@@ -129,25 +130,30 @@ pub fn is_connected_to_zone<'a>(
     others: impl IntoIterator<Item = &'a NodeId>,
 ) -> bool {
     let Some(zone) = world.zone(zone) else { return false };
-    let inside = |node: &NodeId| node != me && zone.regions.contains(&node.region);
+    let is_active = |region: RegionId| zone.active_regions().any(|active| active == region);
+    let inside = |node: &NodeId| node != me && is_active(node.region);
     if !world.nodes().iter().any(inside) {
         return true;
     }
     let seen: BTreeSet<RegionId> =
         others.into_iter().filter(|node| inside(node)).map(|node| node.region).collect();
-    let own = usize::from(!seen.contains(&me.region));
+    let own = usize::from(is_active(me.region) && !seen.contains(&me.region));
     !seen.is_empty() && seen.len() + own >= zone.majority()
 }
 
 /// Returns the regions that may serve the shard in order of preference: the home region, its
 /// configured successors, and the rest of the zone, nearest first. For a single-region shard,
-/// returns only the home region, or all other regions if the home is failed over.
+/// returns only the home region, or all other active regions if the home is failed over.
 #[must_use]
 pub fn region_order(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<RegionId> {
     let mut order = home_and_others(world, shard);
     if shard.durability == Durability::Region {
-        if live.failed_over.contains(&(shard.zone, shard.home)) {
-            order.retain(|region| *region != shard.home);
+        let is_failed_over = |region: RegionId| live.failed_over.contains(&(shard.zone, region));
+        // Once a leaving region is failed over, its shards are placed as if it were retired.
+        order.retain(|region| !(world.is_leaving(*region) && is_failed_over(*region)));
+        if let Some(home) = order.first().copied().filter(|home| is_failed_over(*home)) {
+            let standby = world.zone(shard.zone).and_then(|zone| zone.standby);
+            order.retain(|region| *region != home && Some(*region) != standby);
         } else {
             order.truncate(1);
         }
@@ -156,13 +162,13 @@ pub fn region_order(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<Reg
 }
 
 fn home_and_others(world: &World, shard: &ShardId) -> Vec<RegionId> {
-    let (Some(zone), Some(home)) = (world.zone(shard.zone), world.region(shard.home)) else {
+    let (Some(zone), Some(home)) = (world.zone(shard.zone), world.any_region(shard.home)) else {
         return Vec::new();
     };
     if !world.has_shard(shard) {
         return Vec::new();
     }
-    let mut order = vec![home.id];
+    let mut order = vec![world.serving_home(shard)];
     let listed = home.successors.iter().copied().filter(|region| zone.regions.contains(region));
     for region in listed.chain(world.nearest_first(home.id, &zone.regions)) {
         if !order.contains(&region) {
@@ -211,7 +217,7 @@ impl Owners {
 }
 
 fn regions_with_live_cores(zone: &Zone, live: &LiveNodes) -> usize {
-    zone.regions.iter().filter(|region| live.in_region(**region).next().is_some()).count()
+    zone.active_regions().filter(|region| live.in_region(*region).next().is_some()).count()
 }
 
 /// One hash ring per region.

@@ -3,6 +3,7 @@
 mod claim;
 mod conversation_ids;
 mod geography;
+mod lifecycle;
 mod limits;
 mod naming;
 mod provider;
@@ -17,6 +18,7 @@ use wire::ids::NodeName;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
 use crate::file;
+pub use lifecycle::{ChangeRefused, RegionState};
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
 pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
@@ -28,8 +30,10 @@ pub use tenancy::{Tenancy, TenantMoved};
 pub struct World {
     /// Display name.
     pub name: String,
-    /// The regions in file order.
+    /// The regions in file order, without the retired ones.
     pub regions: Vec<Region>,
+    /// The regions that have been removed. IDs still refer to them.
+    pub retired: Vec<Region>,
     /// The zones in file order.
     pub zones: Vec<Zone>,
     /// The tenants in file order. Tools use the first one by default.
@@ -59,6 +63,8 @@ pub struct Region {
     /// The regions that take over its multi-region conversations if it is lost, in order of
     /// preference. Unlisted regions follow, nearest first.
     pub successors: Vec<RegionId>,
+    /// Whether the region is being added or removed.
+    pub state: RegionState,
 }
 
 /// A data residency zone: the set of regions that may store the data of its tenants.
@@ -70,6 +76,10 @@ pub struct Zone {
     pub name: String,
     /// The regions that may store the zone's data, in file order.
     pub regions: Vec<RegionId>,
+    /// The member of `regions` that is joining or leaving, if any.
+    pub standby: Option<RegionId>,
+    /// Former members. They store nothing, and their successors serve their shards.
+    pub retired: Vec<RegionId>,
     /// Whether edges outside the zone may relay its traffic.
     pub transit: Transit,
     /// Number of shards per home region and durability class for newly created conversations.
@@ -104,10 +114,10 @@ impl Zone {
         durability == Durability::Region || self.regions.len() >= 3
     }
 
-    /// Returns the number of regions that form a majority of this zone.
+    /// Returns the number of active regions that form a majority of this zone.
     #[must_use]
     pub fn majority(&self) -> usize {
-        self.regions.len() / 2 + 1
+        self.active_regions().count() / 2 + 1
     }
 }
 
@@ -234,7 +244,7 @@ impl World {
     /// Returns the name of a region, or `r<id>` if the region is unknown.
     #[must_use]
     pub fn region_name(&self, id: RegionId) -> String {
-        self.region(id).map_or_else(|| format!("r{}", id.0), |region| region.name.clone())
+        self.any_region(id).map_or_else(|| format!("r{}", id.0), |region| region.name.clone())
     }
 
     /// Returns the zone with this ID.
@@ -278,7 +288,7 @@ impl World {
     pub fn all_shards(&self) -> Vec<ShardId> {
         self.zones
             .iter()
-            .flat_map(|zone| zone.regions.iter().flat_map(|home| zone.shards_homed_in(*home)))
+            .flat_map(|zone| zone.homes().flat_map(|home| zone.shards_homed_in(home)))
             .collect()
     }
 
@@ -293,7 +303,7 @@ impl World {
     #[must_use]
     pub fn has_shard(&self, shard: &ShardId) -> bool {
         self.zone(shard.zone).is_some_and(|zone| {
-            zone.regions.contains(&shard.home)
+            zone.homes().any(|home| home == shard.home)
                 && zone.offers(shard.durability)
                 && shard.n < zone.max_shards()
         })

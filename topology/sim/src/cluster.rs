@@ -15,7 +15,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use store::Store;
 use store::simulated::Simulated;
-use topology::World;
+use topology::{RegionState, World};
 use wire::version::Features;
 use wire::{NodeId, RegionId};
 
@@ -32,6 +32,8 @@ const STORE_IP: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 0, 0, 1);
 pub struct Cluster {
     /// The world, keys and certificates that the nodes share.
     pub resources: Arc<NodeResources>,
+    /// The world of nodes that start from now on. At first it lacks a joining region.
+    pub world: Arc<World>,
     pub fabric: Fabric,
     pub store: Arc<Simulated>,
     /// The protocol features of nodes that start from now on.
@@ -89,11 +91,15 @@ impl Cluster {
         }
         configure_links(world, &mut fabric);
         let store = Arc::new(datacenters::replicas(world, rng.random()));
+        let initial = Arc::new(without_joining(world));
+        initial.zones.iter().for_each(|zone| store.set_zone(zone.id, &zone.regions));
+        world.retired.iter().for_each(|region| store.retire(region.id));
         let resources = Arc::new(NodeResources::generate(Arc::clone(world))?);
         let mutation = mutant.map(|mutant| Mutation::new(mutant, Arc::clone(&store)));
         let (features, now) = (Features::all(), Duration::ZERO);
         Ok(Self {
             resources,
+            world: initial,
             fabric,
             store,
             features,
@@ -138,19 +144,20 @@ impl Cluster {
         self.now += self.tick;
     }
 
-    /// Starts a process on a node's machine, unless it already has one.
+    /// Starts a process on a node's machine, unless it has one or its region is not in service.
     ///
     /// # Errors
     /// Fails if the node is not in the world or its runtime cannot be created.
     pub fn start(&mut self, id: &NodeId) -> anyhow::Result<()> {
         let incarnation = nodes::IncarnationOptions {
+            world: Arc::clone(&self.world),
             seed: self.rng.random(),
             features: self.features.clone(),
             objects: self.objects.get(&id.region).cloned(),
         };
         let store = self.store_of(id.region)?;
         let node = self.nodes.get_mut(id).with_context(|| format!("no node {id}"))?;
-        if node.machine.is_on() {
+        if node.machine.is_on() || self.world.region(id.region).is_none() {
             return Ok(());
         }
         self.fabric.set_disconnected(node.machine.ip, false);
@@ -269,6 +276,18 @@ impl Cluster {
     pub fn store_runtime(&self) -> Option<tokio::runtime::Handle> {
         self.store_machine.handle()
     }
+}
+
+/// Returns the world as it was before its joining region was entered.
+fn without_joining(world: &World) -> World {
+    let mut world = world.clone();
+    for joining in world.regions.extract_if(.., |region| region.state == RegionState::Joining) {
+        for zone in &mut world.zones {
+            zone.regions.retain(|region| *region != joining.id);
+            zone.standby = None;
+        }
+    }
+    world
 }
 
 /// Applies the world's delays and loss rates to the network.

@@ -2,6 +2,7 @@
 //! them.
 
 use topology::World;
+use topology::region_change::Direction;
 use wire::{NodeId, RegionId};
 
 /// A scheduled fault.
@@ -48,6 +49,9 @@ pub enum Fault {
     /// Fails over a live or lost region with `--accept-loss`, retrying the command until it
     /// succeeds. The region is failed back at the end.
     FailOver { region: RegionId },
+    /// Adds a joining region or removes an active one, after any earlier change has finished. It is
+    /// not undone at the end.
+    ChangeRegion { region: RegionId, direction: Direction },
     /// Drains all nodes of a region. They return to service at the end.
     DrainRegion { region: RegionId },
     /// Partitions two regions. The partition heals at the end.
@@ -151,6 +155,10 @@ impl Fault {
             Self::Drain { node } => format!("drain of {node}"),
             Self::LoseRegion { region } => format!("loss of region {}", name(region)),
             Self::FailOver { region } => format!("failover of region {}", name(region)),
+            Self::ChangeRegion { region, direction } => match direction {
+                Direction::Add => format!("addition of region {}", name(region)),
+                Direction::Remove => format!("removal of region {}", name(region)),
+            },
             Self::DrainRegion { region } => format!("drain of region {}", name(region)),
             Self::Cut { a, b, direction, traffic } => {
                 let kind = match traffic {
@@ -216,6 +224,7 @@ impl Fault {
             | Self::Drain { node } => vec![node.region],
             Self::LoseRegion { region }
             | Self::FailOver { region }
+            | Self::ChangeRegion { region, .. }
             | Self::DrainRegion { region }
             | Self::ReplicaDown { region, .. }
             | Self::SlowDisk { region, .. }

@@ -1,5 +1,7 @@
 //! Starts and ends faults in a [`Cluster`].
 
+mod region_change;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +16,7 @@ use wire::{NodeId, RegionId};
 
 use crate::cluster::Cluster;
 use crate::fault::{CutDirection, CutTraffic, Fault};
+use crate::mutant::Mutant;
 use crate::nodes::NodeService;
 
 /// Period over which a draining edge redirects its sessions.
@@ -37,6 +40,7 @@ pub struct Injector {
     mesh_cuts: BTreeMap<(RegionId, RegionId), u32>,
     store_cuts: BTreeMap<(RegionId, RegionId), u32>,
     rolling: Option<Rolling>,
+    changes: region_change::Changes,
     commands: Vec<FailoverCommand>,
     false_gossipers: Vec<NodeId>,
     last_false_gossip: Duration,
@@ -64,7 +68,10 @@ enum Stage {
 impl Injector {
     /// Creates an injector. `flaps` sets the reconnect interval of each region's clients.
     #[must_use]
-    pub fn new(flaps: BTreeMap<RegionId, watch::Sender<Option<u64>>>) -> Self {
+    pub fn new(
+        flaps: BTreeMap<RegionId, watch::Sender<Option<u64>>>,
+        mutant: Option<Mutant>,
+    ) -> Self {
         let (mesh_cuts, store_cuts) = (BTreeMap::new(), BTreeMap::new());
         Self {
             flaps,
@@ -72,6 +79,7 @@ impl Injector {
             mesh_cuts,
             store_cuts,
             rolling: None,
+            changes: region_change::Changes::new(mutant),
             commands: Vec::new(),
             false_gossipers: Vec::new(),
             last_false_gossip: Duration::ZERO,
@@ -103,6 +111,7 @@ impl Injector {
                 cluster.store.crash(*region, Crash::Process);
             }
             Fault::FailOver { region } => self.queue_command(cluster, *region, true),
+            Fault::ChangeRegion { region, direction } => self.changes.queue(*region, *direction),
             Fault::Cut { a, b, direction, traffic } => {
                 for link in directions(*a, *b, *direction) {
                     self.cut(cluster, link, *traffic, true);
@@ -171,8 +180,8 @@ impl Injector {
                 self.set_replica_fault(cluster, fault, false)
             }
             Fault::Flap { region, .. } => self.flap(*region, None),
-            // A rolling restart ends when its last node has restarted.
-            Fault::RollingRestart { .. } => {}
+            // These end when their last step is done.
+            Fault::RollingRestart { .. } | Fault::ChangeRegion { .. } => {}
         }
         Ok(())
     }
@@ -184,6 +193,7 @@ impl Injector {
     pub fn advance(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         self.send_commands(cluster);
         self.send_false_gossip(cluster);
+        self.advance_change(cluster)?;
         let Some(rolling) = &mut self.rolling else { return Ok(()) };
         match rolling.current.take() {
             None => match rolling.remaining.pop_front() {
@@ -215,7 +225,7 @@ impl Injector {
     /// Returns whether a rolling restart or an admin command is still in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.rolling.is_some() || !self.commands.is_empty()
+        self.rolling.is_some() || !self.commands.is_empty() || self.unfinished_step().is_some()
     }
 
     /// Queues a failover or failback command, replacing any earlier command for the region.

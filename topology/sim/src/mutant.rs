@@ -92,6 +92,10 @@ pub enum Mutant {
     ErasureLedgerIgnored,
     /// An erased user who is added to a conversation stays in it.
     LateJoinIgnored,
+    /// A region is added and removed without repairing the replicas.
+    RepairSkipped,
+    /// A leaving region's replica is dropped before its shards are handed over.
+    ReplicaDroppedEarly,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.

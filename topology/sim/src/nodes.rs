@@ -152,6 +152,8 @@ fn ip(region: RegionId, role: u8, n: u8) -> IpAddr {
 /// Options for one incarnation of a node.
 #[derive(Clone)]
 pub struct IncarnationOptions {
+    /// The world file at the time when the node starts.
+    pub world: Arc<World>,
     /// Seed for the mesh's random choices.
     pub seed: u64,
     /// The protocol features that the node supports.
@@ -188,10 +190,11 @@ async fn assemble(
     let address = |node: &NodeId| SocketAddr::new(node_ip(node), MESH_PORT);
     let identity = resources.identities.get(node).context("the node is not in the world")?.clone();
     let mut options = MeshOptions::new(node.clone(), identity, address(node), Arc::new(SimNet));
-    let others = resources.world.nodes().into_iter().filter(|other| other != node);
+    let world = incarnation.world;
+    let others = world.nodes().into_iter().filter(|other| other != node);
     options.peers = others.map(|other| (other.clone(), address(&other))).collect();
-    options.admission.allowlist = Some(resources.world.nodes().into_iter().collect());
-    options.world = resources.world.digests();
+    options.admission.allowlist = Some(world.nodes().into_iter().collect());
+    options.world = world.digests();
     options.seed = incarnation.seed;
     options.features = incarnation.features;
     let objects = incarnation.objects.filter(|_| node.role == NodeRole::Core);
@@ -199,7 +202,6 @@ async fn assemble(
         options.features.offer(COMPLIANCE);
     }
     let mesh = Mesh::start(options)?;
-    let world = Arc::clone(&resources.world);
     let service = match node.role {
         NodeRole::Core => {
             let consumers = match objects {

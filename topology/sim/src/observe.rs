@@ -176,7 +176,7 @@ impl Observer {
 /// Returns the shards that no core serves.
 #[must_use]
 pub fn unserved(cluster: &Cluster) -> Vec<ShardId> {
-    without_owner(cluster, cluster.resources.world.all_shards(), |_| true)
+    without_owner(cluster, cluster.world.all_shards(), |_| true)
 }
 
 /// Returns the shards that still have changes to salvage.

@@ -186,7 +186,7 @@ impl<'a> Run<'a> {
             );
             workloads.insert(region.id, workload);
         }
-        let injector = Injector::new(flaps);
+        let injector = Injector::new(flaps, options.mutant);
         let observer = Observer::default();
         Ok(Self {
             scenario,
@@ -210,7 +210,7 @@ impl<'a> Run<'a> {
             observe::unserved(&run.cluster).is_empty()
         })?;
         let population =
-            Arc::new(Population::draw(&self.scenario.world, &self.scenario.load, &mut self.rng));
+            Arc::new(Population::draw(&self.cluster.world, &self.scenario.load, &mut self.rng));
         let conversations = self.create_conversations(&population)?;
         if self.scenario.fails_over() {
             let forkable = conversations
@@ -345,6 +345,10 @@ impl<'a> Run<'a> {
         }
         // A rolling restart or an admin command may outlast the quiet period.
         self.poll_until(SETTLE_TIMEOUT, |run| !run.injector.is_busy())?;
+        if let Some(step) = self.injector.unfinished_step() {
+            let detail = format!("a region change is stuck at {step:?}");
+            self.ledger.record_violation("not-converged", millis(self.cluster.now()), detail);
+        }
         Ok(spans)
     }
 
@@ -409,8 +413,9 @@ impl<'a> Run<'a> {
 
     fn evaluate(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
         let VerdictInputs { population, conversations, invitations, spans, origin } = verdict;
+        let world = Arc::clone(&self.cluster.world);
         let (logs, frames, annotations) =
-            verdict::read_logs(&mut self.cluster, &self.scenario.world, conversations)?;
+            verdict::read_logs(&mut self.cluster, &world, conversations)?;
         self.hash_client_view();
         Ok(verdict::evaluate(&Evidence {
             scenario: self.scenario,

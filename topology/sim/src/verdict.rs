@@ -108,8 +108,9 @@ pub fn read_logs(
 /// Returns the shards that a conversation may have been in.
 fn possible_shards(world: &World, conversation: &SimConversation) -> Vec<ShardId> {
     let original = conversation.id.shard;
-    let regions =
-        world.zone(original.zone).map_or_else(|| vec![original.home], |zone| zone.regions.clone());
+    let regions = world
+        .zone(original.zone)
+        .map_or_else(|| vec![original.home], |zone| zone.homes().collect());
     regions.into_iter().map(|home| ShardId { home, ..original }).collect()
 }
 
@@ -125,8 +126,11 @@ fn read_logs_once(
         .collect();
     let read: Arc<Mutex<(Logs, Frames, Annotations)>> = Arc::default();
     for conversation in conversations {
-        let (store, read, id) =
-            (cluster.store.store(conversation.id.shard.home), Arc::clone(&read), conversation.id);
+        let (store, read, id) = (
+            cluster.store.store(world.serving_home(&conversation.id.shard)),
+            Arc::clone(&read),
+            conversation.id,
+        );
         runtime.spawn(async move {
             let reader = UserId::new("checker").expect("the ID is short and ASCII");
             if let Ok(changes) = store.changes(id, 0, CHANGES_MAX).await
@@ -140,8 +144,9 @@ fn read_logs_once(
     }
     for shard in shards.iter().copied() {
         let (replicas, read) = (Arc::clone(&cluster.store), Arc::clone(&read));
+        let home = world.serving_home(&shard);
         runtime.spawn(async move {
-            if let Ok(frames) = durable::read(replicas, shard).await {
+            if let Ok(frames) = durable::read(replicas, shard, home).await {
                 read.lock().1.insert(shard, frames);
             }
         });
@@ -205,7 +210,7 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
     {
         broken("unreadable", format!("the log of {} could not be read", conversation.id.shard));
     }
-    let world = &evidence.scenario.world;
+    let world = &evidence.cluster.world;
     for (invariant, detail) in
         durable::check(evidence.frames, evidence.logs, &evidence.cluster.store, world)
     {

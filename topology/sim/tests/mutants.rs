@@ -96,6 +96,11 @@ fn detect(mutant: Mutant) -> Option<String> {
             | Mutant::ErasureSkipsLeft
             | Mutant::ErasureLedgerIgnored
             | Mutant::LateJoinIgnored => in_small_world(include_str!("erasure.toml")),
+            Mutant::RepairSkipped | Mutant::ReplicaDroppedEarly => {
+                let world =
+                    |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());
+                Scenario::parse(include_str!("region-change.toml"), &world).unwrap()
+            }
             Mutant::GhostsStay => {
                 let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()

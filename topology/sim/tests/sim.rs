@@ -362,3 +362,14 @@ fn assert_seeds_pass(
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert!(tally.acked > 0, "nothing was acknowledged in any of {} seeds", tally.seeds);
 }
+
+#[test]
+#[ignore = "soak: regions"]
+fn a_region_is_added_and_another_removed_without_losing_a_change() {
+    let world = topology::World::parse(include_str!("../worlds/growing.toml")).unwrap();
+    for (seed, fence) in [(1, Fence::Read), (2, Fence::Lease)] {
+        let world = |_: &str| Ok(with_fence(&world, fence));
+        let scenario = Scenario::parse(include_str!("region-change.toml"), &world).unwrap();
+        assert_passed(&run_seed(&scenario, seed));
+    }
+}

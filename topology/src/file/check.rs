@@ -34,7 +34,10 @@ pub(super) fn world(file: WorldFile, errors: &Diagnostics) -> World {
     check_unique("tenant", "name", tenants.iter().map(|it| &it.name), errors);
 
     let names = Names::new(&regions, &zones);
-    let regions = regions.into_iter().map(|raw| region(raw.value, &names, errors)).collect();
+    let lines: Vec<_> = regions.iter().map(|raw| raw.line).collect();
+    let regions: Vec<Region> =
+        regions.into_iter().map(|raw| region(raw.value, &names, errors)).collect();
+    let ids: Vec<RegionId> = regions.iter().map(|region| region.id).collect();
     let zones: Vec<Zone> = zones.into_iter().map(|raw| zone(raw, &names, errors)).collect();
     let mut tenants: Vec<_> =
         tenants.into_iter().filter_map(|raw| tenant(raw, &names, &zones, errors)).collect();
@@ -43,7 +46,14 @@ pub(super) fn world(file: WorldFile, errors: &Diagnostics) -> World {
     }
     let links = links(&raw_links, &names, errors);
     let (name, reloaded) = (name.unwrap_or_default(), ReloadedTenants::default());
-    World { name, regions, zones, tenants, links, reloaded }
+    let mut world = World { name, regions, retired: Vec::new(), zones, tenants, links, reloaded };
+    world.apply_states();
+    for (id, line) in ids.into_iter().zip(lines) {
+        if let Err(refused) = world.check_state(id) {
+            errors.add(line, refused.problem, refused.hint);
+        }
+    }
+    world
 }
 
 /// Resolves the names that sections use to refer to each other.
@@ -133,6 +143,7 @@ fn region(raw: sections::Region, names: &Names, errors: &Diagnostics) -> Region 
         edges: raw.edges,
         cores: raw.cores,
         successors: names.regions(&raw.successors, errors),
+        state: raw.state,
     }
 }
 
@@ -161,6 +172,8 @@ fn zone(raw: Located<sections::Zone>, names: &Names, errors: &Diagnostics) -> Zo
         id: ZoneId(raw.id.map_or(0, |id| id.value)),
         name,
         regions,
+        standby: None,
+        retired: Vec::new(),
         transit: raw.transit,
         shards: raw.shards,
         fence: raw.fence,

@@ -5,7 +5,7 @@ use config::{Located, section};
 use serde::Deserialize;
 use wire::Durability;
 
-use crate::world::{ClaimValues, Fence, TenantLimits, Transit};
+use crate::world::{ClaimValues, Fence, RegionState, TenantLimits, Transit};
 
 pub(super) type Text = Located<String>;
 
@@ -49,6 +49,9 @@ section! {
         /// Regions that take over its multi-region conversations if it fails, in order of
         /// preference. Unlisted regions follow, nearest first.
         successors: Vec<Text> = default("[]"),
+        /// "joining", "active", "leaving" or "retired". Change it only as `hearth region add` and
+        /// `hearth region remove` instruct. A retired region stays in the file and in its zones.
+        state: RegionState = default(r#""active""#),
     }
 }
 

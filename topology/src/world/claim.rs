@@ -18,9 +18,11 @@ impl World {
             self.zones.iter().map(|zone| (zone.id, digest([zone.founding_line()]))).collect();
         founding.sort_unstable();
         let mut lines: Vec<String> = self.zones.iter().map(zone_line).collect();
-        lines.extend(self.regions.iter().map(|region| {
-            let super::Region { id, name, lat, lon, edges, cores, successors } = region;
-            format!("region {id:?} {name} {lat} {lon} {edges} {cores} {successors:?}")
+        lines.extend(self.regions.iter().chain(&self.retired).map(|region| {
+            let super::Region { id, name, lat, lon, edges, cores, successors, state } = region;
+            // Release 0.1.0 has no states, and must compute the same digest for the same file.
+            let state = if *state == super::RegionState::Active { "" } else { state.name() };
+            format!("region {id:?} {name} {lat} {lon} {edges} {cores} {successors:?}{state}")
         }));
         lines.extend(self.tenants.iter().map(|tenant| {
             let super::Tenant { id, zone, durability, home, providers, .. } = tenant;
@@ -81,6 +83,12 @@ mod tests {
             zone.regions.reverse();
         }
         world
+    }
+
+    /// The lines contain `Debug` output, so an unrelated change could make versions disagree.
+    #[test]
+    fn the_default_world_has_the_same_digest_as_in_the_first_release() {
+        assert_eq!(World::default_world().digests().digest, 0x5e31_9d7f_7e74_a324);
     }
 
     #[test]

@@ -16,12 +16,12 @@ impl World {
     pub fn default_home(&self, tenant: &TenantId, origin: RegionId) -> Option<RegionId> {
         let zone = self.zone_of(tenant)?;
         let configured = self.tenancy(tenant)?.home;
-        configured.or_else(|| self.nearest_first(origin, &zone.regions).first().copied())
+        let active: Vec<_> = zone.active_regions().collect();
+        configured.or_else(|| self.nearest_first(origin, &active).first().copied())
     }
 
     /// Returns the ID of a new group. `random` must be 16 unpredictable bytes. Returns `None` if
-    /// the tenant is unknown, or if its zone does not include `home` or does not offer
-    /// `durability`.
+    /// the tenant is unknown, or if its zone does not [accept](Zone::accepts) the group.
     #[must_use]
     pub fn new_group_id(
         &self,
@@ -31,7 +31,7 @@ impl World {
         random: [u8; 16],
     ) -> Option<ConversationId> {
         let zone = self.zone_of(tenant)?;
-        if !zone.regions.contains(&home) || !zone.offers(durability) {
+        if !zone.accepts(home, durability) {
             return None;
         }
         let shard =
@@ -73,7 +73,7 @@ impl World {
         let zone = self.zone(zone)?;
         let classes = [Durability::MultiRegion, Durability::Region];
         let durability = classes.into_iter().find(|class| zone.offers(*class))?;
-        let shard = ShardId { zone: zone.id, home: *zone.regions.iter().min()?, durability, n: 0 };
+        let shard = ShardId { zone: zone.id, home: zone.homes().min()?, durability, n: 0 };
         Some(ConversationId { kind: ConversationKind::Registry, shard, unique: [0; 16] })
     }
 

@@ -48,7 +48,7 @@ impl World {
         if let Some(link) = self.link(a, b) {
             return link.delay_ms;
         }
-        match (self.region(a), self.region(b)) {
+        match (self.any_region(a), self.any_region(b)) {
             (Some(a), Some(b)) => great_circle_km(a, b) * DETOUR / FIBRE_KM_PER_MS,
             _ => 0.0,
         }

@@ -1,7 +1,7 @@
 //! Converts between human-readable node names such as `eu-west/core/1` and node IDs such as
 //! `r1/core/1`.
 
-use wire::NodeId;
+use wire::{NodeId, NodePattern};
 
 use super::World;
 
@@ -23,6 +23,14 @@ impl World {
     /// # Errors
     /// Fails if the text is malformed or the region is not in the world.
     pub fn parse_node_name(&self, text: &str) -> Result<NodeId, NodeNameError> {
+        self.parse_node_pattern(text)?.node().ok_or_else(|| NodeNameError::Form(text.to_owned()))
+    }
+
+    /// Like [`World::parse_node_name`], but also accepts a wildcard such as `eu-west/edge/*`.
+    ///
+    /// # Errors
+    /// Fails if the text is malformed or the region is not in the world.
+    pub fn parse_node_pattern(&self, text: &str) -> Result<NodePattern, NodeNameError> {
         let malformed = || NodeNameError::Form(text.to_owned());
         let (name, rest) = text.split_once('/').ok_or_else(malformed)?;
         let Some(region) = self.region_by_name(name) else {
@@ -35,9 +43,15 @@ impl World {
     /// Returns the human-readable name of a node, such as `eu-west/core/1`.
     #[must_use]
     pub fn name_of(&self, node: &NodeId) -> String {
-        let id = node.to_string();
+        self.name_of_pattern(&node.into())
+    }
+
+    /// Returns the human-readable form of a pattern, such as `eu-west/edge/*`.
+    #[must_use]
+    pub fn name_of_pattern(&self, pattern: &NodePattern) -> String {
+        let id = pattern.to_string();
         let rest = id.split_once('/').map_or("", |(_, rest)| rest);
-        format!("{}/{rest}", self.region_name(node.region))
+        format!("{}/{rest}", self.region_name(pattern.region))
     }
 }
 

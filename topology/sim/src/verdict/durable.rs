@@ -9,7 +9,7 @@ use store::StoreError;
 use store::simulated::Simulated;
 use topology::World;
 use wire::change::Change;
-use wire::{ConversationId, Durability, ShardId};
+use wire::{ConversationId, Durability, RegionId, ShardId};
 
 use super::{Logs, amendments, salvage};
 
@@ -24,8 +24,9 @@ pub type Frames = BTreeMap<ShardId, Vec<LogFrame>>;
 pub(super) async fn read(
     replicas: Arc<Simulated>,
     shard: ShardId,
+    home: RegionId,
 ) -> Result<Vec<LogFrame>, StoreError> {
-    let store = replicas.store(shard.home);
+    let store = replicas.store(home);
     let starts = store.lease(shard).await?.starts;
     let mut from = store.trimmed(shard).await?.unwrap_or_default();
     let trimmed = replicas.full_log(shard).into_iter().filter(|row| row.at.slot < from);

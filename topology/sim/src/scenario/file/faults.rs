@@ -2,6 +2,7 @@
 
 use config::{Diagnostics, Kind, Located, Section as _, Table, suggest};
 use topology::World;
+use topology::region_change::Direction;
 use wire::{NodeId, RegionId};
 
 use super::{millis, seconds};
@@ -61,6 +62,8 @@ pub(super) const KINDS: &[(&str, &[&str])] = &[
     ("lose-region", &["region"]),
     ("fail-over", &["region"]),
     ("drain-region", &["region"]),
+    ("add-region", &["region"]),
+    ("remove-region", &["region"]),
     ("cut", &["between", "ways", "what"]),
     ("loss", &["between", "share"]),
     ("delay", &["between", "extra_ms"]),
@@ -157,6 +160,8 @@ fn fault(
         "lose-region" => Fault::LoseRegion { region: region()? },
         "fail-over" => Fault::FailOver { region: region()? },
         "drain-region" => Fault::DrainRegion { region: region()? },
+        "add-region" => Fault::ChangeRegion { region: region()?, direction: Direction::Add },
+        "remove-region" => Fault::ChangeRegion { region: region()?, direction: Direction::Remove },
         "cut" => link().map(|(a, b)| Fault::Cut { a, b, direction: ways, traffic: what })?,
         "loss" => link().zip(share).map(|((a, b), share)| Fault::Loss { a, b, share })?,
         "delay" => {

@@ -1,6 +1,7 @@
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use topology::World;
+use topology::region_change::Direction;
 use wire::RegionId;
 
 use super::faults::{COMMON_KEYS, FaultKeys, KINDS};
@@ -62,6 +63,7 @@ fn omitted_keys_have_their_defaults() {
 fn every_kind_of_fault_is_parsed() {
     let (eu, us) = (RegionId(1), RegionId(2));
     let node = "r2/core/1".parse::<wire::NodeId>().unwrap();
+    let change = |direction| Fault::ChangeRegion { region: us, direction };
     let cases = [
         ("kind = \"kill\"\nnode = \"us-east/core/1\"", Fault::Kill { node: node.clone() }),
         ("kind = \"power-loss\"\nnode = \"r2/core/1\"", Fault::PowerLoss { node: node.clone() }),
@@ -116,6 +118,8 @@ fn every_kind_of_fault_is_parsed() {
             Fault::Flap { region: eu, every_ms: 90 },
         ),
         ("kind = \"fail-over\"\nregion = \"us-east\"", Fault::FailOver { region: us }),
+        ("kind = \"add-region\"\nregion = \"us-east\"", change(Direction::Add)),
+        ("kind = \"remove-region\"\nregion = \"us-east\"", change(Direction::Remove)),
         ("kind = \"rolling-restart\"", Fault::RollingRestart { is_upgrade: false }),
     ];
     for (keys, expected) in &cases {
