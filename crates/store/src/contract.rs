@@ -19,6 +19,7 @@
 //! Methods that return [`Cas`](conversation::shard::Cas) are conditional writes. A majority of the
 //! zone decides them, regardless of durability. Only [`Leases`] has conditional writes.
 
+mod bulk;
 mod leases;
 mod log;
 mod marks;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use encryption::ZoneKeys;
 use wire::{Position, RegionId, ShardId, ZoneId};
 
+pub use self::bulk::{Bulk, ExportPage};
 pub use self::leases::{CoreKey, Leases};
 pub use self::log::Log;
 pub use self::marks::{Mark, Marks};

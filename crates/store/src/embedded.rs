@@ -42,6 +42,7 @@ mod highwater;
 mod journal;
 mod linger;
 mod merge;
+mod migrations;
 mod queue;
 mod recover;
 mod region_replica;
@@ -69,8 +70,8 @@ use self::highwater::HighWaterMark;
 use self::recover::{OpenAttempt, Opened};
 use self::region_replica::{RegionReplica, Shared};
 use crate::cell::Table;
-use crate::contract::Store;
-use crate::quorum::{ConditionalWrites, Coordinator};
+use crate::contract::{Bulk, Store};
+use crate::quorum::{ConditionalWrites, Coordinator, ZoneCells};
 
 /// The state of a region's replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -247,13 +248,23 @@ impl Embedded {
     /// restored.
     #[must_use]
     pub fn store(&self, region: RegionId) -> Arc<dyn Store> {
-        Arc::new(Coordinator {
+        Arc::new(self.coordinator(region))
+    }
+
+    /// Returns a region's handle for exporting or importing a zone.
+    #[must_use]
+    pub fn bulk(&self, region: RegionId, zone: ZoneId) -> Arc<dyn Bulk> {
+        Arc::new(ZoneCells { coordinator: self.coordinator(region), zone })
+    }
+
+    fn coordinator(&self, region: RegionId) -> Coordinator<Arc<Shared>> {
+        Coordinator {
             replicas: Arc::clone(&self.shared),
             region,
             target_region: region,
             is_local: false,
             conditional: Arc::clone(&self.conditional),
-        })
+        }
     }
 
     /// Stops a region's replica immediately, even in the middle of a write, and discards its queued

@@ -18,6 +18,7 @@ use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, 
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use encryption::ZoneKeys;
 use futures_util::future::BoxFuture;
+use instruments::requests::Outcome;
 use smol_str::SmolStr;
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
@@ -30,6 +31,7 @@ use crate::contract::{
     CoreKey, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome, ReactionKey,
     ReactorPage, ScanPage, Store, StoreError, StoredRows,
 };
+use crate::metered::Metered;
 
 /// Adapts a [`Layer`] to the [`Store`] trait.
 pub struct Layered<L>(pub L);
@@ -116,6 +118,16 @@ macro_rules! layer {
             impl<L: Layer> $group for Layered<L> {$(
                 async fn $name(&self $(, $arg: $($amp)? $ty)*) -> Result<$out, StoreError> {
                     self.0.$name($($arg),*).await
+                }
+            )*}
+
+            #[async_trait]
+            impl $group for Metered {$(
+                async fn $name(&self $(, $arg: $($amp)? $ty)*) -> Result<$out, StoreError> {
+                    let timer = Self::start_timer(stringify!($group), stringify!($name));
+                    let result = self.0.$name($($arg),*).await;
+                    timer.finish(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });
+                    result
                 }
             )*}
         )*

@@ -9,6 +9,7 @@
 //! | [`contract`] | the [`Store`] trait and the guarantees of every implementation |
 //! | [`layer`] | store middleware, for encryption, tests and the simulator |
 //! | [`encrypted()`] | the layer that encrypts frames and row values at rest |
+//! | [`metered()`] | counts and times every operation |
 //! | [`conformance`] | the test suite that every store passes |
 //! | [`embedded`] | single machine: one fjall database per region, with verification and repair |
 //! | [`scylla`] | multiple machines: a ScyllaDB or Cassandra cluster with a datacenter in each region |
@@ -21,20 +22,23 @@ pub mod conformance;
 pub mod contract;
 pub mod embedded;
 pub mod layer;
+pub mod restore;
 pub mod scylla;
 pub mod simulated;
 
 mod cell;
 mod encrypted;
+mod metered;
 mod purge;
 mod quorum;
 mod rows;
 mod trimmed;
 
+pub use contract::{Bulk, ExportPage, Purge, PurgeOutcome, SettledLog};
 pub use contract::{
     ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey,
     ReactorPage, ScanPage, Store, StoreError,
 };
-pub use contract::{Purge, PurgeOutcome, SettledLog};
 pub use encrypted::encrypted;
 pub use layer::{Layer, Layered, Operation};
+pub use metered::metered;

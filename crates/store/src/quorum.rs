@@ -14,6 +14,7 @@
 //! A zone's data is never sent to a region outside the zone, because all targets come from
 //! [`Coordinator::regions`].
 
+mod bulk;
 mod conditional;
 mod handle;
 mod rows;
@@ -33,6 +34,7 @@ use crate::cell::{Cell, Stored, Table};
 use crate::contract::{PurgeOutcome, StoreError};
 use crate::purge::{Filter, Purges};
 
+pub(crate) use bulk::ZoneCells;
 pub(crate) use conditional::ConditionalWrites;
 
 /// Minimum page size of a scan that continues after removed rows, which usually come in runs.
@@ -95,6 +97,11 @@ pub(crate) struct Scan {
 pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
     /// Returns the regions in which a zone's data may be stored.
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>>;
+
+    /// Returns whether the region has been removed. Rows may still refer to it.
+    fn is_retired(&self, _region: RegionId) -> bool {
+        false
+    }
 
     /// Returns whether this region's replica is open. If it is not, the region's handle fails.
     fn is_open(&self, region: RegionId) -> bool;
@@ -189,7 +196,8 @@ impl<R: Replicas> Coordinator<R> {
     fn regions(&self, zone: ZoneId, data_region: RegionId) -> Result<Arc<[RegionId]>, StoreError> {
         let not_in_zone = StoreError::NotInZone { region: self.region, zone };
         let regions = self.replicas.zone(zone).ok_or_else(|| not_in_zone.clone())?;
-        if !regions.contains(&self.region) || !regions.contains(&data_region) {
+        let is_known = regions.contains(&data_region) || self.replicas.is_retired(data_region);
+        if !regions.contains(&self.region) || !is_known {
             return Err(not_in_zone);
         }
         if self.replicas.is_open(self.region) { Ok(regions) } else { Err(StoreError::Closed) }

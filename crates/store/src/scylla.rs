@@ -16,6 +16,7 @@
 //! | `lease` | the conditional writes |
 //! | `rows` | statements for projection rows |
 //! | `senders` | bounds the size of the partitions that hold deduplication rows |
+//! | `bulk` | table scans and bulk writes, for backups |
 //! | `handle` | the implementation of the contract |
 //!
 //! ## Consistency
@@ -38,6 +39,7 @@ pub mod datacenters;
 pub mod schema;
 pub mod scratch;
 
+mod bulk;
 mod call;
 mod cores;
 mod failed_over;
@@ -99,6 +101,10 @@ pub struct ScyllaOptions {
     pub datacenters: Vec<(RegionId, String)>,
     /// The zones and the regions in which their data may be stored.
     pub zones: Vec<(ZoneId, Vec<RegionId>)>,
+    /// The region that is joining or leaving its zones. Its datacenter may lack replicas.
+    pub standby: Option<RegionId>,
+    /// The regions that have been removed. They store nothing, but rows still refer to them.
+    pub retired: Vec<RegionId>,
     /// The immutable parameters of each zone, as one line of text. They are written with the schema
     /// and compared at every startup.
     pub founding_params: Vec<(ZoneId, String)>,
@@ -135,6 +141,8 @@ impl ScyllaOptions {
             region,
             datacenters,
             zones,
+            standby: None,
+            retired: Vec::new(),
             founding_params: Vec::new(),
             log_retention: Vec::new(),
             copies: 3,

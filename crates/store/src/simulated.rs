@@ -164,6 +164,22 @@ impl Simulated {
         }
     }
 
+    /// Changes the replicas of a zone. Like `ALTER KEYSPACE`, it copies no data.
+    pub fn set_zone(&self, zone: ZoneId, regions: &[RegionId]) {
+        self.network.set_zone(zone, regions);
+    }
+
+    /// Removes a region from all zones and destroys its replica.
+    pub fn retire(&self, region: RegionId) {
+        self.network.retire(region);
+    }
+
+    /// Returns whether a region's replica is running.
+    #[must_use]
+    pub fn is_up(&self, region: RegionId) -> bool {
+        crate::quorum::Replicas::is_open(&self.network, region)
+    }
+
     /// Replaces the fault profile for subsequent messages.
     pub fn set_fault_profile(&self, fault_profile: FaultProfile) {
         self.network.set_fault_profile(fault_profile);

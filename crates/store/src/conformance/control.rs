@@ -2,7 +2,7 @@
 
 use conversation::shard::{Cas, FenceMode, Lease, Nonce};
 use futures_util::future::join_all;
-use wire::{Durability, Epoch, NodeId, Slot};
+use wire::{Durability, Epoch, Era, NodeId, Restore, Slot};
 
 use super::{Fixture, REGIONS};
 
@@ -12,6 +12,7 @@ pub(super) async fn cases(fixture: &Fixture<'_>) {
     exactly_one_of_many_concurrent_claims_is_applied(fixture).await;
     only_the_current_claim_can_be_sealed_and_only_once(fixture).await;
     the_fence_only_rises_and_every_region_sees_it(fixture).await;
+    only_one_claim_enters_an_era(fixture).await;
     the_key_record_changes_only_from_the_observed_state(fixture).await;
 }
 
@@ -30,6 +31,23 @@ async fn the_key_record_changes_only_from_the_observed_state(fixture: &Fixture<'
     assert_eq!(store.key_record(zone).await, Ok(Some(vec![2])));
     assert_eq!(store.local().key_record(zone).await, Ok(Some(vec![2])));
     assert!(fixture.store(2).key_record(zone).await.is_err(), "region 2 is outside the zone");
+}
+
+async fn only_one_claim_enters_an_era(fixture: &Fixture<'_>) {
+    let (store, owner, zone) = (fixture.store(1), node(1, "a"), super::NARROW_ZONE);
+    for shard in fixture.shards() {
+        for (nonce, era, outcome) in
+            [(1, 1, Cas::Applied), (2, 1, Cas::Refused), (3, 3, Cas::Applied), (4, 2, Cas::Refused)]
+        {
+            let claim = store.claim(shard, Era(era).floor(), &owner, Nonce(nonce), FenceMode::Read);
+            assert_eq!(claim.await, Ok(outcome));
+        }
+        assert_eq!(store.lease(shard).await.map(|it| it.epoch), Ok(Era(3).floor().next()));
+    }
+    let restore = Restore { era: Era(2), shared_until_ms: Some(7) };
+    assert_eq!(crate::restore::last(&*store, zone).await, Ok(Restore::default()));
+    assert_eq!(crate::restore::record(&*store, zone, restore).await, Ok(()));
+    assert_eq!(crate::restore::last(&*store, zone).await, Ok(restore));
 }
 
 fn node(region: u16, name: &str) -> NodeId {

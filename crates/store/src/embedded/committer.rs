@@ -61,6 +61,7 @@ impl Committer {
             failure: Mutex::new(None),
             final_mark: Mutex::new(None),
         });
+        instruments::queue::track("store_writes", &shared, |shared| shared.queue.usage());
         let target = Arc::new(Mutex::new(Target { engine, recording: None, is_rewritten: false }));
         let thread = Thread {
             target: Arc::clone(&target),

@@ -16,27 +16,31 @@ const UNVERSIONED: u32 = 1;
 /// has no data yet. Returns the version found if it differs.
 pub(super) fn check(dir: &Path, has_data: bool) -> io::Result<Option<u32>> {
     let path = dir.join("format");
-    let found = match fs::read_to_string(&path) {
-        Ok(text) => {
-            let unreadable =
-                || io::Error::other(format!("{} does not contain a number", path.display()));
-            text.trim().parse().map_err(|_| unreadable())?
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound && has_data => UNVERSIONED,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            write(dir, &path)?;
+    let found = match read_number(&path)? {
+        Some(found) => found,
+        None if has_data => UNVERSIONED,
+        None => {
+            write_number(dir, &path, FORMAT)?;
             FORMAT
         }
-        Err(error) => return Err(error),
     };
     Ok(Some(found).filter(|found| *found != FORMAT))
 }
 
-/// Writes the format file via a temporary name, because a truncated file would be unreadable.
-fn write(dir: &Path, path: &Path) -> io::Result<()> {
+/// Returns the number in a file, or `None` if the file does not exist.
+pub(super) fn read_number(path: &Path) -> io::Result<Option<u32>> {
+    let invalid = |_| io::Error::other(format!("{} does not contain a number", path.display()));
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        text => text?.trim().parse().map(Some).map_err(invalid),
+    }
+}
+
+/// Writes a file in `dir` via a temporary name, because a truncated file would be unreadable.
+pub(super) fn write_number(dir: &Path, path: &Path, number: u32) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
-    writeln!(file, "{FORMAT}")?;
+    writeln!(file, "{number}")?;
     file.sync_all()?;
     fs::rename(&new, path)?;
     File::open(dir)?.sync_all()

@@ -88,6 +88,7 @@ impl Queue {
         let lane =
             if is_urgent(&pending.write) { &mut lanes.urgent } else { &mut lanes.background };
         if lane.bytes > LANE_BYTES || lane.waiting.len() >= LANE_WRITES {
+            instruments::queue::dropped("store_writes");
             return Err(ReplicaError::Overloaded);
         }
         lane.bytes += bytes(&pending.write);
@@ -95,6 +96,12 @@ impl Queue {
         lane.waiting.push_back(pending);
         self.wake(lanes);
         Ok(())
+    }
+
+    /// Returns the number of writes in the longer lane, and the limit.
+    pub(super) fn usage(&self) -> (usize, usize) {
+        let lanes = self.lock();
+        (lanes.urgent.waiting.len().max(lanes.background.waiting.len()), LANE_WRITES)
     }
 
     /// Stops accepting writes. [`Shutdown::Aborted`] overrides an earlier [`Shutdown::Closed`], but

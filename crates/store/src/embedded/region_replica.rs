@@ -21,7 +21,7 @@ use super::engine::{Closed, Engine};
 use super::health::{ConfirmedState, Disk, Reserve, Retry};
 use super::queue::Completion;
 use super::recover::Opened;
-use super::{EmbeddedOptions, RegionState, generation, recovery_of, repair};
+use super::{EmbeddedOptions, RegionState, generation, migrations, recovery_of, repair};
 use crate::cell::Cell;
 use crate::purge::Purges;
 use crate::quorum::{ReplicaError, Sync, Write};
@@ -92,6 +92,7 @@ impl RegionReplica {
         let Opened { engine, closed, highwater, last, .. } = opened;
         let file = highwater.identity()?;
         generation::remove_others(&self.dir)?;
+        migrations::run(&self.dir, &*engine, migrations::ALL)?;
         self.device.store(fs::metadata(&self.dir)?.dev(), Ordering::Release);
         let (committer, thread) =
             Committer::start(self.region, Arc::clone(&engine), highwater, last, linger)?;

@@ -54,7 +54,7 @@ impl RowKey {
     /// Returns the region that the row refers to, or `own` if it belongs to the whole zone.
     fn region(self, own: RegionId) -> RegionId {
         match self {
-            Self::Shard(shard) => shard.home,
+            Self::Shard(shard) => crate::restore::region_of(shard, own),
             Self::Core(core) => core.region,
             Self::FailedOver(_, region) => region,
             Self::KeyRecord(_) => own,

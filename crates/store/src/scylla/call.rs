@@ -1,9 +1,11 @@
 //! Executes one request: admission, retries and classification of the driver's errors.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use instruments::queue;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
 use scylla::response::{PagingState, PagingStateResponse};
@@ -26,7 +28,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) struct Admission {
     running: Semaphore,
     /// One permit per request that is in flight or waiting.
-    admitted: Semaphore,
+    admitted: Arc<Semaphore>,
     /// See [`Scylla::requests`].
     requests: AtomicU64,
 }
@@ -37,7 +39,7 @@ impl Admission {
         let waiting = waiting_max.min(Semaphore::MAX_PERMITS / 2);
         Self {
             running: Semaphore::new(running),
-            admitted: Semaphore::new(running + waiting),
+            admitted: queue::semaphore("store_requests", running + waiting),
             requests: AtomicU64::new(0),
         }
     }
@@ -55,7 +57,10 @@ impl Admission {
         let admitted = match self.admitted.try_acquire() {
             Ok(admitted) => admitted,
             Err(TryAcquireError::Closed) => return Err(StoreError::Closed),
-            Err(TryAcquireError::NoPermits) => return Err(unavailable(routing, 0)),
+            Err(TryAcquireError::NoPermits) => {
+                queue::dropped("store_requests");
+                return Err(unavailable(routing, 0));
+            }
         };
         let running = self.running.acquire().await.map_err(|_| StoreError::Closed)?;
         self.requests.fetch_add(1, Ordering::Relaxed);
@@ -233,7 +238,7 @@ impl Scylla {
         Ok(rows)
     }
 
-    async fn fetch_page(
+    pub(super) async fn fetch_page(
         &self,
         routing: &Routing,
         bound: &BoundStatement,

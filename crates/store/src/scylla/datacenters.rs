@@ -97,6 +97,15 @@ pub(super) fn redundancy(
     redundancy
 }
 
+impl ScyllaOptions {
+    /// Returns the zones and durabilities that tolerate a failure while all servers are up.
+    #[must_use]
+    pub fn redundant_classes(&self) -> Vec<(ZoneId, Durability)> {
+        let classes = redundancy(self, &Datacenters::new()).into_iter();
+        classes.map(|(zone, durability, _)| (zone, durability)).collect()
+    }
+}
+
 /// Returns whether a quorum survives the loss of any datacenter. `down` is the number of
 /// unreachable servers in each datacenter. The worst case is assumed: some row has a replica on
 /// each of those servers.

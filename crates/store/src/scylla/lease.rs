@@ -14,10 +14,11 @@ use futures_util::future::BoxFuture;
 use scylla::DeserializeRow;
 use scylla::errors::ExecutionError;
 use scylla::statement::bound::BoundStatement;
+use scylla::statement::prepared::PreparedStatement;
 use scylla::value::{CqlValue, Row};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use wire::{Epoch, NodeId, RegionId, ShardId, Slot, ZoneId};
+use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use super::call::{Failure, classify, unavailable};
 use super::handle::{Handle, shard_key};
@@ -62,10 +63,17 @@ impl Leases for Handle {
         fence_mode: FenceMode,
     ) -> Result<Cas, StoreError> {
         let statements = self.statements(shard.zone)?;
+        let claimed = observed.next();
         let (epoch, owner, uuid) =
-            (self.signed(observed.next().0)?, owner.to_string(), Uuid::from_u128(nonce.0));
+            (self.signed(claimed.0)?, owner.to_string(), Uuid::from_u128(nonce.0));
         let (home, class, n) = shard_key(shard);
         let mode = fence_mode_code(fence_mode);
+        // The first claim after a restore replaces whichever earlier epoch the row has.
+        let observed = if observed > Epoch(0) && observed == Era::of(observed).floor() {
+            self.lease(shard).await?.epoch.min(observed)
+        } else {
+            observed
+        };
         let claim = if observed == Epoch(0) {
             self.bind(&statements.control.claim_first, &(epoch, owner, uuid, mode, home, class, n))?
         } else {
@@ -77,7 +85,7 @@ impl Leases for Handle {
         self.cas_lease(shard, claim, |lease| {
             if lease.epoch == observed {
                 None
-            } else if lease.epoch == observed.next() && lease.nonce == nonce {
+            } else if lease.epoch == claimed && lease.nonce == nonce {
                 Some(Cas::Applied)
             } else {
                 // The claim belongs to another node, or it was ours and has since been superseded.
@@ -102,11 +110,7 @@ impl Leases for Handle {
         else {
             return Ok(Cas::Refused);
         };
-        let starts = sealed
-            .starts
-            .iter()
-            .map(|(epoch, slot)| Ok((self.signed(epoch.0)?, self.signed(slot.0)?)));
-        let starts = starts.collect::<Result<BTreeMap<i64, i64>, StoreError>>()?;
+        let starts = self.starts_value(&sealed.starts)?;
         let (home, class, n) = shard_key(shard);
         let acting = sealed.acting.map(|acting| i32::from(acting.region.0));
         let acting_mode = sealed.acting.map(|acting| fence_mode_code(acting.fence_mode));
@@ -244,6 +248,45 @@ impl Leases for Handle {
 }
 
 impl Handle {
+    fn starts_value(&self, starts: &Starts) -> Result<BTreeMap<i64, i64>, StoreError> {
+        starts
+            .iter()
+            .map(|(epoch, slot)| Ok((self.signed(epoch.0)?, self.signed(slot.0)?)))
+            .collect()
+    }
+
+    /// Deletes a lease and inserts another. Both writes are conditional, like all in this table.
+    pub(super) async fn replace_lease(
+        &self,
+        shard: ShardId,
+        lease: &Lease,
+        statements: &[PreparedStatement; 2],
+    ) -> Result<(), StoreError> {
+        let ([delete, insert], (home, class, n)) = (statements, shard_key(shard));
+        let values = (
+            home,
+            class,
+            n,
+            self.signed(lease.epoch.0)?,
+            lease.owner.as_ref().map(ToString::to_string),
+            Uuid::from_u128(lease.nonce.0),
+            lease.sealed,
+            self.starts_value(&lease.starts)?,
+            fence_mode_code(lease.fence_mode),
+            lease.acting.map(|acting| i32::from(acting.region.0)),
+            lease.acting.map(|acting| fence_mode_code(acting.fence_mode)),
+            lease.released.map(|end| self.signed(end.0)).transpose()?,
+            postcard::to_stdvec(&lease.forks).expect("plain data in memory always serializes"),
+        );
+        let (delete, insert) = (self.bind(delete, &(home, class, n))?, self.bind(insert, &values)?);
+        let routing = self.conditional_routing(shard)?;
+        self.execute_cas(&routing, delete, || Box::pin(async { Ok(None) })).await?;
+        match self.execute_cas(&routing, insert, || Box::pin(async { Ok(None) })).await? {
+            Cas::Applied => Ok(()),
+            Cas::Refused => Err(StoreError::Unknown),
+        }
+    }
+
     async fn try_serial_lease(
         &self,
         routing: &Routing,
@@ -351,7 +394,8 @@ impl Handle {
     }
 
     fn conditional_routing(&self, shard: ShardId) -> Result<Routing, StoreError> {
-        routing::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, shard.home)
+        let region = crate::restore::region_of(shard, self.scylla.options.region);
+        routing::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, region)
     }
 }
 

@@ -85,6 +85,7 @@ fn commands(options: &ScyllaOptions, request: &Purge) -> Vec<String> {
     let mut lines = vec![
         "# On every server of the zone: spread the deletions to all replicas.".to_owned(),
         format!("nodetool repair -full {z}"),
+        format!("# On ScyllaDB that skips tablets, so also run once: nodetool cluster repair {z}"),
         "# Once: let compaction drop the tombstones, whose keys contain user ids.".to_owned(),
     ];
     lines.extend(tables.iter().map(|(table, _)| alter(table, &age)));

@@ -136,7 +136,7 @@ pub(super) fn conditional(
 }
 
 /// Returns the regions of the zone, after checking that they include the handle's region and the
-/// region `data_region`, which the row refers to.
+/// region `data_region`, which the row refers to, unless that is retired.
 fn regions_of_zone(
     options: &ScyllaOptions,
     zone: ZoneId,
@@ -144,7 +144,11 @@ fn regions_of_zone(
 ) -> Result<&[RegionId], StoreError> {
     let regions = options.zone(zone).filter(|regions| regions.contains(&options.region));
     match regions {
-        Some(regions) if regions.contains(&data_region) => Ok(regions),
+        Some(regions)
+            if regions.contains(&data_region) || options.retired.contains(&data_region) =>
+        {
+            Ok(regions)
+        }
         _ => Err(StoreError::NotInZone { region: options.region, zone }),
     }
 }

@@ -2,15 +2,16 @@
 //! requirements.
 //!
 //! Each zone has two keyspaces, which are replicated only to the datacenters of the zone's regions.
-//! `ctl_N` is only written conditionally, and `z_N` never is. Every statement is idempotent, and a
-//! version is recorded once all of its statements have succeeded, so the next `apply` completes an
-//! interrupted one. Concurrent runs of `apply` interfere with each other, and the operator must
-//! avoid them.
+//! `ctl_N` is only written conditionally, and `z_N` never is. `migrations` lists the versions and
+//! applies them.
 //!
 //! A projection row stores its value in a single blob column. It is therefore one cell, and two
 //! conflicting writes can never be mixed.
 
 mod founding;
+mod migrations;
+mod region_change;
+mod repairs;
 mod replication;
 mod servers;
 mod tables;
@@ -24,6 +25,8 @@ use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
 use scylla::statement::Statement;
 use wire::ZoneId;
 
+use self::migrations::{NEWEST, REQUIRED};
+pub use self::region_change::RegionChange;
 use self::servers::Dialect;
 pub(super) use self::tables::row_table_graces;
 use self::tables::{ExistingTable, TABLES};
@@ -33,8 +36,8 @@ use super::{ScyllaOptions, datacenters};
 /// per row type.)
 const FORMAT: i32 = 2;
 
-const OTHER_FORMAT_FIX: &str = "Use a different prefix for the new data, or drop the zone's keyspaces if their data is no \
- longer needed";
+const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data, or a different \
+ [store] prefix to start without it";
 
 /// A schema migration for one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,12 +86,12 @@ pub enum SchemaError {
     },
     /// The zone holds data in a format that this program cannot read. Nothing was changed.
     #[error(
-        "zone {} holds data of schema version {found}, but this program reads only version \
-         {FORMAT} and later. {}",
+        "zone {} holds data of schema version {found}, but this program reads only versions \
+         {FORMAT} to {NEWEST}. {}",
         zone.0, OTHER_FORMAT_FIX
     )]
     OtherFormat { zone: ZoneId, found: i32 },
-    /// The cluster's datacenters cannot hold the configured replicas. Nothing was changed.
+    /// The cluster's servers or its existing schema do not fit the configuration.
     #[error(transparent)]
     Datacenters(SchemaIssue),
     /// A schema query returned a result in a format that neither Cassandra nor ScyllaDB uses.
@@ -121,18 +124,12 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
         keyspace(options, dialect, zone, &z, false),
     ];
     first.push(format!("CREATE TABLE IF NOT EXISTS {z}.schema_version (version int PRIMARY KEY)"));
+    let tables = TABLES.iter().chain([&tables::KEY_RECORD]);
+    first.extend(tables.map(|table| table.create(options, dialect, zone)));
+    // Last, so that an interrupted run does not leave founding parameters behind.
     first.extend(founding::statements(options, zone, &z));
-    let tables = TABLES.iter().chain([&tables::KEY_RECORD]).map(|table| {
-        let keyspace = if table.conditional { &ctl } else { &z };
-        format!(
-            "CREATE TABLE IF NOT EXISTS {keyspace}.{} ({}) WITH {}",
-            table.name,
-            table.columns,
-            table.options(options, dialect, zone)
-        )
-    });
-    first.extend(tables);
-    vec![Step { zone, version: FORMAT, statements: first }]
+    let first = Step { zone, version: FORMAT, statements: first };
+    [first].into_iter().chain(migrations::steps(options, dialect, zone)).collect()
 }
 
 fn keyspace(
@@ -186,29 +183,8 @@ impl Schema<'_> {
             plan.extend(
                 steps(self.options, dialect, *zone)
                     .into_iter()
-                    .filter(|step| !versions.contains(&step.version)),
+                    .filter(|step| versions.last() < Some(&step.version)),
             );
-        }
-        Ok(plan)
-    }
-
-    /// Executes the missing steps and returns them. Not cancel safe: a dropped future leaves the
-    /// schema partly applied, and the next call completes it.
-    ///
-    /// # Errors
-    /// Fails if the cluster does not execute a statement.
-    pub async fn apply(&self) -> Result<Vec<Step>, SchemaError> {
-        let plan = self.plan().await?;
-        for step in &plan {
-            for statement in &step.statements {
-                self.execute(statement).await?;
-            }
-            let (_, z) = keyspaces(self.options, step.zone);
-            self.execute(&format!(
-                "INSERT INTO {z}.schema_version (version) VALUES ({})",
-                step.version
-            ))
-            .await?;
         }
         Ok(plan)
     }
@@ -258,7 +234,7 @@ impl Schema<'_> {
         }
         let mut issues = Vec::new();
         for table in TABLES {
-            let name = format!("{}.{}", if table.conditional { &ctl } else { &z }, table.name);
+            let name = table.qualified_name(self.options, zone);
             match existing.get(&name) {
                 None => issues.push(missing(format!("table {name} does not exist"))),
                 Some(actual) => {
@@ -273,10 +249,9 @@ impl Schema<'_> {
                 hint: OTHER_FORMAT_FIX.into(),
             });
         }
-        let newest = steps(self.options, dialect, zone).last().map_or(0, |step| step.version);
-        if !versions.contains(&newest) {
-            issues
-                .push(missing(format!("zone {} is not at version {newest} of the schema", zone.0)));
+        if versions.last() < Some(&REQUIRED) {
+            let problem = format!("zone {} is not at version {REQUIRED} of the schema", zone.0);
+            issues.push(missing(problem));
         }
         Ok(issues)
     }
@@ -322,9 +297,9 @@ impl Schema<'_> {
     }
 }
 
-/// Returns the oldest recorded version if it is older than this program can read.
+/// Returns the oldest recorded version if this program cannot use it.
 fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
-    versions.first().copied().filter(|version| *version < FORMAT)
+    versions.first().copied().filter(|version| !(FORMAT..=NEWEST).contains(version))
 }
 
 fn missing(problem: String) -> SchemaIssue {
@@ -397,9 +372,10 @@ mod tests {
     }
 
     #[test]
-    fn data_of_an_older_format_is_rejected() {
+    fn a_newer_schema_is_accepted_unless_it_has_dropped_this_version() {
         assert_eq!(unsupported_version(&BTreeSet::new()), None, "no schema yet");
-        assert_eq!(unsupported_version(&BTreeSet::from([FORMAT, FORMAT + 1])), None);
+        assert_eq!(unsupported_version(&BTreeSet::from([NEWEST, NEWEST + 1])), None);
+        assert_eq!(unsupported_version(&BTreeSet::from([NEWEST + 1])), Some(NEWEST + 1));
         assert_eq!(unsupported_version(&BTreeSet::from([1])), Some(1));
         let refused = SchemaError::OtherFormat { zone: ZoneId(4), found: 1 }.to_string();
         assert!(refused.starts_with("zone 4 holds data of schema version 1"), "{refused}");

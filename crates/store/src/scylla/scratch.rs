@@ -42,6 +42,8 @@ impl Scratch {
         let options = ScyllaOptions {
             datacenters: REGIONS.into_iter().zip(names).collect(),
             zones: conformance::zones(),
+            standby: None,
+            retired: Vec::new(),
             founding_params: Vec::new(),
             log_retention: Vec::new(),
             prefix: format!("hearth_test_{:08x}_", rand::random::<u32>()).into(),

@@ -13,9 +13,9 @@ use wire::Position;
 
 /// Bits for the slot: enough for a thousand frames per second for 34 years.
 const SLOT_BITS: u32 = 40;
-/// Bits for the epoch as clients see it: enough for a new epoch every five minutes for 39 years.
+/// Bits for the epoch as clients see it. They are divided into [eras](wire::Era).
 /// For a conversation that never moved, this is the shard's epoch. Moves add up the epochs of the
-/// shards, up to [`EPOCH_TO_MOVE_MAX`](conversation::moving::EPOCH_TO_MOVE_MAX).
+/// shards, up to [`epoch_to_move_max`](conversation::restore::epoch_to_move_max).
 const EPOCH_BITS: u32 = 22;
 /// The lowest timestamp. It is well above `i64::MIN`, which the servers use for "no timestamp".
 const ORIGIN: i64 = -(1 << (SLOT_BITS + EPOCH_BITS));

@@ -23,7 +23,7 @@ use crate::purge::{Filter, Purges};
 use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
 pub(super) struct Network {
-    zones: HashMap<ZoneId, Arc<[RegionId]>>,
+    zones: Mutex<HashMap<ZoneId, Arc<[RegionId]>>>,
     sync_all: bool,
     world: Mutex<World>,
     purges: Arc<Purges>,
@@ -38,6 +38,7 @@ struct World {
     /// Fixed delays that override the fault profile.
     delays: BTreeMap<(RegionId, RegionId), Duration>,
     replica_faults: BTreeMap<RegionId, ReplicaFaults>,
+    retired: BTreeSet<RegionId>,
 }
 
 impl World {
@@ -94,14 +95,33 @@ impl Network {
             cuts: BTreeSet::new(),
             delays: BTreeMap::new(),
             replica_faults: BTreeMap::new(),
+            retired: BTreeSet::new(),
         };
         let zones =
             options.zones.into_iter().map(|(zone, regions)| (zone, regions.into())).collect();
-        Self { zones, sync_all: options.sync_all, world: Mutex::new(world), purges: Arc::default() }
+        Self {
+            zones: Mutex::new(zones),
+            sync_all: options.sync_all,
+            world: Mutex::new(world),
+            purges: Arc::default(),
+        }
     }
 
     pub(super) fn set_fault_profile(&self, fault_profile: FaultProfile) {
         self.world.lock().fault_profile = fault_profile;
+    }
+
+    pub(super) fn set_zone(&self, zone: ZoneId, regions: &[RegionId]) {
+        self.zones.lock().insert(zone, regions.into());
+    }
+
+    pub(super) fn retire(&self, region: RegionId) {
+        for regions in self.zones.lock().values_mut() {
+            *regions = regions.iter().copied().filter(|other| *other != region).collect();
+        }
+        let mut world = self.world.lock();
+        world.replicas.remove(&region);
+        world.retired.insert(region);
     }
 
     pub(super) fn set_cut(&self, from: RegionId, to: RegionId, cut: bool) {
@@ -143,7 +163,8 @@ impl Network {
     pub(super) fn repair(&self, region: RegionId) -> usize {
         let mut world = self.world.lock();
         let mut copied = 0;
-        for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
+        let zones = self.zones.lock();
+        for (&zone, regions) in zones.iter().filter(|(_, regions)| regions.contains(&region)) {
             for &other in regions.iter().filter(|&&other| other != region) {
                 let cells = world
                     .live_replica(other)
@@ -263,7 +284,11 @@ impl Network {
 #[async_trait]
 impl Replicas for Arc<Network> {
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>> {
-        self.zones.get(&zone).cloned()
+        self.zones.lock().get(&zone).cloned()
+    }
+
+    fn is_retired(&self, region: RegionId) -> bool {
+        self.world.lock().retired.contains(&region)
     }
 
     fn is_open(&self, region: RegionId) -> bool {

@@ -111,6 +111,7 @@ impl History {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: false,
+            era: wire::Era(0),
         };
         match self.state.decide(context, &actor, command, None) {
             Decision::Commit(changes) => self.commit(changes, Vec::new()).await,

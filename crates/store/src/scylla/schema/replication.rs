@@ -12,7 +12,7 @@ use super::{Dialect, Schema, SchemaError, SchemaIssue, keyspaces, missing, zone_
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
 /// Replication factor by datacenter.
-type Copies = BTreeMap<String, usize>;
+pub(super) type Copies = BTreeMap<String, usize>;
 
 impl Schema<'_> {
     /// Returns each keyspace of a zone that is replicated to a datacenter outside the zone, with
@@ -38,7 +38,7 @@ impl Schema<'_> {
         Ok(foreign)
     }
 
-    async fn replication(
+    pub(super) async fn replication(
         &self,
         keyspace: &str,
     ) -> Result<Option<BTreeMap<String, String>>, SchemaError> {
@@ -66,15 +66,49 @@ impl Schema<'_> {
                 hint: "Hearth did not create this keyspace: set a unique [store] prefix".into(),
             }));
         }
-        let actual = actual
-            .into_iter()
-            .map(|(datacenter, copies)| (datacenter, copies.parse().unwrap_or_default()))
-            .collect();
-        let configured = zone_datacenters(self.options, zone);
-        let configured =
-            configured.into_iter().map(|name| (name.to_owned(), self.options.copies)).collect();
+        let (mut actual, mut configured) = (parse_copies(actual), self.configured_copies(zone));
+        // This node does not rely on the datacenter of another region that is joining or leaving.
+        let standby = self.options.standby.filter(|region| *region != self.options.region);
+        if let Some(datacenter) = standby.and_then(|region| self.options.datacenter(region))
+            && configured.remove(datacenter).is_some()
+        {
+            actual.remove(datacenter);
+        }
+        if let Some(change) = Box::pin(self.region_change(zone)).await?.filter(|it| !it.in_service)
+        {
+            if configured.contains_key(&change.datacenter) {
+                return Ok(Some(SchemaIssue {
+                    problem: format!(
+                        "{keyspace} is not in service in datacenter {}",
+                        change.datacenter
+                    ),
+                    hint:
+                        "repeat `hearth region add` or `hearth region remove` to see the next step"
+                            .into(),
+                }));
+            }
+            actual.remove(&change.datacenter);
+        }
         Ok(difference(dialect, &keyspace, &actual, &configured))
     }
+
+    pub(super) fn configured_copies(&self, zone: ZoneId) -> Copies {
+        let datacenters = zone_datacenters(self.options, zone).into_iter();
+        datacenters.map(|name| (name.to_owned(), self.options.copies)).collect()
+    }
+}
+
+/// Omits datacenters without replicas, which ScyllaDB may keep listing.
+pub(super) fn parse_copies(settings: BTreeMap<String, String>) -> Copies {
+    let listed = settings.into_iter().filter(|(key, value)| key != "class" && value != "0");
+    listed.map(|(datacenter, copies)| (datacenter, copies.parse().unwrap_or_default())).collect()
+}
+
+pub(super) fn alter_keyspace(name: &str, copies: &Copies) -> String {
+    format!(
+        "ALTER KEYSPACE {name} WITH replication = {{'class': 'NetworkTopologyStrategy', {}}}",
+        format_copies(copies)
+    )
 }
 
 fn difference(
@@ -95,19 +129,15 @@ fn difference(
         world file, to the values the keyspace was created with";
     let removes_replicas =
         actual.iter().any(|(name, copies)| configured.get(name).is_none_or(|it| it < copies));
-    let hint = if removes_replicas {
+    let hint = if !actual.keys().eq(configured.keys()) {
+        format!("{match_existing}. To add or remove a region, see docs/guides/regions.md")
+    } else if removes_replicas {
         format!("{match_existing}. To remove copies permanently, see docs/guides/database.md")
     } else {
         let name = keyspace.split(' ').nth(1).unwrap_or_default();
         let statements: Vec<_> = replication_steps(dialect, actual, configured)
             .iter()
-            .map(|copies| {
-                format!(
-                    "ALTER KEYSPACE {name} WITH replication = {{'class': \
-                     'NetworkTopologyStrategy', {}}}",
-                    format_copies(copies)
-                )
-            })
+            .map(|copies| alter_keyspace(name, copies))
             .collect();
         let repair = match dialect {
             Dialect::Cassandra => "nodetool repair --full on every server",
@@ -168,21 +198,22 @@ mod tests {
             let hint = hint(Dialect::Cassandra, &actual, fewer).unwrap();
             assert!(hint.contains("was created with") && !hint.contains("ALTER"), "{hint}");
         }
-        let more =
-            hint(Dialect::Cassandra, &actual, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
-        assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc3': 2"), "{more}");
+        let more = hint(Dialect::Cassandra, &actual, &[("dc1", 3), ("dc2", 3)]).unwrap();
+        assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc2': 3"), "{more}");
+        let wider = hint(Dialect::Cassandra, &actual[..1], &actual).unwrap();
+        assert!(wider.contains("regions.md") && !wider.contains("ALTER"), "{wider}");
     }
 
     #[test]
     fn scylladb_is_given_one_replica_at_a_time_and_both_repair_commands() {
         let scylla = Dialect::Scylla { tablets_enforced: false };
-        let hint = hint(scylla, &[("a", 1)], &[("a", 2), ("b", 2)]).unwrap();
+        let hint = hint(scylla, &[("a", 1), ("b", 1)], &[("a", 2), ("b", 3)]).unwrap();
         let steps: Vec<_> = hint
             .split("'NetworkTopologyStrategy', ")
             .skip(1)
             .map(|rest| rest.split('}').next().unwrap())
             .collect();
-        assert_eq!(steps, ["'a': 2", "'a': 2, 'b': 1", "'a': 2, 'b': 2"]);
+        assert_eq!(steps, ["'a': 2, 'b': 1", "'a': 2, 'b': 2", "'a': 2, 'b': 3"]);
         assert!(hint.contains("nodetool repair") && hint.contains("nodetool cluster repair"));
     }
 }

@@ -91,7 +91,11 @@ impl Schema<'_> {
         Ok(issues)
     }
 
-    async fn any_server_has(&self, name: &str, value: &str) -> Result<bool, SchemaError> {
+    pub(super) async fn any_server_has(
+        &self,
+        name: &str,
+        value: &str,
+    ) -> Result<bool, SchemaError> {
         let servers = self.settings(SCYLLA_SETTINGS).await?;
         Ok(servers.iter().any(|(_, settings)| settings.value(name) == Some(value)))
     }

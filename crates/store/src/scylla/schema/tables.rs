@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use scylla::DeserializeRow;
 use wire::ZoneId;
 
-use super::{Dialect, SchemaIssue};
+use super::{Dialect, SchemaIssue, keyspaces};
 use crate::scylla::ScyllaOptions;
 
 /// Reads query an additional replica after this time. It is fixed because a percentile would rise
@@ -17,7 +17,7 @@ const SPECULATIVE_RETRY: &str = "15ms";
 const GC_GRACE_SECS: i32 = 3 * 60 * 60;
 
 /// Makes ScyllaDB follow `gc_grace_seconds`, whether or not the table has been repaired.
-const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
+pub(super) const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
 
 pub(super) struct Table {
     pub(super) conditional: bool,
@@ -35,6 +35,17 @@ impl Table {
         let log = options.log_retention.iter().find(|(id, _)| self.name == LOG && *id == zone);
         log.map(|(_, retention)| retention.as_secs())
             .or(self.ttl_days.map(|days| u64::from(days) * 24 * 60 * 60))
+    }
+
+    pub(super) fn qualified_name(&self, options: &ScyllaOptions, zone: ZoneId) -> String {
+        let (ctl, z) = keyspaces(options, zone);
+        format!("{}.{}", if self.conditional { ctl } else { z }, self.name)
+    }
+
+    pub(super) fn create(&self, options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> String {
+        let (name, with) =
+            (self.qualified_name(options, zone), self.options(options, dialect, zone));
+        format!("CREATE TABLE IF NOT EXISTS {name} ({}) WITH {with}", self.columns)
     }
 
     /// Returns the `WITH` clause that creates the table.
@@ -66,11 +77,11 @@ impl Table {
         self.name.starts_with(ROW_TABLES)
     }
 
-    /// Returns whether ScyllaDB must both keep removals and drop expired rows without a repair.
-    fn needs_gc_mode(&self, dialect: Dialect) -> bool {
+    /// Returns whether the table needs [`GC_AFTER_GRACE`]. In ScyllaDB's default mode, a repair
+    /// drops removals before the log has expired, and expired rows stay until there is one.
+    pub(super) fn needs_gc_mode(&self, dialect: Dialect) -> bool {
         matches!(dialect, Dialect::Scylla { .. })
-            && self.keeps_removals()
-            && self.ttl_days.is_some()
+            && (self.keeps_removals() || self.conditional && self.ttl_days.is_some())
     }
 
     /// Compares the options of the existing table with the expected ones.
@@ -111,6 +122,9 @@ impl Table {
         if self.needs_gc_mode(dialect) && actual.drops_expired_rows(dialect) {
             report("drops removals immediately".to_owned(), GC_AFTER_GRACE.to_owned());
         }
+        if self.needs_gc_mode(dialect) && self.keeps_removals() && actual.has_gc_mode("repair") {
+            report("drops removals after a repair".to_owned(), GC_AFTER_GRACE.to_owned());
+        }
         let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
         if self.keeps_removals() && grace <= log_secs(options, zone) {
             report(
@@ -136,13 +150,14 @@ impl ExistingTable {
     fn drops_expired_rows(&self, dialect: Dialect) -> bool {
         match dialect {
             Dialect::Cassandra => self.gc_grace_seconds.is_some_and(|it| it <= GC_GRACE_SECS),
-            // The extension is a serialized map of strings, in which only the mode is a word.
-            Dialect::Scylla { .. } => self
-                .extensions
-                .as_ref()
-                .and_then(|extensions| extensions.get("tombstone_gc"))
-                .is_some_and(|value| String::from_utf8_lossy(value).contains("immediate")),
+            Dialect::Scylla { .. } => self.has_gc_mode("immediate"),
         }
+    }
+
+    fn has_gc_mode(&self, mode: &str) -> bool {
+        // The extension is a serialized map of strings, in which only the mode is a word.
+        let extension = self.extensions.as_ref().and_then(|it| it.get("tombstone_gc"));
+        extension.is_some_and(|value| String::from_utf8_lossy(value).contains(mode))
     }
 }
 
@@ -324,6 +339,21 @@ mod tests {
                 assert_eq!(issue.hint, format!("ALTER TABLE rows WITH {option}"));
                 assert!(table.options(&options, dialect, ZoneId(1)).contains(option));
             }
+        }
+    }
+
+    #[test]
+    fn scylladb_keeps_the_removals_of_every_row_table_despite_repairs() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let scylla = Dialect::Scylla { tablets_enforced: false };
+        let actual = ExistingTable {
+            extensions: Some([("tombstone_gc".to_owned(), b"repair".to_vec())].into()),
+            ..ExistingTable::default()
+        };
+        for table in TABLES.iter().filter(|table| table.keeps_removals()) {
+            assert!(table.create(&options, scylla, ZoneId(1)).contains(GC_AFTER_GRACE));
+            let issues = table.check("rows", &actual, &options, scylla, ZoneId(1));
+            assert!(issues.iter().any(|it| it.hint.ends_with(GC_AFTER_GRACE)), "{}", table.name);
         }
     }
 
