@@ -33,13 +33,23 @@ impl Handler for Api {
         Ok(Forgotten::default())
     }
 
+    async fn copy_files(&self, zone: ZoneId) -> Result<(), Refusal> {
+        for tenant in self.0.context.world.current_tenants() {
+            if tenant.zone == zone {
+                Box::pin(crate::holds::vault::repair(&self.0, zone, &tenant.id, &[])).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
         for tenant in self.0.context.world.current_tenants() {
             if tenant.zone == zone {
                 Box::pin(crate::holds::sweep(&self.0, &tenant.id)).await?;
                 Box::pin(crate::takeout::sweep(&self.0, &tenant.id)).await?;
                 // A full disk in another region must not delay deletions or attestations.
-                let repair = crate::holds::vault::repair(&self.0, zone, &tenant.id);
+                let away = self.0.context.regions_away(zone);
+                let repair = crate::holds::vault::repair(&self.0, zone, &tenant.id, &away);
                 if let Err(error) = Box::pin(repair).await {
                     tracing::warn!(%error, tenant = %tenant.id, "legal hold repair failed, retrying in the next purge");
                 }

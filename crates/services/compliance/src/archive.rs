@@ -16,6 +16,10 @@ use wire::{ErrorCode, TenantId, ZoneId};
 
 use crate::Config;
 
+/// The top-level directories that a backup copies. The erasure ledger is not one of them.
+pub const AREAS: &[&str] = &[AUDIT, HOLDS, TAKEOUTS];
+
+pub(crate) const AUDIT: &str = "audit";
 pub(crate) const HOLDS: &str = "legal-holds";
 pub(crate) const TAKEOUTS: &str = "takeouts";
 

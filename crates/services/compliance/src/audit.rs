@@ -182,7 +182,7 @@ impl<'a> Chain<'a> {
         let archive = self.shared.archives.open(zone).await?;
         if archive.is_bucket() {
             let (first, last) = (before.n + 1, before.n + links.len() as u64);
-            let prefix = crate::archive::prefix("audit", self.tenant);
+            let prefix = crate::archive::prefix(crate::archive::AUDIT, self.tenant);
             let key = format!("{prefix}/{first:012}-{last:012}.json");
             let page = json!(self.sign(before, links).await?);
             archive.put_retained(&key, page.to_string().into()).await?;

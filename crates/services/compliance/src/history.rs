@@ -111,7 +111,8 @@ pub(crate) async fn conversations_of(
     // The owner answers a read only after it has projected all earlier changes in its region.
     context.query(stream, None, Query::Changes { after_ver: 0, limit: 1 }).await?;
     let lease = store.lease(stream.shard).await.map_err(Blocked::from)?;
-    let region = lease.acting.map_or(stream.shard.home, |acting| acting.region);
+    let region =
+        lease.acting.map_or(context.world.serving_home(&stream.shard), |acting| acting.region);
     let rows = store.at(region).inbox(stream).await.map_err(Blocked::from)?;
     Ok(rows.into_iter().map(|row| row.conversation).collect())
 }

@@ -13,6 +13,7 @@ mod erasure_queue;
 mod history;
 mod holds;
 mod jobs;
+pub mod ledger_mirror;
 mod purge;
 pub mod residency;
 mod retention;
@@ -30,6 +31,8 @@ use service::{Service, ServiceContext, StartError};
 
 use crate::jobs::{Job, Scheduler};
 pub use crate::verify::{VerifyError, verify};
+
+pub use archive::AREAS;
 
 config::section! {
     /// Erasure, retention, legal holds, takeouts and the audit log. Enable it in every region.

@@ -37,7 +37,8 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
 }
 
 /// Returns the forms that a tenant's name takes in the keys of media and of archives.
-fn key_names(tenant: &TenantId) -> [String; 2] {
+#[must_use]
+pub fn key_names(tenant: &TenantId) -> [String; 2] {
     let media = objects::Path::from_iter([tenant.as_str()]).to_string();
     [media, archive::prefix("", tenant).trim_start_matches('/').to_owned()]
 }

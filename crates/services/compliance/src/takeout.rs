@@ -20,7 +20,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::Table;
-use service::pools::{FairSemaphore, Pacer};
+use service::pools::{FairSemaphore, Pacer, queue};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ConversationId, RegionId, Subject, TenantId, UserId};
@@ -54,7 +54,7 @@ pub(crate) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let builds = FairSemaphore::new(CONCURRENT_BUILDS_MAX);
+        let builds = queue::fair_semaphore("compliance_takeouts", CONCURRENT_BUILDS_MAX);
         Self { builds, bandwidth: Pacer::new(Duration::ZERO) }
     }
 }

@@ -12,13 +12,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::Method;
 use http_body_util::BodyExt as _;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::azure::MicrosoftAzureBuilder;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{ClientOptions, RetryConfig};
@@ -64,7 +64,10 @@ pub(super) fn open_all(
     Ok(buckets)
 }
 
-fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage, OpenError> {
+pub(super) fn open(
+    config: &BucketConfig,
+    connector: impl HttpConnector,
+) -> Result<Storage, OpenError> {
     let client = connector.connect(&ClientOptions::new())?;
     // A macro is needed because the builders have the same methods but no common trait.
     macro_rules! build {
@@ -87,6 +90,16 @@ fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage,
         Some(("gs", _)) => Ok(build!(GoogleCloudStorageBuilder, DownloadSigner).0),
         Some(("az", _)) => Ok(build!(MicrosoftAzureBuilder, DownloadSigner).0),
         _ => Err("url must start with s3://, gs:// or az://".into()),
+    }
+}
+
+/// Returns whether a key configures the provider of a URL.
+pub(super) fn is_option(url: &str, key: &str) -> bool {
+    match (url.split("://").next(), key.split('_').next()) {
+        (Some("s3"), Some("aws")) => key.parse::<AmazonS3ConfigKey>().is_ok(),
+        (Some("gs"), Some("google")) => key.parse::<GoogleConfigKey>().is_ok(),
+        (Some("az"), Some("azure")) => key.parse::<AzureConfigKey>().is_ok(),
+        _ => false,
     }
 }
 

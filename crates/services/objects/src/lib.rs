@@ -8,10 +8,11 @@ mod bucket_config;
 mod download;
 mod encrypted;
 mod folder;
+mod probe;
 mod space;
 mod writer;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use object_store::local::LocalFileSystem;
 use object_store::{
     Attribute, Attributes, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload,
 };
-use service::{Body, ServiceContext};
+use service::{Body, Egress, ServiceContext};
 use url::Url;
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, ZoneId};
@@ -98,6 +99,54 @@ pub fn open_buckets(
         [] => Ok(HashMap::new()),
         [config, ..] => Err(format!("{config:?}: {}", service::MissingFeature("cloud-storage"))),
     }
+}
+
+/// Opens one bucket without encryption keys. Requests follow the egress rules of `zone`.
+#[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables))]
+pub fn open_bucket(
+    config: &BucketConfig,
+    egress: &Egress,
+    zone: ZoneId,
+) -> Result<Storage, String> {
+    #[cfg(feature = "cloud-storage")]
+    return bucket::open(config, Connector { egress: egress.clone(), zone })
+        .map_err(|error| error.to_string());
+    #[cfg(not(feature = "cloud-storage"))]
+    Err(service::MissingFeature("cloud-storage").to_string())
+}
+
+/// Opens `file://DIRECTORY`, which must exist, or `SCHEME://BUCKET/PREFIX`. Also returns the prefix.
+pub async fn open_url(
+    url: &str,
+    options: &BTreeMap<String, String>,
+    egress: &Egress,
+    zone: ZoneId,
+) -> Result<(Storage, Path), String> {
+    let (scheme, rest) = url.split_once("://").ok_or("the URL has no scheme")?;
+    if scheme == "file" {
+        let _entries = tokio::fs::read_dir(rest).await.map_err(|error| error.to_string())?;
+        let storage = Storage::local(rest.into(), 0).await.map_err(|error| error.to_string())?;
+        return Ok((storage, Path::default()));
+    }
+    let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    let (url, options) = (format!("{scheme}://{name}"), options.clone());
+    let config = BucketConfig { zone: String::new(), region: String::new(), url, options };
+    let prefix = Path::parse(prefix).map_err(|error| error.to_string())?;
+    Ok((open_bucket(&config, egress, zone)?, prefix))
+}
+
+/// Returns the environment variables that configure the bucket of a URL, as options with which
+/// another process can open it.
+#[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables))]
+#[must_use]
+pub fn options_from_env(url: &str) -> BTreeMap<String, String> {
+    #[cfg(feature = "cloud-storage")]
+    return std::env::vars_os()
+        .filter_map(|(key, value)| Some((key.to_str()?.to_lowercase(), value.into_string().ok()?)))
+        .filter(|(key, _)| bucket::is_option(url, key))
+        .collect();
+    #[cfg(not(feature = "cloud-storage"))]
+    BTreeMap::new()
 }
 
 impl Storage {
@@ -243,7 +292,7 @@ async fn read_stored(
 
 /// Streams an object. Local files are read here in larger chunks, because `object_store` reads them
 /// 8 KiB at a time, each in a blocking task.
-fn stream(object: object_store::GetResult) -> Body {
+pub fn stream(object: object_store::GetResult) -> Body {
     use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
     const CHUNK_BYTES: u64 = 256 << 10;
 
@@ -268,12 +317,16 @@ pub fn failed(error: object_store::Error) -> Refusal {
     if let object_store::Error::NotFound { .. } = error {
         return not_found();
     }
-    // Use the root cause, because the outer errors contain the URL.
-    let mut cause: &dyn std::error::Error = &error;
+    unavailable(root_cause(&error))
+}
+
+/// Returns the innermost error, because the outer ones contain the URL.
+fn root_cause(error: &object_store::Error) -> &dyn std::error::Error {
+    let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;
     }
-    unavailable(cause)
+    cause
 }
 
 fn not_found() -> Refusal {

@@ -31,6 +31,11 @@ pub(crate) struct Claim {
 }
 
 impl Disk {
+    #[must_use]
+    pub fn new(root: PathBuf, reserve_bytes: u64) -> Self {
+        Self { root, reserve_bytes }
+    }
+
     /// Claims space for a write. Returns `quota_exceeded` if it would use the reserve.
     pub(crate) fn claim(&self, bytes: u64) -> Result<Claim, Refusal> {
         self.claim_in(&CLAIMED, bytes)
@@ -44,13 +49,18 @@ impl Disk {
         self.check(claimed).map(|()| claim)
     }
 
-    /// Returns `quota_exceeded` if `bytes` more would use the reserve.
-    pub(crate) fn check(&self, bytes: u64) -> Result<(), Refusal> {
+    /// Returns the free space above the reserve.
+    pub fn usable_bytes(&self) -> Result<u64, Refusal> {
         let disk = nix::sys::statvfs::statvfs(&self.root).map_err(|error| unavailable(&error))?;
         let [free, size] = [disk.blocks_available(), disk.blocks()]
             .map(|blocks| blocks.saturating_mul(disk.fragment_size()));
         let reserve = self.reserve_bytes.min(size / 100 * RESERVE_PERCENT_MAX);
-        if bytes <= free.saturating_sub(reserve) {
+        Ok(free.saturating_sub(reserve))
+    }
+
+    /// Returns `quota_exceeded` if `bytes` more would use the reserve.
+    pub(crate) fn check(&self, bytes: u64) -> Result<(), Refusal> {
+        if bytes <= self.usable_bytes()? {
             return Ok(());
         }
         metrics::counter!("hearth_media_disk_full_total").increment(1);

@@ -102,7 +102,9 @@ async fn read_table(
     let mut store = shared.context.store.clone();
     if id.shard.durability == Durability::Region {
         let lease = store.lease(id.shard).await?;
-        store = store.at(lease.acting.map_or(id.shard.home, |acting| acting.region));
+        store = store.at(lease
+            .acting
+            .map_or(shared.context.world.serving_home(&id.shard), |acting| acting.region));
     }
     let rows = store.conversation(id).await?.unwrap_or_default();
     Ok(rows.entries.into_iter().map(|row| row.stored).collect())

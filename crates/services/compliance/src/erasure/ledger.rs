@@ -14,12 +14,11 @@ use wire::{ErrorCode, RegionId, TenantId};
 
 use super::zone_of;
 use crate::Shared;
-use crate::archive::prefix;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Request};
+use crate::ledger_mirror::{self, entries};
 
 pub(super) const WRITE_OPERATION: &str = "erasure.write_ledger";
-const AREA: &str = "ledger";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Listing = BTreeMap<ErasureId, Milestone>;
@@ -76,7 +75,7 @@ pub(super) async fn serve_write(shared: &Shared, mut call: Call) -> Result<Reply
     Ok(Reply::empty())
 }
 
-/// Writes to this region's ledger, unless it already has the entry.
+/// Writes to this region's ledger, unless it already has the entry, and to its mirrors.
 pub(super) async fn write_local(
     shared: &Shared,
     tenant: &TenantId,
@@ -89,12 +88,13 @@ pub(super) async fn write_local(
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
     }
+    Box::pin(ledger_mirror::write(shared, tenant, &archive, &key, to_json(request).into())).await;
     Ok(())
 }
 
 /// Lists a tenant's erasures in this region's ledger.
 pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, Refusal> {
-    let keys = shared.erasures.ledgers.of(tenant).await?.list(&prefix(AREA, tenant)).await?;
+    let keys = shared.erasures.ledgers.of(tenant).await?.list(&entries(tenant)).await?;
     Ok(parse_keys(&keys))
 }
 
@@ -111,7 +111,7 @@ pub(super) async fn read(
 }
 
 fn key(tenant: &TenantId, id: &ErasureId, milestone: Milestone) -> String {
-    format!("{}/{id}{}", prefix(AREA, tenant), milestone.extension())
+    format!("{}/{id}{}", entries(tenant), milestone.extension())
 }
 
 fn parse_keys(keys: &[String]) -> Listing {

@@ -53,8 +53,9 @@ impl<'a> Vault<'a> {
         let world = &shared.context.world;
         let zone = world.zone_of(tenant).map(|zone| &zone.regions[..]).unwrap_or_default();
         let regions = world.nearest_first(shared.context.node.region, zone);
-        let read_quorum = regions.len().saturating_sub(COPIES) + 1;
-        let write_quorum = COPIES.min(regions.len());
+        let active = world.zone_of(tenant).map_or(0, |zone| zone.active_regions().count());
+        let read_quorum = regions.len() - COPIES.min(active) + 1;
+        let write_quorum = COPIES.min(zone.iter().filter(|it| !world.is_leaving(**it)).count());
         Self { shared, tenant, hold, regions, read_quorum, write_quorum }
     }
 
@@ -80,6 +81,7 @@ impl<'a> Vault<'a> {
     async fn put(&self, key: &str, content: Content<'_>) -> Result<(), Refusal> {
         let Shared { context, holds, .. } = self.shared;
         let mut regions = self.regions.clone();
+        regions.retain(|region| !context.world.is_leaving(*region));
         regions.sort_by_cached_key(|region| {
             holds.failures.lock().get(region).copied().filter(|at| at.elapsed() < AVOID_FOR)
         });
@@ -164,16 +166,18 @@ impl<'a> Vault<'a> {
 }
 
 /// Copies the objects of the tenant's holds that only this region has to a second region. A region
-/// that is away may never return, so its copies do not count.
+/// that is `away` or leaving may never return, so its copies do not count.
 pub(crate) async fn repair(
     shared: &Shared,
     zone: ZoneId,
     tenant: &TenantId,
+    away: &[RegionId],
 ) -> Result<(), Refusal> {
-    let (archive, away) = (&shared.archives.open(zone).await?, shared.context.regions_away(zone));
+    let archive = &shared.archives.open(zone).await?;
     for hold in archive.children(&archive::prefix(archive::HOLDS, tenant)).await? {
         let mut others = Vault::new(shared, tenant, &hold).regions;
         others.retain(|region| *region != shared.context.node.region && !away.contains(region));
+        others.retain(|region| !shared.context.world.is_leaving(*region));
         if others.is_empty() {
             break;
         }

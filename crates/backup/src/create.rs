@@ -1,0 +1,195 @@
+//! Creates a backup.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use tasks::clock;
+use wire::{Durability, Position, ShardId};
+
+use crate::cut::{self, LogChanged, ShardCut};
+use crate::files::Copier;
+use crate::logs::{self, Start};
+use crate::manifest::{Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
+use crate::repository::{LATEST, Repository};
+use crate::segment::{Check, Writer};
+use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
+use crate::{fork, status};
+
+const ATTEMPTS_MAX: u32 = 5;
+/// A chain is extended for at most this long, which bounds the log that a restore replays.
+const CHAIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CreateOptions {
+    /// See [`new_id`]. The zones of one command share it.
+    pub id: String,
+    /// See [`Manifest::zones`].
+    pub zones: Vec<String>,
+    /// The verification of the chain before it is extended, or `None` to start a new chain.
+    pub extend: Option<Check>,
+    /// See [`Manifest::warnings`].
+    pub warnings: Vec<String>,
+}
+
+/// Returns a unique id that starts with the current time in UTC.
+#[must_use]
+pub fn new_id() -> String {
+    format!("{}-{:08x}", id_prefix(clock::unix_ms()), rand::random::<u32>())
+}
+
+pub(crate) fn id_prefix(unix_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
+    time.strftime("%Y%m%dT%H%M%SZ").to_string()
+}
+
+/// Backs up a zone while it is in use. The backup is incremental if the newest one is intact and
+/// the logs still continue from it.
+///
+/// # Errors
+/// Fails if the zone cannot be read or the repository cannot be written. Earlier backups are not
+/// affected by an error or a cancellation.
+pub async fn create(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    options: &CreateOptions,
+    settings: &Settings,
+) -> anyhow::Result<Summary> {
+    status::ensure_restored(&*zone.raw, &zone.zone).await?;
+    Box::pin(fork::on_backup(zone, repository)).await?;
+    let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
+    let mut attempts = 1;
+    let backup = loop {
+        let attempt = Attempt { zone, repository, id: &options.id, parent: parent.as_ref() };
+        let error = match Box::pin(attempt.run(options, settings)).await {
+            Ok(backup) => break backup,
+            Err(error) => error,
+        };
+        // If this fails too, pruning removes the segments.
+        let _ = repository.delete_backup(&options.id).await;
+        if !error.is::<LogChanged>() || attempts == ATTEMPTS_MAX {
+            return Err(error);
+        }
+        (parent, attempts) = (None, attempts + 1);
+    };
+    repository.put(LATEST, options.id.clone().into()).await?;
+    status::record_backup(zone, &backup).await?;
+    Ok(backup.manifest().summary())
+}
+
+async fn find_parent(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    options: &CreateOptions,
+) -> anyhow::Result<Option<Backup>> {
+    let Some(check) = options.extend else { return Ok(None) };
+    let Ok(newest) = Backup::open(repository, None, check).await else { return Ok(None) };
+    let age = Duration::from_millis(clock::unix_ms().saturating_sub(newest.manifest().base_ms));
+    let is_usable = age < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
+        && newest.chain.len() < CHAIN_LENGTH_MAX
+        && status::is_source_of(zone, &newest).await?;
+    Ok(is_usable.then_some(newest))
+}
+
+struct Attempt<'a> {
+    zone: &'a ZoneAccess,
+    repository: &'a Repository,
+    id: &'a str,
+    parent: Option<&'a Backup>,
+}
+
+impl Attempt<'_> {
+    async fn run(&self, options: &CreateOptions, settings: &Settings) -> anyhow::Result<Backup> {
+        let &Self { zone, repository, id, parent } = self;
+        let unlocked = zone.unlocked().await?;
+        let mut manifest = Manifest {
+            id: id.to_owned(),
+            zone: zone.zone.name.clone(),
+            zones: options.zones.clone(),
+            store: zone.bulk.format().to_owned(),
+            founding: zone.zone.founding_line(),
+            parent: parent.map(|parent| parent.manifest().id.clone()),
+            base_ms: parent.map_or_else(clock::unix_ms, |parent| parent.manifest().base_ms),
+            warnings: options.warnings.clone(),
+            origin: repository.url.clone(),
+            ..Manifest::default()
+        };
+        // Most files are copied first, so that the pass after the cut follows it closely.
+        let mut files = Copier::new(repository, id, parent).await?;
+        files.sync(&zone.places, u64::MAX).await?;
+        let (mut starts, saved) = match parent {
+            Some(parent) => {
+                let shards = parent.state().await?.shards.into_iter();
+                let starts = shards.map(|state| (state.shard, Start::Parent(Box::new(state))));
+                (starts.collect::<HashMap<_, _>>(), parent.settings().await?)
+            }
+            None => (self.copy_rows(&mut manifest).await?, Settings::new()),
+        };
+        let (created_ms, cuts) = cut::find(zone, &unlocked).await?;
+        files.sync(&zone.places, clock::unix_ms()).await?;
+        files.finish(&mut manifest).await?;
+        manifest.created_ms = created_ms;
+        manifest.highest_epoch = cuts.iter().map(|cut| cut.lease.epoch).max().unwrap_or_default();
+        manifest.warnings.extend(self.warnings(&cuts));
+
+        let (mut out, mut shards) = (self.writer("logs"), Vec::new());
+        for cut in cuts {
+            let start = starts.remove(&cut.shard).unwrap_or(Start::Scanned(Position::default()));
+            shards.push(logs::copy(zone, cut, start, &mut out).await?);
+        }
+        manifest.logs = out.finish().await?;
+
+        // The record is read last, so it has every key version that the copied data uses.
+        let key_record =
+            if zone.zone.is_encrypted { zone.raw.key_record(zone.zone.id).await? } else { None };
+        let mut out = self.writer("state");
+        out.push(&State { shards, key_record }).await?;
+        manifest.state = out.finish().await?;
+        if *settings != saved {
+            let mut out = self.writer("settings");
+            out.push(settings).await?;
+            manifest.settings = out.finish().await?;
+        }
+        manifest.write(repository).await?;
+        // A concurrent prune may have removed a part of the chain.
+        Backup::open(repository, Some(id), Check::Sizes).await
+    }
+
+    fn writer(&self, stream: &str) -> Writer<'_> {
+        Writer::new(self.repository, self.id, stream)
+    }
+
+    async fn copy_rows(&self, manifest: &mut Manifest) -> anyhow::Result<HashMap<ShardId, Start>> {
+        let ZoneAccess { raw, bulk, region, .. } = self.zone;
+        let shards = self.zone.shards();
+        let reads = stream::iter(&shards).map(|shard| cut::projected(raw, *shard, *region));
+        let marks: Vec<Position> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
+        // A class without projected frames needs no scan, because its logs are copied completely.
+        let used = shards.iter().zip(&marks).filter(|(_, mark)| mark.slot.0 > 0);
+        let classes: BTreeSet<Durability> = used.map(|(shard, _)| shard.durability).collect();
+        let mut out = self.writer("rows");
+        for class in classes {
+            let mut cursor = None::<Vec<u8>>;
+            loop {
+                let page = retry(|| bulk.export(class, cursor.clone())).await?;
+                if !page.rows.is_empty() {
+                    out.push(&page.rows).await?;
+                }
+                let Some(next) = page.next else { break };
+                cursor = Some(next);
+            }
+        }
+        manifest.rows = out.finish().await?;
+        Ok(shards.into_iter().zip(marks.into_iter().map(Start::Scanned)).collect())
+    }
+
+    fn warnings(&self, cuts: &[ShardCut]) -> BTreeSet<String> {
+        let stranded = cuts.iter().flat_map(|cut| &cut.lease.forks).map(|fork| fork.from);
+        let regions = stranded.chain(cuts.iter().filter_map(|cut| cut.unreachable));
+        let warning = |name| {
+            format!("single-region changes that {name} has not replicated yet are not included")
+        };
+        regions.map(|region| warning(self.zone.world.region_name(region))).collect()
+    }
+}

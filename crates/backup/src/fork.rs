@@ -1,0 +1,193 @@
+//! Makes a restore a fork: it starts a new era, and repeats the erasures that the backup lacks.
+//!
+//! | key | content |
+//! |---|---|
+//! | `ZONE/eras/N` | marks an era as used, and holds the time of the backup that started it |
+//! | `ZONE/ledger/` | a mirror of the erasure ledger |
+//!
+//! Neither is part of a backup, and neither is ever pruned.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use compliance::ledger_mirror;
+use conversation::restore::next_era;
+use object_store::ObjectStoreExt as _;
+use objects::Path;
+use wire::{Era, Restore};
+
+use crate::manifest::{self, Backup};
+use crate::repository::{Location, Repository};
+use crate::segment::checksum;
+use crate::zone::{ZoneAccess, retry};
+
+const ERAS: &str = "eras";
+const LEDGER: &str = "ledger";
+
+pub(crate) struct Fork {
+    restore: Restore,
+    erasures: BTreeMap<String, Bytes>,
+}
+
+/// Records the zone's era and its erasures in the repository.
+pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+    let Restore { era, .. } = retry(|| store::restore::last(&*zone.raw, zone.zone.id)).await?;
+    if era > Era(0) {
+        repository.put_new(&era_key(era), Bytes::new()).await?;
+    }
+    for (key, entry) in register_mirror(zone, repository).await? {
+        repository.put(&key, entry).await?;
+    }
+    Ok(())
+}
+
+/// Reads the mirrored ledger, and reserves an era of at least `era_min`. Writes nothing to the zone.
+pub(crate) async fn prepare(
+    zone: &ZoneAccess,
+    backup: &Backup,
+    era_min: Option<u8>,
+) -> anyhow::Result<Fork> {
+    let mut erasures = read_mirror(&backup.repository).await?;
+    let original = Box::pin(original(zone, backup)).await;
+    if let Some(original) = &original {
+        read_missing(original, &mut erasures).await?;
+    }
+    ensure!(
+        erasures.is_empty() || !zone.ledgers.is_empty(),
+        "the erasures of zone {} must be repeated, but no ledger is accessible: enable the \
+         compliance service, and configure its buckets",
+        zone.zone.name
+    );
+    Ok(Fork { restore: reserve_era(backup, original.as_ref(), era_min).await?, erasures })
+}
+
+/// Adds the mirrored erasures to the ledgers, which starting nodes replay, and records the era.
+pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> anyhow::Result<()> {
+    let Fork { restore, mut erasures } = fork;
+    // A ledger that has survived may have entries that the mirror and the other regions lack.
+    erasures.extend(register_mirror(zone, &backup.repository).await?);
+    // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
+    // erasure that their ledger lists as hidden is hidden again.
+    for (key, entry) in erasures.clone() {
+        erasures.extend(key.strip_suffix(".json").map(|id| (format!("{id}.hidden"), entry)));
+    }
+    for ledger in &zone.ledgers {
+        let listed = ledger.list(&LEDGER.into()).await?;
+        let present: BTreeSet<String> = listed.into_iter().map(|it| it.location.into()).collect();
+        for (key, entry) in erasures.iter().filter(|(key, _)| !present.contains(*key)) {
+            ledger.objects.put(&Path::parse(key)?, entry.clone().into()).await?;
+        }
+    }
+    Ok(retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?)
+}
+
+/// Returns the entries of the mirrored ledger by key. Fails if one is damaged.
+pub async fn read_mirror(repository: &Repository) -> anyhow::Result<BTreeMap<String, Bytes>> {
+    let mut erasures = BTreeMap::new();
+    read_missing(repository, &mut erasures).await.map(|()| erasures)
+}
+
+async fn read_missing(
+    repository: &Repository,
+    erasures: &mut BTreeMap<String, Bytes>,
+) -> anyhow::Result<()> {
+    let mut keys = repository.list(LEDGER).await?;
+    keys.retain(|key| is_entry_key(key) && !erasures.contains_key(key));
+    for key in keys {
+        let entry = repository.get(&key).await?.unwrap_or_default();
+        ensure!(ledger_mirror::is_entry(&key, &entry), "{} is damaged", repository.describe(&key));
+        erasures.insert(key, entry);
+    }
+    Ok(())
+}
+
+/// Registers the repository as a mirror, and returns the entries that it lacks. In this order, no
+/// concurrent erasure is missed.
+async fn register_mirror(
+    zone: &ZoneAccess,
+    repository: &Repository,
+) -> anyhow::Result<Vec<(String, Bytes)>> {
+    let mut missing = Vec::new();
+    let (url, registry) = (repository.describe(""), ledger_mirror::registry(zone.zone.id));
+    let registration = Path::from(format!("{registry}/{}", checksum(url.as_bytes())));
+    let tenants = zone.world.current_tenants().into_iter().filter(|it| it.zone == zone.zone.id);
+    let directories: BTreeSet<String> = tenants.map(|it| ledger_mirror::entries(&it.id)).collect();
+    let mut mirrored: BTreeSet<String> = repository.list(LEDGER).await?.into_iter().collect();
+    for ledger in &zone.ledgers {
+        ledger.objects.put(&registration, url.clone().into()).await?;
+        for object in ledger.list(&LEDGER.into()).await? {
+            let key = object.location.to_string();
+            // The zones of a region may share one ledger.
+            let is_own = key.rsplit_once('/').is_some_and(|(dir, _)| directories.contains(dir));
+            if is_own && is_entry_key(&key) && mirrored.insert(key.clone()) {
+                let entry = ledger.objects.get(&object.location).await?.bytes().await?;
+                missing.push((key, entry));
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// Listings can also contain directories, and files that are being written.
+fn is_entry_key(key: &str) -> bool {
+    matches!(key.rsplit_once('.'), Some((_, "json" | "hidden")))
+}
+
+/// Returns the repository from which a backup was copied, because later erasures and restores are
+/// recorded there. It must still have the backup, since another mesh may have reused the URL.
+async fn original(zone: &ZoneAccess, backup: &Backup) -> Option<Repository> {
+    let location = backup.copied_from()?.parse::<Location>().ok()?;
+    let found = location.open(&zone.kms.egress, zone.zone.id).await.ok()?;
+    let original = found.into_iter().find(|it| it.zone == backup.repository.zone)?;
+    let size = original.size(&manifest::key(&backup.chain[0].id)).await.ok()?;
+    size.map(|_| original)
+}
+
+/// Reserves the next era in the backup's repository and in the `original` one. An operator who sets
+/// `era_min` keeps track of the eras, so only the former is written, and it may be read-only.
+async fn reserve_era(
+    backup: &Backup,
+    original: Option<&Repository>,
+    era_min: Option<u8>,
+) -> anyhow::Result<Restore> {
+    let (own, mut others_ms) = (backup.manifest(), BTreeSet::new());
+    let (mut highest, mut last) = (own.highest_epoch, Era(era_min.unwrap_or(0).saturating_sub(1)));
+    for repository in original.into_iter().chain([&backup.repository]) {
+        let epochs = manifest::all(repository).await?.into_iter().map(|it| it.highest_epoch);
+        highest = epochs.fold(highest, Ord::max);
+        for key in repository.list(ERAS).await? {
+            let Some(Ok(era)) = key.rsplit('/').next().map(str::parse::<u8>) else { continue };
+            last = last.max(Era(era));
+            let marker = repository.get(&key).await?.unwrap_or_default();
+            let created_ms = String::from_utf8_lossy(&marker).parse::<u64>().ok();
+            others_ms.extend(created_ms.filter(|ms| *ms != own.created_ms));
+        }
+    }
+    loop {
+        last = next_era(highest, last).with_context(|| {
+            format!("all {} eras are used: see {}", Era::MAX.0, backup.repository.describe(ERAS))
+        })?;
+        let mut is_new = true;
+        // The original comes last and does not decide, because both URLs may name the same place.
+        let targets = [Some(&backup.repository), original.filter(|_| era_min.is_none())];
+        for (index, repository) in targets.into_iter().flatten().enumerate() {
+            match repository.put_new(&era_key(last), own.created_ms.to_string().into()).await {
+                Ok(is_written) => is_new &= is_written || index > 0,
+                Err(_) if era_min.is_some() => {}
+                Err(error) => bail!(
+                    "{error}. Allow writes, or pass --era with a number of at least {} that is \
+                     above those of all earlier restores",
+                    last.0
+                ),
+            }
+        }
+        if is_new {
+            return Ok(Restore { era: last, shared_until_ms: others_ms.first().copied() });
+        }
+    }
+}
+
+fn era_key(era: Era) -> String {
+    format!("{ERAS}/{}", era.0)
+}

@@ -1,0 +1,44 @@
+//! Online backup and restore of a zone.
+//!
+//! A full backup scans the projection rows while they change, and then copies the shard logs from
+//! before the scan up to a consistent cut. Projection is idempotent, so replaying those frames
+//! repairs whatever the scan missed, as with a PostgreSQL base backup and its WAL. An incremental
+//! backup adds only the frames and files since its parent. Data is copied in its stored form, so an
+//! encrypted zone stays encrypted.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `zone` | access to the store and the files of a zone |
+//! | `repository`, `segment`, `manifest` | the layout, the checksums and the chains of backups |
+//! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
+//! | `files` | copies the objects of the media and compliance services |
+//! | `create`, `prune`, `restore` | the commands |
+//! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
+//! | [`status`] | records backups and restores in the zone's store |
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod create;
+mod cut;
+mod files;
+mod fork;
+mod logs;
+mod manifest;
+mod prune;
+mod repository;
+mod restore;
+mod segment;
+pub mod status;
+mod zone;
+
+pub use create::{CreateOptions, create, new_id};
+pub use fork::read_mirror;
+pub use manifest::{Backup, Manifest, Settings, Summary, list};
+pub use prune::prune;
+pub use repository::{Location, Repository};
+pub use restore::restore;
+pub use segment::Check;
+pub use zone::{Place, ZoneAccess};
+
+#[cfg(test)]
+mod tests;

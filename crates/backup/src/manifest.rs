@@ -1,0 +1,224 @@
+//! Manifests, and the chain that leads from a full backup to an incremental one.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use conversation::shard::Lease;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use wire::{Epoch, Position, ShardId, Slot};
+
+use crate::repository::{BACKUPS, LATEST, Repository};
+use crate::segment::{Check, Reader, Segment, checksum};
+
+/// The first line of a manifest has this version and the checksum of the JSON that follows. Records
+/// are positional, so changing one of them requires a new version.
+const FORMAT: &str = "hearth-backup-1";
+pub(crate) const CHAIN_LENGTH_MAX: usize = 1_000;
+const CONCURRENT_CHECKS_MAX: usize = 4;
+
+/// The configuration files of a local mesh, by their path in its data directory.
+pub type Settings = BTreeMap<String, Bytes>;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Manifest {
+    pub id: String,
+    pub zone: String,
+    /// All zones that the same command backed up.
+    pub zones: Vec<String>,
+    /// The [format](store::Bulk::format) of the rows.
+    pub store: String,
+    /// The zone's immutable parameters.
+    pub(crate) founding: String,
+    /// The backup that this one extends, or `None` for a full backup.
+    pub(crate) parent: Option<String>,
+    /// The time of the cut. Every change that was acknowledged before it is included.
+    pub(crate) created_ms: u64,
+    /// The time at which the chain's full backup started. Data deleted before it is not included.
+    pub(crate) base_ms: u64,
+    pub(crate) highest_epoch: Epoch,
+    /// The URL to which the backup was written.
+    pub(crate) origin: String,
+    /// The names of the places that have files.
+    pub(crate) places: Vec<String>,
+    /// Describes data that may be missing.
+    pub warnings: Vec<String>,
+    pub(crate) rows: Vec<Segment>,
+    pub(crate) logs: Vec<Segment>,
+    pub(crate) files: Vec<Segment>,
+    pub(crate) index: Vec<Segment>,
+    pub(crate) state: Vec<Segment>,
+    pub(crate) settings: Vec<Segment>,
+}
+
+/// The only record of the stream `state`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) shards: Vec<ShardState>,
+    pub(crate) key_record: Option<Vec<u8>>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ShardState {
+    pub(crate) shard: ShardId,
+    pub(crate) lease: Lease,
+    /// The first slot of which the chain has the frame.
+    pub(crate) first: Slot,
+    /// The rows of the full backup reflect all frames before this slot.
+    pub(crate) projected: Slot,
+    /// The position after the last frame.
+    pub(crate) end: Position,
+    pub(crate) cursors: Vec<(String, Position)>,
+}
+
+/// The description of a backup that the commands print.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Summary {
+    pub backup_id: String,
+    pub zone: String,
+    /// The size of this backup without the earlier ones that it extends.
+    pub bytes: u64,
+    pub incremental: bool,
+    pub created_ms: u64,
+    pub warnings: Vec<String>,
+}
+
+impl Manifest {
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        let segments: u64 = self.segments().map(|segment| segment.bytes).sum();
+        Summary {
+            backup_id: self.id.clone(),
+            zone: self.zone.clone(),
+            bytes: segments + self.encode().len() as u64,
+            incremental: self.parent.is_some(),
+            created_ms: self.created_ms,
+            warnings: self.warnings.clone(),
+        }
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &Segment> {
+        let Self { rows, logs, files, index, state, settings, .. } = self;
+        [rows, logs, files, index, state, settings].into_iter().flatten()
+    }
+
+    fn encode(&self) -> String {
+        let json = serde_json::to_string(self).expect("plain data in memory always serializes");
+        format!("{FORMAT} {}\n{json}", checksum(json.as_bytes()))
+    }
+
+    pub(crate) async fn write(&self, repository: &Repository) -> anyhow::Result<()> {
+        repository.put(&key(&self.id), self.encode().into()).await
+    }
+
+    fn decode(bytes: &[u8], repository: &Repository, id: &str) -> anyhow::Result<Self> {
+        let (name, text) = (repository.describe(&key(id)), String::from_utf8_lossy(bytes));
+        let (header, json) = text.split_once('\n').unwrap_or_default();
+        let (format, sum) = header.split_once(' ').unwrap_or_default();
+        ensure!(sum == checksum(json.as_bytes()), "{name} is damaged: checksum mismatch");
+        ensure!(format == FORMAT, "{name} has format {format:?}, but this version reads {FORMAT}");
+        let manifest: Self = serde_json::from_str(json).with_context(|| name.clone())?;
+        let is_in_place = manifest.id == id && manifest.zone == repository.zone;
+        ensure!(is_in_place, "{name} belongs to another backup");
+        Ok(manifest)
+    }
+}
+
+pub(crate) fn key(id: &str) -> String {
+    format!("{BACKUPS}/{id}/manifest")
+}
+
+/// Returns the intact manifests, oldest first.
+pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
+    let mut manifests = Vec::new();
+    for id in repository.ids().await? {
+        let bytes = repository.get(&key(&id)).await?;
+        manifests.extend(bytes.and_then(|bytes| Manifest::decode(&bytes, repository, &id).ok()));
+    }
+    manifests.sort_by_key(|manifest| manifest.created_ms);
+    Ok(manifests)
+}
+
+/// Lists the finished backups, oldest first.
+///
+/// # Errors
+/// Fails if the repository cannot be read.
+pub async fn list(repository: &Repository) -> anyhow::Result<Vec<Summary>> {
+    Ok(all(repository).await?.iter().map(Manifest::summary).collect())
+}
+
+/// A backup together with the earlier ones that it extends.
+pub struct Backup {
+    pub(crate) repository: Repository,
+    /// Starts with the full backup. Never empty.
+    pub(crate) chain: Vec<Manifest>,
+}
+
+impl Backup {
+    /// Opens a backup, by default the newest, and verifies its whole chain.
+    ///
+    /// # Errors
+    /// Fails if any part is missing or damaged.
+    pub async fn open(
+        repository: &Repository,
+        id: Option<&str>,
+        check: Check,
+    ) -> anyhow::Result<Self> {
+        let missing = |key: &str| {
+            format!("the backup is incomplete: {:?} is missing", repository.describe(key))
+        };
+        let mut next = id.map(str::to_owned);
+        if next.is_none() {
+            let latest = repository.get(LATEST).await?.with_context(|| missing(LATEST))?;
+            next = Some(latest.escape_ascii().to_string());
+        }
+        let mut chain = Vec::new();
+        while let Some(id) = next {
+            ensure!(chain.len() < CHAIN_LENGTH_MAX, "the chain of backup {id} is too long");
+            let bytes = repository.get(&key(&id)).await?.with_context(|| missing(&key(&id)))?;
+            let manifest = Manifest::decode(&bytes, repository, &id)?;
+            next = manifest.parent.clone();
+            chain.push(manifest);
+        }
+        chain.reverse();
+        stream::iter(chain.iter().flat_map(Manifest::segments))
+            .map(|segment| segment.verify(repository, check))
+            .buffered(CONCURRENT_CHECKS_MAX)
+            .try_collect::<()>()
+            .await?;
+        Ok(Self { repository: repository.clone(), chain })
+    }
+
+    /// Returns the URL to which the backup was written, if it has been copied or moved since.
+    #[must_use]
+    pub fn copied_from(&self) -> Option<&str> {
+        let origin = self.manifest().origin.trim_end_matches('/');
+        (origin != self.repository.url.trim_end_matches('/')).then_some(origin)
+    }
+
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        self.chain.last().expect("a chain is never empty")
+    }
+
+    /// Reads one stream of all backups in the chain, oldest first.
+    pub(crate) fn read(&self, stream: fn(&Manifest) -> &Vec<Segment>) -> Reader<'_> {
+        Reader::new(&self.repository, self.chain.iter().flat_map(stream).collect())
+    }
+
+    pub(crate) async fn state(&self) -> anyhow::Result<State> {
+        let mut reader = Reader::new(&self.repository, self.manifest().state.iter().collect());
+        reader.next::<State>().await?.context("the backup has no shards")
+    }
+
+    /// Returns the configuration files, which a backup stores only if they have changed.
+    ///
+    /// # Errors
+    /// Fails if the repository cannot be read.
+    pub async fn settings(&self) -> anyhow::Result<Settings> {
+        let newest = self.chain.iter().rev().find_map(|manifest| manifest.settings.first());
+        let mut reader = Reader::new(&self.repository, newest.into_iter().collect());
+        Ok(reader.next::<Settings>().await?.unwrap_or_default())
+    }
+}

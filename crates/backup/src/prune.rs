@@ -1,0 +1,53 @@
+//! Deletes expired backups.
+
+use std::time::Duration;
+
+use crate::create::id_prefix;
+use crate::manifest::{self, Backup};
+use crate::repository::Repository;
+use crate::segment::Check;
+
+/// A backup without a manifest may still be in progress for this long.
+const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(2 * 24 * 60 * 60);
+
+/// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
+/// backups. The chain of the newest backup is always kept. Returns the deleted ids.
+///
+/// # Errors
+/// Fails without deleting anything if the newest backup is incomplete.
+pub async fn prune(
+    repository: &Repository,
+    keep: Duration,
+    now: Duration,
+) -> anyhow::Result<Vec<String>> {
+    // Backups that start after this listing are not considered.
+    let mut ids = repository.ids().await?;
+    let manifests = manifest::all(repository).await?;
+    let newest = Backup::open(repository, None, Check::Sizes).await?;
+    let before_ms = |age| u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX);
+    let expired_ms = before_ms(keep).min(newest.manifest().base_ms);
+    let abandoned = id_prefix(before_ms(UNFINISHED_AGE_MAX));
+    ids.retain(|id| match manifests.iter().find(|manifest| manifest.id == *id) {
+        Some(manifest) => manifest.base_ms < expired_ms,
+        // Other directories were not created by a backup.
+        None => {
+            id.get(15..17) == Some("Z-")
+                && *id < abandoned
+                && newest.chain.iter().all(|manifest| manifest.id != *id)
+        }
+    });
+    let mut deleted = Vec::new();
+    // Newest first, so that an interruption leaves no backup without its parent.
+    for id in ids.into_iter().rev() {
+        let is_known = manifests.iter().any(|manifest| manifest.id == id);
+        // An unreadable manifest may be from a later release, so it gets the full period.
+        if is_known
+            || id < id_prefix(expired_ms)
+            || repository.size(&manifest::key(&id)).await?.is_none()
+        {
+            repository.delete_backup(&id).await?;
+            deleted.push(id);
+        }
+    }
+    Ok(deleted)
+}

@@ -1,0 +1,109 @@
+//! Restores backups into empty zones. Every write is idempotent, so repeating an interrupted
+//! restore completes it.
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use wire::Durability;
+
+use crate::manifest::{Backup, State};
+use crate::status::{self, Phase};
+use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
+use crate::{files, fork, logs};
+
+/// Restores each zone from its backup. `era` is a lower bound for the new range of epochs.
+/// Returns `false` if an earlier call has already restored them all.
+///
+/// # Errors
+/// Fails before writing anything if a zone is not empty or does not match its backup. After a later
+/// error or a cancellation, nodes refuse to start until the restore has been repeated.
+pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow::Result<bool> {
+    let mut pending = Vec::new();
+    for (zone, backup) in zones {
+        let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
+        check_match(zone, backup, &state).with_context(context)?;
+        match status::restore_phase(zone, backup).await? {
+            None => check_empty(zone).await.with_context(context)?,
+            Some(Phase::Started) => {}
+            Some(Phase::Finished) => continue,
+        }
+        pending.push((zone, *backup, state));
+    }
+    if pending.is_empty() {
+        return Ok(false);
+    }
+    let mut forks = Vec::new();
+    for (zone, backup, _) in &pending {
+        forks.push(Box::pin(fork::prepare(zone, backup, era)).await?);
+    }
+    for (zone, backup, _) in &pending {
+        status::set_restore_phase(zone, backup, Phase::Started).await?;
+    }
+    for ((zone, backup, state), fork) in pending.into_iter().zip(forks) {
+        let restored = async {
+            Box::pin(write(zone, backup, state)).await?;
+            Box::pin(fork::finish(zone, backup, fork)).await?;
+            anyhow::Ok(status::set_restore_phase(zone, backup, Phase::Finished).await?)
+        };
+        restored.await.with_context(|| {
+            format!("zone {} is partly restored; fix the cause and try again", zone.zone.name)
+        })?;
+    }
+    Ok(true)
+}
+
+fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Result<()> {
+    let (manifest, format) = (backup.manifest(), zone.bulk.format());
+    ensure!(
+        manifest.store == format,
+        "a backup of the {} store cannot be restored into the {format} store",
+        manifest.store
+    );
+    let (founding, shards) = (zone.zone.founding_line(), zone.shards());
+    ensure!(
+        manifest.founding == founding,
+        "it was founded with `{}`, but the world file specifies `{founding}`",
+        manifest.founding
+    );
+    if let Some(missing) = state.shards.iter().find(|state| !shards.contains(&state.shard)) {
+        bail!("the backup has the shard {}, which the world file does not define", missing.shard);
+    }
+    for name in &manifest.places {
+        ensure!(
+            zone.places.iter().any(|place| place.name == *name),
+            "the backup has files of {name}, but the services file has no storage for them"
+        );
+    }
+    Ok(())
+}
+
+async fn check_empty(zone: &ZoneAccess) -> anyhow::Result<()> {
+    const NOT_EMPTY: &str = "the target is not empty, and a restore never overwrites data: use \
+                             new keyspaces, and start no node before the restore has finished";
+    let reads = stream::iter(zone.shards()).map(|shard| zone.raw.lease(shard));
+    let leases: Vec<_> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
+    ensure!(leases.iter().all(|lease| lease.epoch.0 == 0), NOT_EMPTY);
+    ensure!(zone.raw.key_record(zone.zone.id).await?.is_none(), NOT_EMPTY);
+    for class in [Durability::MultiRegion, Durability::Region] {
+        let mut page = zone.bulk.export(class, None).await?;
+        while page.rows.is_empty() && page.next.is_some() {
+            page = zone.bulk.export(class, page.next).await?;
+        }
+        ensure!(page.rows.is_empty(), NOT_EMPTY);
+    }
+    Ok(())
+}
+
+async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Result<()> {
+    if let Some(record) = state.key_record {
+        // This is refused if an earlier attempt has written it.
+        zone.raw.swap_key_record(zone.zone.id, None, record).await?;
+    }
+    let unlocked = zone.unlocked().await?;
+    let mut pages = backup.read(|manifest| &manifest.rows);
+    while let Some(rows) = pages.next::<Bytes>().await? {
+        retry(|| zone.bulk.import(rows.clone())).await?;
+    }
+    logs::replay(zone, &unlocked, backup, &state.shards).await?;
+    files::restore(backup, &zone.places).await
+}

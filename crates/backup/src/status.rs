@@ -1,0 +1,131 @@
+//! Records backups and restores in a zone's store, as progress marks of a shard that does not
+//! exist. That needs no table, earlier releases ignore it, and no backup includes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::ensure;
+use store::{Mark, Store, StoreError};
+use topology::world::Zone;
+use wire::{Durability, Epoch, Position, ShardId, Slot};
+
+use crate::manifest::Backup;
+use crate::segment::checksum;
+use crate::zone::{ZoneAccess, retry};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// Its slot is the time of the last backup, in seconds since the Unix epoch.
+const LAST_BACKUP: &str = "last-backup";
+/// Its epoch is the [`Phase`], and its slot identifies the backup.
+const RESTORE: &str = "restore";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Started = 1,
+    Finished = 2,
+}
+
+fn shard(zone: &Zone) -> ShardId {
+    let (home, durability) = (zone.founding_regions[0], Durability::MultiRegion);
+    ShardId { zone: zone.id, home, durability, n: u16::MAX }
+}
+
+async fn read(store: &dyn Store, zone: &Zone, name: &str) -> Result<Position, StoreError> {
+    Ok(store.mark(shard(zone), &Mark::Consumer(name.into())).await?.unwrap_or_default())
+}
+
+async fn write(store: &dyn Store, zone: &Zone, name: &str, at: Position) -> Result<(), StoreError> {
+    let mark = Mark::Consumer(name.into());
+    retry(|| store.write_mark(shard(zone), &mark, at)).await
+}
+
+/// Falls back to the local replica, so that it also works while the zone has no majority.
+async fn read_any(store: &dyn Store, zone: &Zone, name: &str) -> Result<Position, StoreError> {
+    match read(store, zone, name).await {
+        Err(_) => read(&*store.local(), zone, name).await,
+        found => found,
+    }
+}
+
+fn set_gauge(zone: &Zone, seconds: u64) {
+    metrics::gauge!("hearth_backup_last_success_timestamp_seconds", "zone" => zone.name.clone())
+        .set(seconds as f64);
+}
+
+/// Publishes the time of a zone's last backup. An unreadable store leaves the metric unchanged.
+pub async fn publish(store: &dyn Store, zone: &Zone) {
+    if let Ok(last) = read_any(store, zone, LAST_BACKUP).await {
+        set_gauge(zone, last.slot.0);
+    }
+}
+
+/// Calls [`publish`] periodically. Never returns.
+pub async fn watch(store: Arc<dyn Store>, zone: Zone) {
+    loop {
+        publish(&*store, &zone).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Records the time of a backup, and the length of its chain under the id of the full backup.
+pub(crate) async fn record_backup(zone: &ZoneAccess, backup: &Backup) -> Result<(), StoreError> {
+    let (seconds, length) = (backup.manifest().created_ms / 1000, backup.chain.len() as u64);
+    for (name, n) in [(backup.chain[0].id.as_str(), length), (LAST_BACKUP, seconds)] {
+        write(&*zone.raw, &zone.zone, name, Position { epoch: Epoch(0), slot: Slot(n) }).await?;
+    }
+    set_gauge(&zone.zone, seconds);
+    Ok(())
+}
+
+/// Returns whether a backup was made from this store. Another mesh, or an older copy of this one,
+/// can have different frames at the same positions.
+pub(crate) async fn is_source_of(zone: &ZoneAccess, backup: &Backup) -> Result<bool, StoreError> {
+    let length = read(&*zone.raw, &zone.zone, &backup.chain[0].id).await?;
+    Ok(length.slot.0 == backup.chain.len() as u64)
+}
+
+/// Checks that the zone is not partly restored.
+///
+/// # Errors
+/// Fails with a [`StoreError`] if the store cannot be read.
+pub async fn ensure_restored(store: &dyn Store, zone: &Zone) -> anyhow::Result<()> {
+    ensure!(
+        read_any(store, zone, RESTORE).await?.epoch.0 != Phase::Started as u64,
+        "the restore of zone {} has not finished: run the same `hearth backup restore` again",
+        zone.name
+    );
+    Ok(())
+}
+
+fn restore_mark(backup: &Backup, phase: Phase) -> Position {
+    let hash = u64::from_str_radix(&checksum(backup.manifest().id.as_bytes())[..10], 16);
+    Position { epoch: Epoch(phase as u64), slot: Slot(hash.expect("a checksum is hexadecimal")) }
+}
+
+/// Returns how far this backup has been restored. Fails if the zone holds another one.
+pub(crate) async fn restore_phase(
+    zone: &ZoneAccess,
+    backup: &Backup,
+) -> anyhow::Result<Option<Phase>> {
+    let mark = read(&*zone.raw, &zone.zone, RESTORE).await?;
+    let phase =
+        [Phase::Started, Phase::Finished].into_iter().find(|it| restore_mark(backup, *it) == mark);
+    ensure!(
+        phase.is_some() || mark == Position::default(),
+        "zone {} is not empty: it holds data from another backup",
+        zone.zone.name
+    );
+    Ok(phase)
+}
+
+pub(crate) async fn set_restore_phase(
+    zone: &ZoneAccess,
+    backup: &Backup,
+    phase: Phase,
+) -> Result<(), StoreError> {
+    for &region in &zone.zone.regions {
+        let replica = zone.raw.local().at(region);
+        write(&*replica, &zone.zone, RESTORE, restore_mark(backup, phase)).await?;
+    }
+    Ok(())
+}

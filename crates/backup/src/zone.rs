@@ -1,0 +1,69 @@
+//! The source of a backup or the target of a restore.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kms::Kms;
+use objects::{Path, Storage};
+use store::{Bulk, Store, StoreError};
+use topology::World;
+use topology::world::Zone;
+use wire::{RegionId, ShardId};
+
+pub(crate) const CONCURRENT_SHARDS_MAX: usize = 16;
+const STORE_RETRIES: u32 = 5;
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The data of one zone, as seen from one of its regions.
+pub struct ZoneAccess {
+    pub world: Arc<World>,
+    pub zone: Zone,
+    pub region: RegionId,
+    /// The store without the encryption layer.
+    pub raw: Arc<dyn Store>,
+    pub bulk: Arc<dyn Bulk>,
+    pub kms: Kms,
+    pub places: Vec<Place>,
+    /// For each accessible region, the storage that contains `ledger/`.
+    pub ledgers: Vec<Storage>,
+}
+
+/// The files of one service in one region.
+pub struct Place {
+    /// `REGION/SERVICE`. A folder can be restored into a bucket of the same name, and vice versa.
+    pub name: String,
+    /// The folder or bucket, without encryption keys.
+    pub storage: Storage,
+    /// The directories of the zone's tenants. Other zones may share the storage.
+    pub prefixes: Vec<Path>,
+}
+
+impl ZoneAccess {
+    pub(crate) fn shards(&self) -> Vec<ShardId> {
+        self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone.id).collect()
+    }
+
+    /// Returns the store with the keys of this zone. Those of other zones must not be touched,
+    /// because unlocking an empty zone creates its key.
+    pub(crate) async fn unlocked(&self) -> anyhow::Result<Arc<dyn Store>> {
+        let mut world = World::clone(&self.world);
+        world.zones.retain(|zone| zone.id == self.zone.id);
+        Ok(Box::pin(kms::unlock(self.raw.clone(), &world, self.region, &self.kms)).await?)
+    }
+}
+
+/// Retries an idempotent request, so that a brief outage does not end hours of copying.
+pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    for attempt in 0..STORE_RETRIES {
+        match request().await {
+            Err(StoreError::Unavailable { .. } | StoreError::Unknown) => {
+                tokio::time::sleep(FIRST_BACKOFF * (1 << attempt)).await;
+            }
+            result => return result,
+        }
+    }
+    request().await
+}

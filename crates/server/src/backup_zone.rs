@@ -1,0 +1,120 @@
+//! The steps of a backup that the local mesh and a deployment share.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, anyhow};
+use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
+use objects::{BucketConfig, Path, Storage};
+use serde::{Deserialize, Serialize};
+use wire::RegionId;
+
+use crate::services::Services;
+
+/// The body of `POST /v1/backup`. The response is a [`Summary`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BackupRequest {
+    pub(crate) zone: String,
+    pub(crate) to: Location,
+    pub(crate) options: CreateOptions,
+}
+
+impl BackupRequest {
+    /// Backs up the zone, and then deletes its expired backups.
+    pub(crate) async fn execute(
+        mut self,
+        zone: &ZoneAccess,
+        warnings: Vec<String>,
+        settings: &Settings,
+    ) -> anyhow::Result<Summary> {
+        self.options.warnings = warnings;
+        let repository = self.to.create(&zone.kms.egress, &zone.zone).await?;
+        let mut summary = Box::pin(backup::create(zone, &repository, &self.options, settings))
+            .await
+            .map_err(concise)?;
+        let (keep, now) = (zone.zone.backups_kept, tasks::clock::unix_time());
+        if let Err(error) = Box::pin(backup::prune(&repository, keep, now)).await {
+            summary.warnings.push(format!("expired backups were not deleted: {error:#}"));
+        }
+        Ok(summary)
+    }
+}
+
+/// Shortens the errors of buckets, each of which repeats its causes.
+pub(crate) fn concise(error: anyhow::Error) -> anyhow::Error {
+    const METADATA_SERVICE: &str = "169.254.169.254";
+    const NO_CREDENTIALS: &str = "the environment has no credentials for a bucket";
+    let mut text = error.to_string();
+    for cause in error.chain().map(|cause| cause.to_string()) {
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    if text.contains(METADATA_SERVICE) && !text.contains(NO_CREDENTIALS) {
+        return anyhow!("{NO_CREDENTIALS}, and no instance role is available: {text}");
+    }
+    anyhow!(text)
+}
+
+/// The directories of a region on this machine.
+pub(crate) struct Folders {
+    pub(crate) services: PathBuf,
+    pub(crate) ledger_parent: PathBuf,
+    /// Whether to create a missing directory instead of treating it as empty.
+    pub(crate) creates: bool,
+}
+
+/// Adds the buckets and folders of the enabled services to a zone. Returns a warning for each one
+/// that this machine cannot access.
+pub(crate) async fn add_files(
+    zone: &mut ZoneAccess,
+    services: &Services,
+    folders: impl Fn(RegionId) -> Option<Folders>,
+) -> anyhow::Result<Vec<String>> {
+    let media = services.media.iter().map(|it| ("media", &it.buckets, media::AREAS, "media"));
+    let archives = services.compliance.iter();
+    let archives = archives.map(|it| ("compliance", &it.buckets, compliance::AREAS, ""));
+    let mut warnings = Vec::new();
+    for (service, buckets, areas, subdirectory) in media.chain(archives) {
+        for region in zone.zone.regions.clone() {
+            let region_name = zone.world.region_name(region);
+            let is_here =
+                |it: &&BucketConfig| it.zone == zone.zone.name && it.region == region_name;
+            let (storage, ledger) = if let Some(config) = buckets.iter().find(is_here) {
+                let bucket = objects::open_bucket(config, &zone.kms.egress, zone.zone.id);
+                let bucket = bucket.map_err(|error| anyhow!("{config:?}: {error}"))?;
+                (bucket.clone(), bucket)
+            } else if let Some(folders) = folders(region) {
+                let dir = folders.services.join(subdirectory);
+                if !folders.creates && !dir.try_exists()? {
+                    continue;
+                }
+                (open_folder(dir).await?, open_folder(folders.ledger_parent).await?)
+            } else {
+                warnings.push(format!(
+                    "the {service} files of {region_name} are not included: they have no bucket, \
+                     and their folder is not accessible here"
+                ));
+                continue;
+            };
+            let (name, prefixes) = (format!("{region_name}/{service}"), prefixes(zone, areas)?);
+            zone.places.push(Place { name, storage, prefixes });
+            zone.ledgers.extend((service == "compliance").then_some(ledger));
+        }
+    }
+    Ok(warnings)
+}
+
+async fn open_folder(dir: PathBuf) -> anyhow::Result<Storage> {
+    tokio::fs::create_dir_all(&dir).await.with_context(|| dir.display().to_string())?;
+    Ok(Storage::local(dir, 0).await?)
+}
+
+/// Returns the directories of the zone's tenants in each area.
+fn prefixes(zone: &ZoneAccess, areas: &[&str]) -> anyhow::Result<Vec<Path>> {
+    let tenants = zone.world.current_tenants().into_iter().filter(|it| it.zone == zone.zone.id);
+    let names: BTreeSet<String> =
+        tenants.flat_map(|tenant| compliance::residency::key_names(&tenant.id)).collect();
+    let keys = areas.iter().flat_map(|area| names.iter().map(move |name| format!("{area}/{name}")));
+    Ok(keys.map(Path::parse).collect::<Result<Vec<_>, _>>()?)
+}

@@ -1,0 +1,89 @@
+//! Copies of the erasure ledger beside the backups. An erasure that follows the last backup then
+//! survives the loss of every region. `hearth backup` registers its destination in the ledgers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use objects::Path;
+use tokio::time::timeout;
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId, ZoneId};
+
+use crate::archive::{Archive, prefix};
+use crate::erasure_queue::Request;
+use crate::{Shared, jobs};
+
+/// Only the most recently used destinations are updated.
+const MIRRORS_MAX: usize = 16;
+/// Shorter than the timeout of the call that writes a region's ledger.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the directory of a tenant's entries, in a ledger and in a mirror.
+#[must_use]
+pub fn entries(tenant: &TenantId) -> String {
+    prefix("ledger", tenant)
+}
+
+/// Returns the directory of a ledger whose objects each hold the URL of a zone's mirror.
+#[must_use]
+pub fn registry(zone: ZoneId) -> String {
+    format!("ledger/mirrors.z{}", zone.0)
+}
+
+/// Returns whether `bytes` is the entry that belongs at this key.
+#[must_use]
+pub fn is_entry(key: &str, bytes: &[u8]) -> bool {
+    let request = serde_json::from_slice::<Request>(bytes);
+    request.is_ok_and(|request| key.contains(&format!("/{}.", request.erasure_id)))
+}
+
+/// Copies an entry to the mirrors. An unreachable destination must not block an erasure, so a
+/// failure is only reported. The other regions write the entry too, and so does the next backup.
+pub(crate) async fn write(
+    shared: &Shared,
+    tenant: &TenantId,
+    ledger: &Archive,
+    key: &str,
+    entry: Bytes,
+) {
+    let Some(zone) = shared.context.world.zone_of(tenant).map(|zone| zone.id) else { return };
+    let entry = &entry;
+    let copy = |registration: Path| async move {
+        let url = ledger.get(registration.as_ref()).await?.unwrap_or_default();
+        let url = String::from_utf8_lossy(&url).into_owned();
+        let written = write_to(shared, zone, &url, key, entry.clone()).await;
+        written.map_err(|error| failed(&format!("{url}: {error}")))
+    };
+    let copy_all = async {
+        let mut mirrors = ledger.storage.list(&registry(zone).into()).await?;
+        mirrors.sort_by_key(|it| Reverse(it.last_modified));
+        let recent: Vec<Path> =
+            mirrors.into_iter().take(MIRRORS_MAX).map(|it| it.location).collect();
+        join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
+    };
+    let copied = timeout(WRITE_TIMEOUT, Box::pin(copy_all)).await;
+    if let Err(error) = copied.unwrap_or_else(|_| Err(failed("timed out"))) {
+        jobs::report("erasure-ledger", tenant, &error);
+    }
+}
+
+async fn write_to(
+    shared: &Shared,
+    zone: ZoneId,
+    url: &str,
+    key: &str,
+    entry: Bytes,
+) -> Result<(), String> {
+    let options = BTreeMap::new();
+    let (storage, root) = objects::open_url(url, &options, &shared.context.egress, zone).await?;
+    let key = Path::parse(format!("{root}/{key}")).map_err(|error| error.to_string())?;
+    let writer = storage.writer(key, "application/json", "attachment");
+    writer.using_reserve().put(entry).await.map_err(|error| error.to_string())
+}
+
+fn failed(cause: &str) -> Refusal {
+    Refusal::new(ErrorCode::Internal, format!("failed to copy the ledger to the backups: {cause}"))
+}
