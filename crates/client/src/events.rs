@@ -69,11 +69,21 @@ pub enum Event {
     },
     /// Too many changes happened while the client was disconnected to deliver them individually.
     /// New messages have been delivered, but the application should reload any older messages that
-    /// it displays. Also sent if the conversation no longer has the last delivered changes, as after
-    /// a restore from backup; delivery then continues from its head.
+    /// it displays. Also sent if the conversation may no longer have the last delivered changes, as
+    /// after a restore from backup.
     Outdated {
         /// The conversation to reload.
         conversation: ConversationId,
+    },
+    /// The server's data was restored from a backup, so reload the inbox and all other state. For
+    /// each known conversation, `Outdated` or `Left` follows.
+    Restored,
+    /// A restore has lost delivered messages. Discard them; their replacements follow.
+    Rewound {
+        /// The conversation that contained the messages.
+        conversation: ConversationId,
+        /// The last message that remains.
+        seq: u64,
     },
     /// The user joined a conversation while the client was disconnected. All messages since the
     /// join follow.
@@ -140,7 +150,7 @@ pub enum Event {
     Left {
         /// The conversation that the user left.
         conversation: ConversationId,
-        /// The user who removed them, which may be the same user.
+        /// The user who removed them, which may be the same user. Empty after a restore.
         by: String,
     },
     /// The user exceeded the tenant's rate limit. No messages are lost: they stay in the outbox,
@@ -237,6 +247,18 @@ impl Queue {
     /// Locks the queue and returns the reader's position.
     pub(crate) fn position(&self) -> MappedMutexGuard<'_, Position> {
         MutexGuard::map(self.inner.lock(), |inner| &mut inner.position)
+    }
+
+    /// Records the era in a `hello`, and returns whether it has risen. Unread messages are then
+    /// dropped, and those that still exist are requested again.
+    pub(crate) fn enter(&self, era: wire::Era) -> bool {
+        let mut inner = self.inner.lock();
+        let is_restored = inner.position.enter(era);
+        if is_restored {
+            inner.events.retain(|event| !matches!(event, Event::Message { .. }));
+            (inner.messages, inner.overflowed) = (0, false);
+        }
+        is_restored
     }
 
     /// Marks the end of the event stream.

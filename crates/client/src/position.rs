@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use wire::client::event::Listing;
-use wire::{ConversationId, Durability};
+use wire::{ConversationId, Durability, Era};
 
 /// An application's read position in each conversation of its user. Obtain it from
 /// [`Events::position`](crate::Events::position), store it with `serde`, and pass it to the next
@@ -18,6 +18,12 @@ pub struct Position {
     since_ms: Option<u64>,
     /// `None` for a conversation whose head at that time is not known yet.
     conversations: BTreeMap<ConversationId, Option<Cursor>>,
+    /// The era of the zone at the last connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    era: Option<Era>,
+    /// The cursors from before a restore that have yet to be checked, each with its era.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    stale: BTreeMap<ConversationId, Era>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +50,8 @@ pub(crate) struct Missed {
     pub(crate) behind: Vec<(ConversationId, u64)>,
     /// The conversations whose start must be looked up by time, with the last `seq` before the join.
     pub(crate) late: Vec<(ConversationId, u64)>,
+    /// The cursors from before a restore, each with its era.
+    pub(crate) stale: Vec<(ConversationId, u64, Era)>,
 }
 
 impl Position {
@@ -58,7 +66,35 @@ impl Position {
     /// Returns whether a listing or a lookup has yet to show where delivery starts.
     pub(crate) fn awaits_start(&self, id: ConversationId, is_listing_complete: bool) -> bool {
         let cursor = self.conversations.get(&id);
-        self.since_ms.is_some() && cursor.map_or(!is_listing_complete, Option::is_none)
+        self.is_stale(id)
+            || (self.since_ms.is_some() && cursor.map_or(!is_listing_complete, Option::is_none))
+    }
+
+    pub(crate) fn is_stale(&self, id: ConversationId) -> bool {
+        self.stale.contains_key(&id)
+    }
+
+    /// Records the era in a `hello`. If it has risen, marks every cursor as stale and returns true.
+    pub(crate) fn enter(&mut self, era: Era) -> bool {
+        // Earlier releases listed conversations, but had no restores.
+        let known = self.era.unwrap_or(if self.listed { Era(0) } else { era });
+        self.era = Some(known.max(era));
+        if known >= era {
+            return false;
+        }
+        for (id, cursor) in &mut self.conversations {
+            if let Some(cursor) = cursor {
+                cursor.epoch = None;
+                self.stale.entry(*id).or_insert(known);
+            }
+        }
+        true
+    }
+
+    /// Moves a stale cursor back to the last message that the restore has kept.
+    pub(crate) fn rewind(&mut self, id: ConversationId, seq: u64) {
+        self.stale.remove(&id);
+        self.limit(id, seq);
     }
 
     /// Returns the `seq` and epoch of each last message that may have been replaced.
@@ -84,6 +120,7 @@ impl Position {
 
     pub(crate) fn remove(&mut self, id: ConversationId) {
         self.conversations.remove(&id);
+        self.stale.remove(&id);
     }
 
     /// Compares the conversations that are not followed with their `heads`, and adds new ones.
@@ -116,6 +153,11 @@ impl Position {
         }
         for (&id, &cursor) in self.conversations.iter().filter(|(id, _)| !is_followed(id)) {
             let seq = cursor.map(|cursor| cursor.seq);
+            if let Some((seq, era)) = seq.zip(self.stale.get(&id)) {
+                let is_reachable = heads.get(&id).map_or(!listing.partial, Option::is_some);
+                missed.stale.extend(is_reachable.then_some((id, seq, *era)));
+                continue;
+            }
             // Requesting an unlisted conversation shows whether the user was removed.
             if heads.get(&id).map_or(!listing.partial, |head| head.is_some() && *head != seq) {
                 match seq {

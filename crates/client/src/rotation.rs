@@ -57,6 +57,16 @@ impl Rotation {
         }
     }
 
+    /// Like [`Self::suggest`], for a `goaway`. An edge lists its own URL if other edges serve behind
+    /// the same load balancer, and that URL is then tried first.
+    pub(crate) fn redirect(&mut self, source: &str, alternatives: &[String]) {
+        self.suggest(source, alternatives);
+        if alternatives.iter().any(|url| url == source) {
+            self.suggested.push_front(source.to_owned());
+            self.suggested.truncate(SUGGESTED_MAX);
+        }
+    }
+
     /// Moves an edge to the end of the next round.
     pub(crate) fn avoid(&mut self, edge: &str) {
         if !self.avoided.iter().any(|avoided| avoided == edge) {
@@ -126,6 +136,14 @@ mod tests {
         assert_eq!(round(&mut rotation), "cdba");
         rotation.begin_round(edges());
         assert_eq!(round(&mut rotation), "abc", "an edge is avoided for one round only");
+    }
+
+    #[test]
+    fn a_goaway_that_lists_its_own_url_keeps_the_client_at_that_load_balancer() {
+        let mut rotation = rotation();
+        rotation.redirect("b", &["b".into(), "c".into()]);
+        rotation.begin_round(edges());
+        assert_eq!(round(&mut rotation), "bca");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! the session ends.
 
 mod receipts;
+mod restore;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -185,7 +186,9 @@ impl Service {
         let restore = |(id, seq, epoch)| (id, MessageOrder::restored(seq, epoch));
         let mut orders: BTreeMap<_, _> = position.unverified().map(restore).collect();
         for (&id, &last) in &options.cursors {
-            orders.insert(id, MessageOrder::new(id.shard.durability, Some(last)));
+            if !position.is_stale(id) {
+                orders.insert(id, MessageOrder::new(id.shard.durability, Some(last)));
+            }
             position.limit(id, last);
         }
         *events.position() = position;
@@ -245,6 +248,7 @@ impl Service {
         let region = session.hello.region.clone();
         tracing::debug!(edge = %url, %region, "session started");
         self.state.send_replace(State::Connected { region, edge: url.clone() });
+        self.enter_era(session.hello.restore);
         self.emit(Event::Connected(Box::new(session.hello.clone())));
         let end = Box::pin(self.serve(session)).await;
         self.outbox.on_disconnect();
@@ -267,7 +271,7 @@ impl Service {
                 (why, Instant::now() + self.jitter())
             }
             SessionEnd::Redirected { reason: why, alternatives, not_before } => {
-                self.rotation.suggest(&url, &alternatives);
+                self.rotation.redirect(&url, &alternatives);
                 (why, not_before)
             }
         };
@@ -388,6 +392,9 @@ impl Service {
     /// Schedules syncs for the conversations followed since the last call.
     fn follow(&mut self) {
         for (conversation, after) in self.inputs.follows.take() {
+            if self.events.position().is_stale(conversation) {
+                continue;
+            }
             self.order_after(conversation, after).retry_repair();
             self.pending_syncs.insert(conversation);
         }

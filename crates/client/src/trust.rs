@@ -33,6 +33,12 @@ impl Trust {
         Self(Authorities::System)
     }
 
+    /// Returns whether the system has any root certificates. Blocks while it reads them.
+    #[must_use]
+    pub fn has_system_roots() -> bool {
+        !rustls_native_certs::load_native_certs().certs.is_empty()
+    }
+
     /// Trusts only the given PEM-encoded CA certificates.
     ///
     /// # Errors

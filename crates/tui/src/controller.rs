@@ -105,12 +105,7 @@ impl Controller {
             failures: Vec::new(),
             exits_on_failure: false,
         };
-        controller.opening += 1;
-        controller.spawn_request(|http| async move {
-            let (inbox, blocks) = tokio::join!(Box::pin(http.inbox()), Box::pin(http.blocks()));
-            // Without the list, messages are not folded.
-            Outcome::Inbox(inbox, blocks.unwrap_or_default())
-        });
+        controller.load_inbox();
         (controller, events)
     }
 
@@ -431,6 +426,7 @@ impl Controller {
             Event::Expired { conversation, first_seq } => {
                 self.model.on_expired(conversation, first_seq);
             }
+            Event::Restored => self.on_restored(),
             Event::Presence(presence) => self.model.on_presence(presence),
             Event::Blocked(block) => self.model.set_blocked(&block.user_id, block.blocked),
             Event::Edited { conversation, edit } => self.model.on_edit(conversation, &edit),

@@ -167,6 +167,15 @@ impl Model {
         self.link = Link::Up { region };
     }
 
+    pub(super) fn on_restored(&mut self) {
+        self.current = None;
+        self.rooms.clear();
+        self.blocked.clear();
+        self.show_status(
+            "the server was restored from a backup; recent messages may be lost".into(),
+        );
+    }
+
     pub(super) fn on_disconnected(&mut self, reason: &str) {
         let reason = sanitize(reason);
         self.show_status(format!("connection lost ({reason}); trying another edge"));

@@ -133,7 +133,8 @@ export class Client {
    * same id.
    */
   enqueue(operation: Operation, options?: SendOptions): Sent {
-    return this.#parts.sends.enqueue(operation, options?.id);
+    const traceparent = options?.traceparent ?? operation.traceparent;
+    return this.#parts.sends.enqueue({ ...operation, traceparent }, options?.id);
   }
 
   /** The pending and failed entries, oldest first. Every change emits an `outbox` event. */

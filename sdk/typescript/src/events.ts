@@ -61,6 +61,11 @@ export type ClientEvent =
    * their replacements follow.
    */
   | { type: "rewound"; conversation: string; seq: number }
+  /**
+   * The server's data was restored from a backup, so reload the inbox and all other state. For each
+   * known conversation, `outdated` or `left` follows.
+   */
+  | { type: "restored" }
   | { type: "typing"; conversation: string; payload: wire.TypingPayload }
   | { type: "receipt"; conversation: string; payload: wire.ReceiptPayload }
   | { type: "settings"; conversation: string; payload: wire.ConversationSettingsPayload }

@@ -18,6 +18,8 @@ const STORE_TIMEOUT_MS = 15_000;
 export interface SendOptions {
   /** The `client_msg_id`. The same operation with the same id is applied only once. */
   id?: string;
+  /** The W3C trace context of the caller's span. It is sent only over WebSocket. */
+  traceparent?: string;
 }
 
 /**
@@ -115,7 +117,8 @@ export class Sends {
     await this.#restored;
     const known = this.outbox.find(id);
     const isPending = known !== undefined && known.status !== "failed";
-    if (isPending && JSON.stringify(validateOperation(id, known)) !== JSON.stringify(operation)) {
+    const content = (it: Operation) => JSON.stringify([it.conversation, it.type, it.payload]);
+    if (isPending && content(known) !== content(operation)) {
       throw new HearthError({ code: "client_msg_id_reused", message: "another entry has this id" });
     }
     if (!known && this.outbox.entries.length >= this.#capacity) {

@@ -1,5 +1,6 @@
 /** The connection loop: finds an edge, runs a session until it ends, and reconnects. */
 
+import { lastShared } from "./core/restore.ts";
 import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type Failure, isPermanent, isTokenRejected } from "./error.ts";
 import type { Http } from "./http.ts";
@@ -8,6 +9,7 @@ import type { Transport } from "./options.ts";
 import { type Connection, dial } from "./session/dial.ts";
 import type { ClientParts } from "./session/receive.ts";
 import { Session } from "./session.ts";
+import type { Restore } from "./types.gen.ts";
 import { sleep, withTimeout } from "./waiting.ts";
 
 /**
@@ -48,6 +50,7 @@ export class Service {
   #transport = 0;
   #unanswered = 0;
   #isLookingUp = false;
+  #restore: Restore = { era: 0, shared_until_ms: null };
   #expiredUntil: number | undefined;
   readonly #createdAt: number;
   #ticket: string | undefined;
@@ -155,8 +158,14 @@ export class Service {
   }
 
   #startSession(connection: Connection): Session {
-    const { settings, emitter, syncs } = this.#parts;
+    const { settings, emitter, syncs, receipts } = this.#parts;
     const { resume, ...hello } = connection.hello;
+    this.#restore = hello.restore ?? this.#restore;
+    const isRestored = hello.restore && syncs.enter(hello.restore.era);
+    if (isRestored) {
+      this.#ticket = undefined;
+      receipts.clear();
+    }
     this.session = new Session(this.#parts, connection, {
       ticket: this.#ticket,
       stallMaxMs: settings.stallMaxMs * 2 ** Math.min(this.#stalls, STALL_DOUBLINGS_MAX),
@@ -179,6 +188,7 @@ export class Service {
       moving: undefined,
       error: undefined,
     });
+    if (isRestored) emitter.emit({ type: "restored" });
     emitter.emit({ type: "connected", payload: hello });
     return this.session;
   }
@@ -211,12 +221,21 @@ export class Service {
     this.#isLookingUp = true;
     const { syncs, settings } = this.#parts;
     while (syncs.lookup && !signal.aborted) {
-      const { id, atMs } = syncs.lookup;
+      const { id, atMs, seq = 0, era } = syncs.lookup;
+      const read = (query: { after?: number; at_ms?: number }) =>
+        this.#http.get("/v1/conversations/{id}/messages", {
+          path: { id },
+          query: { ...query, limit: 1 },
+          signal,
+        });
       try {
-        const input = { path: { id }, query: { at_ms: atMs, limit: 1 }, signal };
-        const page = await this.#http.get("/v1/conversations/{id}/messages", input);
-        const [nearest] = page.messages;
-        syncs.onLookup(id, nearest ? nearest.seq - Number(nearest.ts_ms >= atMs) : page.head_seq);
+        if (era === undefined) {
+          const page = await read({ at_ms: atMs });
+          const [nearest] = page.messages;
+          syncs.onLookup(id, nearest ? nearest.seq - Number(nearest.ts_ms >= atMs) : page.head_seq);
+        } else {
+          syncs.onLookup(id, await lastShared(seq, era, this.#restore, (after) => read({ after })));
+        }
         this.session?.wake();
       } catch (error) {
         if (["not_a_member", "not_found"].includes(asHearthError(error).code)) syncs.onLookup(id);

@@ -4020,6 +4020,8 @@ export interface components {
             limits: components["schemas"]["HelloLimits"];
             /** @description Name of the edge's region. */
             region: string;
+            /** @description The last restore of the tenant's zone. Absent if the edge has not reached the zone yet. */
+            restore?: components["schemas"]["Restore"];
             /** @description A single-use ticket for `resume`, valid for 24 hours at any edge. */
             resume: string;
             /** @description The server's clock, in Unix milliseconds. */
@@ -4043,6 +4045,19 @@ export interface components {
             body_bytes: number;
             /** @description Maximum size of a client text frame, in bytes. */
             frame_bytes: number;
+        };
+        /**
+         * @description The last restore of a zone from a backup.
+         * @example {
+         *       "era": 1,
+         *       "shared_until_ms": null
+         *     }
+         */
+        Restore: {
+            /** @description 0 if the zone was never restored. If it is higher than in the client's previous session, the client may have changes and conversations that no longer exist. */
+            era: number;
+            /** @description The time of the oldest other backup that was restored earlier, in Unix milliseconds. Clients of that restore lack the changes after this time. */
+            shared_until_ms: number | null;
         };
         /**
          * @description Payload of `message.edited`.
@@ -4428,7 +4443,7 @@ export interface components {
             first_seq?: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
-            /** @description `ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired. */
+            /** @description `ahead` if the client's position is beyond the head or in a history that a restore has abandoned, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired. */
             reason?: string;
             /** @description The `ver` of the latest change. */
             ver: number;
@@ -4877,6 +4892,7 @@ export type AttestationKeys = components['schemas']['AttestationKeys'];
 export type AttestationKey = components['schemas']['AttestationKey'];
 export type Hello = components['schemas']['Hello'];
 export type HelloLimits = components['schemas']['HelloLimits'];
+export type Restore = components['schemas']['Restore'];
 export type EditedPayload = components['schemas']['EditedPayload'];
 export type DeletedPayload = components['schemas']['DeletedPayload'];
 export type ReactionPayload = components['schemas']['ReactionPayload'];

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { frameOf, validateOperation } from "../src/core/frames.ts";
 import { Outbox } from "../src/core/outbox.ts";
 
 const ACK = { seq: 1, epoch: 1, ts_ms: 0, durability: "region", duplicate: false } as const;
@@ -67,4 +68,11 @@ test("an entry in flight cannot be discarded", () => {
   const outbox = outboxOf("aa");
   outbox.due(0);
   expect([outbox.discard("a0"), outbox.discard("a1")?.status]).toEqual([undefined, "discarded"]);
+});
+
+test("the frame of an entry carries its trace context", () => {
+  const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
+  const send = { conversation: "a", type: "message.send", payload: { body: "hi" } } as const;
+  const stored = validateOperation("m", { ...send, traceparent });
+  expect(frameOf("m", stored)).toMatchObject({ traceparent });
 });

@@ -20,7 +20,7 @@ export interface Region {
 
 export class Mesh {
   private constructor(
-    private readonly child: ChildProcess,
+    private child: ChildProcess,
     private readonly directory: string,
     readonly regions: Region[],
   ) {}
@@ -33,6 +33,10 @@ export class Mesh {
       await writeFile(join(directory, "world.toml"), world);
       command.push("--world", join(directory, "world.toml"));
     }
+    return Mesh.start(directory, command);
+  }
+
+  private static async start(directory: string, command: string[]): Promise<Mesh> {
     const child = spawn(HEARTH, command, { stdio: ["ignore", "pipe", "pipe"] });
     process.once("exit", () => child.kill("SIGKILL"));
     let log = "";
@@ -56,6 +60,18 @@ export class Mesh {
   async run(...args: string[]): Promise<string> {
     const env = { ...process.env, HEARTH_DATA: join(this.directory, "data") };
     return (await promisify(execFile)(HEARTH, args, { env })).stdout.trim();
+  }
+
+  async backUp(): Promise<void> {
+    await this.run("backup", "create", "--to", `file://${this.directory}/backups`);
+  }
+
+  /** Destroys the mesh, and starts it from the last backup at the same addresses. */
+  async restore(): Promise<void> {
+    if (this.child.kill("SIGKILL")) await once(this.child, "exit");
+    await rm(join(this.directory, "data"), { recursive: true });
+    await this.run("backup", "restore", "--from", `file://${this.directory}/backups`);
+    this.child = (await Mesh.start(this.directory, this.child.spawnargs.slice(1))).child;
   }
 
   async stop(): Promise<void> {

@@ -64,6 +64,10 @@ impl Receipts {
         self.changed.notify_one();
     }
 
+    pub(super) fn clear(&self) {
+        self.conversations.lock().clear();
+    }
+
     /// Marks recent receipts for resending, because the previous session may have lost them.
     pub(super) fn begin_session(&self, now: Instant) {
         self.conversations.lock().retain(|_, cursors| {

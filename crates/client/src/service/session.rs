@@ -59,6 +59,7 @@ struct SessionState {
     ticket: Option<String>,
     renewals: BoxStream<'static, String>,
     late_starts: late::Starts,
+    restore: wire::Restore,
     /// A renewed token that has yet to be sent.
     fresh_token: Option<String>,
 }
@@ -83,6 +84,7 @@ impl Service {
                 session.hello.server_time_ms,
             ),
             late_starts: futures_util::stream::pending().boxed(),
+            restore: session.hello.restore.unwrap_or_default(),
             fresh_token: None,
             ticket: self.ticket.replace(session.hello.resume).filter(|ticket| !ticket.is_empty()),
         };
@@ -202,10 +204,7 @@ impl Service {
                 None => return Err(SessionEnd::Closed),
             },
             Some(token) = state.renewals.next() => state.fresh_token = Some(token),
-            Some((conversation, start)) = state.late_starts.next() => match start {
-                Some(after) => follows.add(conversation, after),
-                None => events.position().remove(conversation),
-            },
+            Some((conversation, start)) = state.late_starts.next() => self.on_start(conversation, start),
             () = follows.changed.notified() => self.follow(),
             () = typing.changed.notified() => {}
             () = receipts.changed.notified() => {}

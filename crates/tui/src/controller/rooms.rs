@@ -6,6 +6,25 @@ use wire::{ConversationId, ConversationKind};
 use super::{Controller, Outcome};
 
 impl Controller {
+    /// Requests the inbox, after which the initial room is opened.
+    pub(super) fn load_inbox(&mut self) {
+        self.opening += 1;
+        self.spawn_request(|http| async move {
+            let (inbox, blocks) = tokio::join!(Box::pin(http.inbox()), Box::pin(http.blocks()));
+            // Without the list, messages are not folded.
+            Outcome::Inbox(inbox, blocks.unwrap_or_default())
+        });
+    }
+
+    /// Starts over in the current room, because any room or message may have been lost.
+    pub(super) fn on_restored(&mut self) {
+        let current = self.model.room().map(|room| room.id.to_string());
+        self.initial_room = self.initial_room.take().or(current);
+        self.hits.clear();
+        self.model.on_restored();
+        self.load_inbox();
+    }
+
     pub(super) fn list_rooms(&mut self) {
         if self.model.rooms.is_empty() {
             self.model

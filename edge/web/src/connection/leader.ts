@@ -30,6 +30,7 @@ export class Leader {
       // A conversation loads its history when it is opened.
       catchUpMessages: 100,
       device: deviceId(),
+      position: { listed: false, conversations: {}, era: readStored<number>(`${scope}era`) },
       token,
       store,
     });

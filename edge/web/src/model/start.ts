@@ -12,6 +12,7 @@ import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
 import * as push from "./push.ts";
+import * as restore from "./restore.ts";
 import { inBackground } from "./schedule.ts";
 import * as threads from "./threads.ts";
 import * as typing from "./typing.ts";
@@ -27,6 +28,8 @@ export async function start(account: Account): Promise<void> {
 }
 
 function dispatch(event: ClientEvent): void {
+  restore.apply(event);
+  if (restore.isReloading) return;
   if (event.type === "state") {
     state.value = event.state;
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);

@@ -7,6 +7,7 @@ const STORE = "values";
 
 export class Database {
   private readonly opened: Promise<IDBDatabase>;
+  private isDiscarded = false;
 
   constructor(name: string) {
     this.opened = new Promise((resolve, reject) => {
@@ -25,11 +26,17 @@ export class Database {
   }
 
   async write(key: string, value: unknown): Promise<void> {
-    await this.run("readwrite", (store) => store.put(value, key));
+    if (!this.isDiscarded) await this.run("readwrite", (store) => store.put(value, key));
   }
 
   delete(key: string): Promise<void> {
     return this.run("readwrite", (store) => store.delete(key));
+  }
+
+  /** Removes all values, and ignores later writes. */
+  discard(): Promise<void> {
+    this.isDiscarded = true;
+    return this.run("readwrite", (store) => store.clear());
   }
 
   private async run<T>(

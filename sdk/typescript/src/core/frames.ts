@@ -14,6 +14,7 @@ type Frames<Payloads> = {
     re?: string;
     conversation_id?: string;
     client_msg_id?: string;
+    traceparent?: string;
   };
 }[keyof Payloads];
 
@@ -33,8 +34,9 @@ export function parse(text: string): ServerFrame | undefined {
   }
 }
 
-export function frameOf(id: string, { conversation, type, payload }: Operation): ClientFrame {
-  return { id, type, conversation_id: conversation, client_msg_id: id, payload } as ClientFrame;
+export function frameOf(id: string, operation: Operation): ClientFrame {
+  const { conversation: conversation_id, type, payload, traceparent } = operation;
+  return { id, type, conversation_id, client_msg_id: id, payload, traceparent } as ClientFrame;
 }
 
 /**
@@ -43,9 +45,9 @@ export function frameOf(id: string, { conversation, type, payload }: Operation):
  */
 export function validateOperation(
   id: string,
-  { conversation, type, payload }: Operation,
+  { conversation, type, payload, traceparent }: Operation,
 ): Operation {
-  const text = wellFormed(JSON.stringify({ conversation, type, payload }));
+  const text = wellFormed(JSON.stringify({ conversation, type, payload, traceparent }));
   const operation: Operation = JSON.parse(text);
   if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
     const message = "a conversation and an id of 1 to 64 characters A-Za-z0-9_- are required";

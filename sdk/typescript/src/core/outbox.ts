@@ -13,7 +13,7 @@ type Acknowledged = "message.send" | "message.edit" | "message.delete" | "reacti
 /** A frame that the edge acknowledges. */
 export type Operation = {
   [Type in Acknowledged]: { conversation: string; type: Type; payload: ClientPayloads[Type] };
-}[Acknowledged];
+}[Acknowledged] & { traceparent?: string };
 
 /** An operation in the outbox. Every change creates a new object. */
 export type OutboxEntry = Operation & {

@@ -18,6 +18,10 @@ export interface Position {
   sinceMs?: number;
   /** `null` for a conversation whose head at that time is not known yet. */
   conversations: Record<string, Cursor | "unfollowed" | null>;
+  /** The era of the zone at the last connection. Each restore from a backup raises it. */
+  era?: number;
+  /** The cursors from before a restore that have yet to be checked, each with its era. */
+  stale?: Record<string, number>;
 }
 
 /** Bounds of the growing delay before an incomplete listing is requested again. */
@@ -37,6 +41,8 @@ export class QuietConversations {
   sinceMs: number | undefined;
   /** The conversations whose start must be looked up by time, with the last `seq` before the join. */
   readonly late: Map<string, number> = new Map();
+  /** See `Position.stale`. These conversations are looked up too. */
+  stale: Record<string, number> = {};
   /** Whether late conversations start at their head instead, which needs no lookup. */
   readonly #skipsLate: boolean;
   #connectedMs: number | undefined;
@@ -53,6 +59,7 @@ export class QuietConversations {
 
   /** Returns whether a listing or a lookup has yet to show where delivery starts. */
   awaitsStart(conversation: string): boolean {
+    if (conversation in this.stale) return true;
     if (this.sinceMs === undefined || this.seqs.get(conversation) !== undefined) return false;
     if (this.#skipsLate && (!this.isListed || this.seqs.has(conversation))) return false;
     return !this.#isComplete || this.late.has(conversation);
@@ -110,8 +117,8 @@ export class QuietConversations {
     for (const [id, seq] of this.seqs) {
       if (seq === Infinity || isFollowed(id) || unanswered.has(id)) continue;
       // Requesting an unlisted conversation shows whether the user was removed.
-      if (id in heads ? heads[id] === seq : partial) continue;
-      if (seq === undefined) this.late.set(id, joinedAfter(id));
+      if (id in heads ? heads[id] === seq && !(id in this.stale) : partial) continue;
+      if (seq === undefined || id in this.stale) this.late.set(id, joinedAfter(id));
       else behind.push(id);
     }
     return { discovered, behind };

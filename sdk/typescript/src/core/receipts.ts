@@ -49,6 +49,11 @@ export class Receipts {
     }
   }
 
+  clear(): void {
+    this.#receipts.clear();
+    this.#unsent.clear();
+  }
+
   /** Drops an earlier read receipt, which would clear `marked_unread` if it were sent now. */
   onMarkedUnread(conversation: string): void {
     const receipt = this.#receipts.get(`read${conversation}`);

@@ -52,6 +52,7 @@ export class Syncs {
   readonly #catchUpMessages: number;
   /** The session's first request. Its response lists the conversations that it did not name. */
   #opening: "due" | "sent" | "answered" = "answered";
+  #era: number | undefined;
   #frames = 0;
   #resumeId: string | undefined;
   #batch = BATCH_MAX;
@@ -71,10 +72,20 @@ export class Syncs {
       const quiet = seq === undefined ? null : { seq };
       conversations[id] = this.cursor(id) ?? (seq === Infinity ? "unfollowed" : quiet);
     }
-    return { listed: this.#quiet.isListed, sinceMs: this.#quiet.sinceMs, conversations };
+    const { isListed: listed, sinceMs, stale } = this.#quiet;
+    return {
+      listed,
+      sinceMs,
+      conversations,
+      era: this.#era,
+      stale: this.#era ? { ...stale } : undefined,
+    };
   }
 
-  restore({ listed, sinceMs, conversations }: Position): void {
+  restore({ listed, sinceMs, conversations, era, stale }: Position): void {
+    // Earlier releases listed conversations, but had no restores.
+    this.#era = era ?? (listed ? 0 : undefined);
+    this.#quiet.stale = { ...stale };
     this.#quiet.isListed = listed;
     this.#quiet.sinceMs = sinceMs;
     for (const [id, cursor] of Object.entries(conversations)) {
@@ -84,24 +95,56 @@ export class Syncs {
     }
   }
 
+  /**
+   * Records the era in a `hello`, and returns whether it has risen. Delivery then stops in each
+   * conversation until a lookup has found the last message that the restore has kept.
+   */
+  enter(era: number): boolean {
+    const known = this.#era ?? era;
+    this.#era = Math.max(known, era);
+    if (known >= era) return false;
+    const { seqs, stale } = this.#quiet;
+    for (const [id, { cursor }] of this.#orders) if (cursor) seqs.set(id, cursor.seq);
+    for (const [id, seq = Infinity] of seqs) if (seq < Infinity) stale[id] ??= known;
+    for (const map of [this.#orders, this.#repairing, this.#memberships]) map.clear();
+    return true;
+  }
+
   onConnect(serverTimeMs: number): void {
     this.#quiet.onConnect(serverTimeMs);
   }
 
-  /** The next conversation in which the last message before `atMs` must be looked up. */
-  get lookup(): { id: string; atMs: number } | undefined {
-    const [id] = this.#quiet.late.keys();
-    return id ? { id, atMs: this.#quiet.sinceMs ?? 0 } : undefined;
+  /**
+   * The next conversation in which a message must be looked up: the last one before `atMs` or, if
+   * `era` is set, the last one up to `seq` that is left from that era.
+   */
+  get lookup(): { id: string; atMs: number; seq?: number; era?: number } | undefined {
+    const { late, seqs, stale, sinceMs = 0 } = this.#quiet;
+    const [id] = late.keys();
+    return id ? { id, atMs: sinceMs, seq: seqs.get(id), era: stale[id] } : undefined;
   }
 
   /** Handles the result of a lookup. `seq` is absent if the user has left the conversation. */
   onLookup(id: string, seq?: number): void {
-    const { late, seqs } = this.#quiet;
-    if (seq === undefined) seqs.delete(id);
+    const { late, seqs, stale } = this.#quiet;
+    if (id in stale) this.#onFork(id, seq);
+    else if (seq === undefined) seqs.delete(id);
     else if (!this.cursor(id) && seqs.has(id) && seqs.get(id) === undefined) {
       this.follow(id, { seq: Math.max(seq, late.get(id) ?? 0) });
     }
     late.delete(id);
+  }
+
+  #onFork(conversation: string, seq?: number): void {
+    const { seqs, stale } = this.#quiet;
+    const delivered = seqs.get(conversation) ?? 0;
+    delete stale[conversation];
+    seqs.delete(conversation);
+    if (seq !== undefined) {
+      this.follow(conversation, { seq: Math.min(seq, delivered) });
+      if (seq < delivered) this.#sink.emit({ type: "rewound", conversation, seq });
+    }
+    this.#sink.emit({ type: seq === undefined ? "left" : "outdated", conversation });
   }
 
   get isBehind(): boolean {
@@ -117,6 +160,11 @@ export class Syncs {
   }
 
   follow(conversation: string, cursor: Cursor): void {
+    const { seqs, stale } = this.#quiet;
+    if (conversation in stale) {
+      seqs.set(conversation, Math.min(cursor.seq, seqs.get(conversation) ?? 0));
+      return;
+    }
     const current = this.cursor(conversation);
     const matches = (key: keyof Cursor) =>
       cursor[key] === undefined || cursor[key] === current?.[key];
@@ -128,6 +176,7 @@ export class Syncs {
   unfollow(conversation: string): void {
     for (const map of [this.#orders, this.#repairing, this.#announced]) map.delete(conversation);
     this.#quiet.seqs.set(conversation, Infinity);
+    delete this.#quiet.stale[conversation];
   }
 
   accept(change: Change): void {
@@ -155,7 +204,7 @@ export class Syncs {
     const { conversation_id: conversation, ver, epoch } = payload;
     if (!this.#recordMembership(conversation, ver)) return;
     const seq = Math.max(payload.joined_seq - 1, 0);
-    if (!this.#orders.has(conversation)) {
+    if (!this.#orders.has(conversation) && !(conversation in this.#quiet.stale)) {
       if (seq < payload.head_seq) this.follow(conversation, { seq });
       else this.#orders.set(conversation, new ChangeOrder(conversation, { seq, ver, epoch }));
     }

@@ -190,6 +190,9 @@ impl Service {
         if !self.is_new_membership_change(conversation, joined.ver) {
             return;
         }
+        if self.events.position().is_stale(conversation) {
+            return self.emit(Event::Joined(Box::new(joined)));
+        }
         let joined_after = joined.joined_seq.saturating_sub(1);
         self.follow();
         let order = self.order_after(conversation, joined_after);

@@ -185,7 +185,9 @@ impl Service {
             .position()
             .on_listing(heads, listing, start, |id| self.orders.contains_key(id));
         let since_ms = self.events.position().since_ms().unwrap_or(start.at_ms);
-        state.late_starts = late::starts(self.http.clone(), missed.late, since_ms);
+        let starts = late::starts(self.http.clone(), missed.late, since_ms);
+        let forks = late::forks(self.http.clone(), missed.stale, state.restore);
+        state.late_starts = Box::pin(futures_util::stream::select(starts, forks));
         for (conversation, head_seq) in missed.discovered {
             self.emit(Event::Discovered { conversation, head_seq });
         }
