@@ -20,7 +20,7 @@ use crate::heads::Heads;
 use crate::intake::{self, Intake};
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
-use crate::ownership::{Ownership, OwnershipOptions};
+use crate::ownership::{Ownership, OwnershipOptions, Restores};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
 use crate::replication::replica::Replica;
@@ -113,6 +113,7 @@ impl Core {
             consumers,
             heads: heads.clone(),
             lease_renewers,
+            restores: Restores::new(&world, node.region),
             failed_over: failover.subscribe(),
         };
         let shards = Ownership::start(ownership_options, draining_rx.clone());
@@ -193,6 +194,10 @@ impl Core {
             let message =
                 format!("region {} has no shard for the conversation's zone and durability", to.0);
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
+        }
+        if !zone.accepts(to, shard.durability) {
+            let message = format!("region {} is not active", self.running.world.region_name(to));
+            return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         if let Some(node) = self.running.mesh.node_without(Feature::Moves) {
             let message = format!(

@@ -18,6 +18,7 @@ use wire::change::{Home, Recorded};
 use wire::command::{Delivery, View};
 use wire::signal::SignalDelivery;
 use wire::stream::FromOwner;
+use wire::trace::TraceContext;
 use wire::{ConversationId, ConversationKind, RegionId};
 
 use crate::outbox::Outbox;
@@ -142,10 +143,15 @@ impl Feed {
 
     /// Delivers a committed change to all watchers. For a membership change, `view` is the state of
     /// the conversation right after it.
-    pub(crate) fn publish(&mut self, change: &Recorded, view: &Option<Box<View>>) {
+    pub(crate) fn publish(
+        &mut self,
+        change: &Recorded,
+        view: &Option<Box<View>>,
+        trace: Option<TraceContext>,
+    ) {
         let conversation = change.conversation;
         let Some(watches) = self.watches.get_mut(&conversation) else { return };
-        let encoded = Delivery::encode(change, view);
+        let encoded = Delivery::encode(change, view, trace);
         let (mut lagged, mut cross_region) = (Vec::new(), 0);
         for watch in watches.iter_mut() {
             if !watch.push(change.ver, &encoded, self.buffered_max) {
@@ -319,12 +325,12 @@ mod tests {
         let mut feed = Feed::new(RegionId(1), 10);
         let (a, b) = (stream(&mut feed, 1000), stream(&mut feed, 1000));
         feed.watch(&a, conversation(), 0, false);
-        feed.publish(&change(1), &None);
+        feed.publish(&change(1), &None, None);
         feed.watch(&b, conversation(), 1, false);
         feed.watch(&a, conversation(), 1, false);
-        feed.publish(&change(2), &None);
+        feed.publish(&change(2), &None, None);
         feed.unwatch(&b, &conversation());
-        feed.publish(&change(3), &None);
+        feed.publish(&change(3), &None, None);
         assert_eq!(delivered(&a).await, (vec![1, 2, 3], vec![], 0));
         assert_eq!(delivered(&b).await, (vec![2], vec![], 0));
         feed.detach(&a);
@@ -336,15 +342,15 @@ mod tests {
         let mut feed = Feed::new(RegionId(1), 10);
         let a = stream(&mut feed, 1000);
         let generation = feed.watch(&a, conversation(), 5, true).unwrap();
-        feed.publish(&change(5), &None);
-        feed.publish(&change(6), &None);
+        feed.publish(&change(5), &None, None);
+        feed.publish(&change(6), &None, None);
         assert_eq!(delivered(&a).await, (vec![], vec![], 0));
         feed.finish_replay(&replay::Done {
             conversation: conversation(),
             generation,
             complete: true,
         });
-        feed.publish(&change(7), &None);
+        feed.publish(&change(7), &None, None);
         assert_eq!(delivered(&a).await, (vec![6, 7], vec![], 0));
     }
 
@@ -355,7 +361,7 @@ mod tests {
         feed.watch(&a, conversation(), 0, false);
         let placement = Home { generation: 1, shard: conversation().shard };
         feed.redirect(conversation(), placement);
-        feed.publish(&change(1), &None);
+        feed.publish(&change(1), &None, None);
         let mut taken = VecDeque::new();
         a.take(&mut taken).await;
         assert_eq!(taken, [Outgoing::Moved { rid: None, conversation: conversation(), placement }]);
@@ -370,7 +376,7 @@ mod tests {
         feed.watch(&slow, conversation(), 0, false);
         feed.watch(&replaying, conversation(), 0, true);
         for ver in 1..=4 {
-            feed.publish(&change(ver), &None);
+            feed.publish(&change(ver), &None, None);
         }
         assert_eq!(delivered(&slow).await, (vec![1], vec![], 1), "the first delivery always fits");
         assert_eq!(delivered(&replaying).await, (vec![], vec![], 1));

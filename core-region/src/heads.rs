@@ -118,9 +118,9 @@ impl Shared {
         let live = || {
             state.heard.iter().filter(|(_, at)| at.elapsed() < SILENCE_MAX).map(|(node, _)| node)
         };
-        let reached = zone.regions.iter().filter(|it| live().any(|node| node.region == **it));
+        let reached = zone.active_regions().filter(|it| live().any(|node| node.region == *it));
         state.known.source(shard).is_some_and(|source| live().any(|node| node == source))
-            && reached.count() * 2 > zone.regions.len()
+            && reached.count() >= zone.majority()
     }
 
     /// Returns the live cores that share a zone with this one.

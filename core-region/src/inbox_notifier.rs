@@ -21,6 +21,7 @@ use async_trait::async_trait;
 use conversation::directory::letters;
 use conversation::log::LogFrame;
 use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
+use instruments::queue;
 use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
@@ -64,7 +65,7 @@ impl InboxNotifier {
         move || Self {
             paced: PacedFrames::new(pace.clone()),
             metadata: LruCache::new(METADATA_CACHE_MAX),
-            outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
+            outstanding: queue::semaphore("core_inbox_updates", OUTSTANDING_MAX),
             activity: ActivityNotes::default(),
         }
     }

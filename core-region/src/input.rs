@@ -9,8 +9,10 @@ use tokio::time::Instant;
 use wire::change::Change;
 use wire::command::{Actor, Command, Query};
 use wire::signal::Signal;
+use wire::trace::TraceContext;
 use wire::{ConversationId, Epoch, TenantId, UserId};
 
+use crate::limits::Limits;
 use crate::outbox::Outbox;
 
 /// The tenant and user that a request's share of a resource is counted for. Both are `None` for a
@@ -28,6 +30,11 @@ pub(crate) fn holder(actor: Option<&Actor>) -> Holder {
 pub(crate) struct TermHandle {
     /// The request queue. Senders wait while it is full, and it closes when the term ends.
     pub(crate) inputs: mpsc::Sender<Input>,
+}
+
+/// Creates the request queue of an owner task.
+pub(crate) fn channel(limits: &Limits) -> (mpsc::Sender<Input>, mpsc::Receiver<Input>) {
+    instruments::queue::channel("core_inputs", limits.inputs_per_shard)
 }
 
 /// A request from a stream to the owner task of its shard.
@@ -62,6 +69,7 @@ pub(crate) enum OwnerRequest {
         actor: Actor,
         conversation: ConversationId,
         command: Command,
+        trace: Option<TraceContext>,
     },
     /// A change stranded in a failed-over region, from [`crate::replication::salvage`]. It is
     /// appended again unless the conversation already contains it.

@@ -45,4 +45,5 @@ pub use crate::core::{Core, CoreOptions};
 pub use inbox_notifier::InboxNotifier;
 pub use limits::Limits;
 pub use replication::failover::{FailoverError, FailoverReport, ShardLossEstimate};
+pub use replication::region_change;
 pub use status::{ConsumerStatus, CoreStatus, FollowerStatus, ShardStatus, Stage};

@@ -5,9 +5,12 @@
 //! its reader waits for a permit. Feed deliveries are bounded in bytes, and are rejected when the
 //! limit is reached.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use instruments::queue;
+use instruments::requests::{self, Timer};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use wire::change::Home;
@@ -65,6 +68,8 @@ pub(crate) struct Outbox {
 struct QueueState {
     queue: VecDeque<Outgoing>,
     feed_bytes: usize,
+    /// The timers of the open requests, by request ID.
+    timers: BTreeMap<u64, Timer>,
     /// Whether the stream has ended or disconnected. A closed outbox discards new items.
     closed: bool,
 }
@@ -83,6 +88,23 @@ impl Outbox {
             feed_bytes_max,
             emptied: Notify::new(),
         }
+    }
+
+    /// Exports the depths of a new outbox as metrics.
+    pub(crate) fn track(self: &Arc<Self>) {
+        let permits = self.permits.available_permits();
+        queue::track("core_stream_requests", self, move |outbox| {
+            (permits.saturating_sub(outbox.permits.available_permits()), permits)
+        });
+        queue::track("core_feed_bytes", self, |outbox| {
+            (outbox.state.lock().feed_bytes, outbox.feed_bytes_max)
+        });
+    }
+
+    /// Measures a request until its reply is queued.
+    pub(crate) fn start_timer(&self, rid: u64, operation: &str) {
+        let timer = requests::CORE.start(operation);
+        self.state.lock().timers.insert(rid, timer);
     }
 
     /// Returns the ID that identifies the stream within this process.
@@ -157,6 +179,7 @@ impl Outbox {
 
     /// Queues a notice that a watch was dropped.
     pub(crate) fn lagged(&self, conversation: ConversationId) {
+        queue::dropped("core_feed_bytes");
         self.push(Outgoing::Lagged(conversation));
     }
 
@@ -233,8 +256,24 @@ impl Outbox {
         if state.closed {
             return;
         }
+        let finished = match &out {
+            Outgoing::Reply { rid, outcome, .. } => {
+                state.timers.remove(rid).zip(Some(requests::Outcome::of(outcome)))
+            }
+            Outgoing::Moved { rid, .. } => {
+                rid.and_then(|rid| state.timers.remove(&rid)).zip(Some(requests::Outcome::Rejected))
+            }
+            Outgoing::Delivery(_)
+            | Outgoing::Lagged(_)
+            | Outgoing::Signal(_)
+            | Outgoing::Unsupported(_)
+            | Outgoing::End(_) => None,
+        };
         state.queue.push_back(out);
         drop(state);
+        if let Some((timer, outcome)) = finished {
+            timer.finish(outcome);
+        }
         self.filled.notify_one();
     }
 }

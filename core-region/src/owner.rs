@@ -39,6 +39,7 @@ mod conflict_lookup;
 mod decide;
 mod dedupe_lookup;
 mod dedupe_preload;
+mod depths;
 mod dispatch;
 mod entry;
 mod load;
@@ -65,7 +66,7 @@ use tasks::Tasks;
 use tokio::sync::{mpsc, watch as tokio_watch};
 use topology::World;
 use wire::stream::StreamEnd;
-use wire::{NodeId, RegionId, ShardId, Slot};
+use wire::{NodeId, RegionId, Restore, ShardId, Slot};
 
 use crate::heads::Heads;
 use crate::input::{Input, OwnerRequest};
@@ -94,6 +95,7 @@ pub(crate) struct OwnerOptions {
     pub(crate) progress: Arc<Progress>,
     pub(crate) world: Arc<World>,
     pub(crate) heads: Heads,
+    pub(crate) restore: Restore,
     /// The source of message timestamps.
     pub(crate) wall_clock: WallClock,
     /// The timed lease of this process, or `None` if it holds none in this zone.

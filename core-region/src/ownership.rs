@@ -6,6 +6,7 @@
 mod claim;
 mod handover;
 mod isolation;
+mod restores;
 mod runner;
 
 use std::collections::HashMap;
@@ -19,6 +20,7 @@ use topology::World;
 use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
+pub(crate) use self::restores::Restores;
 use self::runner::{Runner, RunnerOptions};
 use crate::heads::Heads;
 use crate::lease_renewal::LeaseRenewers;
@@ -55,6 +57,7 @@ pub(crate) struct OwnershipOptions {
     pub(crate) shard_client: ShardClient,
     pub(crate) consumers: Consumers,
     pub(crate) heads: Heads,
+    pub(crate) restores: Restores,
     pub(crate) lease_renewers: LeaseRenewers,
     pub(crate) failed_over: watch::Receiver<FailedOver>,
 }

@@ -14,6 +14,7 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::queue;
 use limits::{Capacity, Pool};
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
@@ -137,7 +138,7 @@ impl Reads {
             heads: Some(heads),
             read_permits: Arc::new(Semaphore::new(concurrency)),
         };
-        let admitted = Pool::reserving(Capacity::new(concurrency * 16));
+        let admitted = queue::pool("core_reads", Pool::reserving(Capacity::new(concurrency * 16)));
         let (admitted_per_user, running) = (concurrency * 4, Turns::new(concurrency));
         Self { pages, log, admitted, admitted_per_user, running }
     }

@@ -11,6 +11,8 @@
 
 pub(crate) mod failover;
 pub(crate) mod follower;
+mod lag;
+pub mod region_change;
 pub(crate) mod replica;
 pub(crate) mod salvage;
 pub(crate) mod watermark;

@@ -14,6 +14,7 @@ mod gap;
 mod job;
 mod listing;
 mod page;
+pub(crate) mod restored;
 mod runner;
 mod shared_pages;
 mod sync;

@@ -1,6 +1,7 @@
 //! The state of a session that its own task shares with the other layers.
 
 pub(crate) mod backfill_queue;
+pub(crate) mod eras;
 pub(crate) mod history_access;
 pub(crate) mod receipts;
 pub(crate) mod registry;
@@ -72,6 +73,7 @@ pub(crate) struct Session {
     pub(crate) is_listed: AtomicBool,
     pub(crate) history_access: HistoryAccess,
     pub(crate) backfill: BackfillQueue,
+    pub(crate) eras: Mutex<eras::Eras>,
     /// Sends that wait for the media service, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
     typing: Mutex<Typing>,
@@ -122,6 +124,7 @@ impl Session {
             is_listed: AtomicBool::new(false),
             history_access: HistoryAccess::default(),
             backfill: BackfillQueue::default(),
+            eras: Mutex::default(),
             send_queues: SendQueues::default(),
             typing: Mutex::default(),
             sent_receipts: Mutex::default(),

@@ -189,7 +189,9 @@ impl Interest {
                 head_ts_ms,
                 joined_seqs,
                 visibility,
+                restore,
             }) => {
+                effects.restore = Some((conversation.shard.zone, restore));
                 // `members` is sorted, because it keeps the order of the request.
                 let is_member = |user: &UserId| members.binary_search(user).is_ok();
                 let head = ChangePosition { ver: head_ver, seq: head_seq };

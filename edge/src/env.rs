@@ -1,20 +1,23 @@
-//! The identity, limits and runtime handles of an edge. They are fixed at startup and available to
-//! every layer.
+//! The identity, limits and runtime handles of an edge. They are available to every layer.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use mesh::Mesh;
 use tasks::Tasks;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use topology::World;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, NodeId, RegionId, TenantId};
+use wire::{ConversationId, ErrorCode, NodeId, RegionId, Restore, TenantId, ZoneId};
 
 use crate::options::Limits;
+use crate::send_metrics::SendMetrics;
 
 /// Returns the region and URL of each known edge that clients can be redirected to. The list may
-/// include this edge.
+/// include this edge. Its URL appears more than once if other edges serve behind the same load
+/// balancer.
 pub type EdgeUrls = Arc<dyn Fn() -> Vec<(RegionId, String)> + Send + Sync>;
 
 pub(crate) struct Env {
@@ -25,14 +28,32 @@ pub(crate) struct Env {
     pub(crate) public_url: String,
     pub(crate) edges: EdgeUrls,
     pub(crate) limits: Limits,
+    pub(crate) sends: Arc<SendMetrics>,
     /// Supervises every task of this edge.
     pub(crate) tasks: Tasks,
     /// Cancelled when the edge stops.
     pub(crate) stop: CancellationToken,
     pub(crate) started: Instant,
+    /// The last restore of each zone, as reported in the responses to watches.
+    pub(crate) restores: watch::Sender<HashMap<ZoneId, Restore>>,
 }
 
 impl Env {
+    /// Returns the last restore of a tenant's zone, or `None` until an owner has reported it.
+    pub(crate) fn restore_of(&self, tenant: &TenantId) -> Option<Restore> {
+        let zone = self.world.tenancy(tenant)?.zone;
+        self.restores.borrow().get(&zone).copied()
+    }
+
+    /// Records an owner's report, and returns whether it is new.
+    pub(crate) fn record_restore(&self, zone: ZoneId, restore: Restore) -> bool {
+        self.restores.send_if_modified(|restores| {
+            let is_new = restores.get(&zone).is_none_or(|known| known.era < restore.era);
+            restores.extend(is_new.then_some((zone, restore)));
+            is_new
+        })
+    }
+
     /// Returns milliseconds on this edge's monotonic clock. The value is never 0.
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)

@@ -25,6 +25,7 @@
 //! | `outbox` | per-session send queues and frame encoding |
 //! | `admission` | data residency, connection, rate and memory limits, load shedding |
 //! | `problem`, `env`, `options` | error responses, node identity, configured limits |
+//! | `send_metrics` | the outcomes and latency of sent messages |
 //!
 //! A new transport is one directory in `transport` that calls `auth`, `admission` and `session`.
 //!
@@ -56,6 +57,7 @@ mod presence;
 mod problem;
 mod region;
 mod route;
+mod send_metrics;
 mod session;
 mod shared;
 mod start;
@@ -152,9 +154,16 @@ impl Edge {
         self.shared.presences.counts()
     }
 
+    /// Closes every HTTP connection after its next response, until [`Edge::undrain`]. A load balancer
+    /// can send only new connections to another edge.
+    pub fn disable_keep_alive(&self) {
+        self.listener.set_keep_alive(false);
+    }
+
     /// Redirects all clients over `window`, and rejects new ones with 503 `draining`. Returns when
     /// the last session has ended. Cancel safe: new clients are rejected from the first poll.
     pub async fn drain(&self, window: Duration) {
+        self.disable_keep_alive();
         drain::drain(&self.shared, window).await;
     }
 
@@ -168,6 +177,7 @@ impl Edge {
     /// `World`.
     pub fn set_tenant_limits(&self, world: &World) {
         self.shared.admission.rates.set_tenant_limits(world);
+        self.shared.env.sends.add_tenants(world);
     }
 
     /// Replaces the TLS configuration for new handshakes. Open connections are unaffected. Has no
@@ -190,6 +200,7 @@ impl Edge {
     /// Accepts clients again after [`Edge::drain`].
     pub fn undrain(&self) {
         self.shared.admission.set_draining(false);
+        self.listener.set_keep_alive(true);
     }
 
     /// Stops immediately. Sessions get a `goaway` and close code 1001, and are disconnected if they

@@ -5,8 +5,10 @@
 
 mod deadlines;
 mod http2;
+mod measurement;
 pub(crate) mod proxies;
 mod service;
+mod spans;
 pub(crate) mod tickets;
 pub(crate) mod tls;
 
@@ -54,6 +56,8 @@ pub(crate) struct Listener {
     proxies: Arc<Proxies>,
     /// Set while new connections wait for a slot or a file descriptor.
     is_blocked: AtomicBool,
+    /// Whether a connection may be reused after a response.
+    keep_alive: Arc<AtomicBool>,
     /// See [`Self::close_later`].
     tarpit: Arc<Semaphore>,
 }
@@ -69,7 +73,8 @@ impl Listener {
         let is_blocked = AtomicBool::new(false);
         let tarpit = Arc::new(Semaphore::new(TARPIT_CONNECTIONS));
         let (env, admission) = (env.clone(), admission.clone());
-        Arc::new(Self { env, admission, tls, proxies, is_blocked, tarpit })
+        let keep_alive = Arc::new(AtomicBool::new(true));
+        Arc::new(Self { env, admission, tls, proxies, is_blocked, keep_alive, tarpit })
     }
 
     /// Closes a rejected connection after a delay, so that its client cannot reconnect in a tight
@@ -80,6 +85,10 @@ impl Listener {
             tokio::time::sleep(TARPIT_DELAY).await;
             drop((stream, permit));
         });
+    }
+
+    pub(crate) fn set_keep_alive(&self, keep_alive: bool) {
+        self.keep_alive.store(keep_alive, Ordering::Relaxed);
     }
 
     pub(crate) fn is_accepting(&self) -> bool {
@@ -220,13 +229,16 @@ async fn serve(
     let pipelined_max = listener.env.limits.http_pipelined;
     let requests = RequestService {
         router,
+        node: listener.env.node.clone(),
         connection: connection.clone(),
+        sends: listener.env.sends.clone(),
         pools: listener.admission.requests.clone(),
         address: check.address.unwrap_or(peer),
         forwarded_by,
         local,
         is_rejected: check.is_rejected,
         pipelined_max,
+        keep_alive: listener.keep_alive.clone(),
         unsent: None,
     };
     if http == HttpVersion::Http2 {

@@ -1,12 +1,16 @@
 //! The periodic work of an edge: heartbeats and session deadlines, load measurement, eviction of
 //! expired state, and gauges.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::GaugeShare;
+use instruments::sends::OTHER_TENANTS;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
+use wire::TenantId;
 
 use crate::admission::shedding::monitor::LoadMonitor;
 use crate::client::registry::STRIPES;
@@ -28,12 +32,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut ticker = tokio::time::interval(TICK);
     // A process may run several edges.
     let edge = shared.env.node.to_string();
-    let (sessions, links, pages, outboxes) = (
+    let [sessions, links, pages, outboxes] = [
         metrics::gauge!("hearth_edge_sessions", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_links", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_page_memory_bytes", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge.clone()),
-    );
+    ]
+    .map(GaugeShare::from);
+    let mut tenant_sessions = BTreeMap::new();
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut evicted_at, mut swept_at) = (Instant::now(), Instant::now());
     let mut load_monitor = LoadMonitor::new(&shared.admission);
@@ -58,11 +64,13 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.typing.evict_expired(shared.env.now_ms());
             shared.auth.evict_expired(unix_ms());
         }
-        pages.set(shared.admission.page_memory.evict_expired() as f64);
-        outboxes.set(shared.dispatcher.outboxes.used() as f64);
-        sessions.set(shared.sessions.registry.len() as f64);
-        links.set(shared.route.len() as f64);
+        pages.set(shared.admission.page_memory.evict_expired() as u64);
+        outboxes.set(shared.dispatcher.outboxes.used() as u64);
+        sessions.set(shared.sessions.registry.len() as u64);
+        links.set(shared.route.len() as u64);
         report_pools(&shared, &edge);
+        report_tenants(&shared, &mut tenant_sessions);
+        shared.env.sends.tick();
     }
 }
 
@@ -73,6 +81,22 @@ fn report_pools(shared: &Shared, edge: &str) {
         metrics::gauge!("hearth_edge_pool_used_ratio", &labels)
             .set(usage.held as f64 / usage.total as f64);
         metrics::counter!("hearth_edge_pool_evictions_total", &labels).absolute(usage.evictions);
+    }
+}
+
+/// Publishes the number of sessions per tenant. The key `None` covers all tenants without a series.
+fn report_tenants(shared: &Shared, gauges: &mut BTreeMap<Option<TenantId>, GaugeShare>) {
+    let mut counts = BTreeMap::from_iter(shared.admission.sessions.by_tenant());
+    for tenant in shared.env.sends.tenants().into_iter().map(Some).chain([None]) {
+        let count: usize = match &tenant {
+            Some(tenant) => counts.remove(tenant).unwrap_or(0),
+            None => counts.values().sum(),
+        };
+        let gauge = gauges.entry(tenant).or_insert_with_key(|tenant| {
+            let label = tenant.as_ref().map_or(OTHER_TENANTS, TenantId::as_str).to_owned();
+            metrics::gauge!("hearth_tenant_sessions", "tenant" => label).into()
+        });
+        gauge.set(count as u64);
     }
 }
 

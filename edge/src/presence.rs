@@ -9,6 +9,7 @@
 //! sessions. The full state is resent on every new stream, so a lost stream or node needs no
 //! repair.
 
+mod accuracy;
 mod forget;
 mod hub;
 mod idle;
@@ -25,11 +26,12 @@ use std::time::{Duration, Instant};
 use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
+use instruments::queue;
 use lru::LruCache;
 use mesh::Channel;
 use parking_lot::Mutex;
 use tasks::clock::unix_ms;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
@@ -66,6 +68,7 @@ struct State {
     unsent: VecDeque<PresenceUpdate>,
     /// Whether all local users have been sent on the current stream.
     has_sent_snapshot: bool,
+    has_stream: bool,
     ended: EndedSessions,
     /// When each user last left an attended session, on the clock of [`Presences::now_ms`].
     attended_ms: LruCache<Subject, u64>,
@@ -80,13 +83,14 @@ fn user_key(actor: &Actor) -> TenantUser {
 impl Presences {
     pub(crate) fn start(route: &Arc<Route<Dispatcher>>, erased: Arc<ErasedUsers>) -> Arc<Self> {
         let Env { node, world, mesh, limits, tasks, .. } = &*route.env;
-        let (rechecks, requested) = mpsc::channel(lookup::RECHECKS_MAX);
+        let (rechecks, requested) = queue::channel("edge_presence_rechecks", lookup::RECHECKS_MAX);
         let state = State {
             devices: Devices::default(),
             watchers: Watchers::new(Bound::new(limits), rechecks),
             subscription: Subscription::default(),
             unsent: VecDeque::new(),
             has_sent_snapshot: false,
+            has_stream: false,
             ended: EndedSessions::default(),
             attended_ms: LruCache::unbounded(),
             resuming: HashMap::new(),
@@ -234,6 +238,11 @@ impl Presences {
         let mut state = self.state.lock();
         state.watchers.tick(now_ms);
         state.ended.expire(now_ms);
+        let sample = state.watchers.shown().take(accuracy::SAMPLE);
+        accuracy::count(sample.map(|(user, shown, is_assumed)| {
+            let is_live = state.has_stream && !is_assumed;
+            accuracy::judge(shown, is_live, state.devices.published(user), now_ms)
+        }));
         self.answered.notify_waiters();
     }
 
@@ -245,8 +254,13 @@ impl Presences {
 
 /// The client of this region's hub.
 impl link::HubClient for Presences {
+    fn on_hub_lookup(&self, _has_hub: bool) {
+        self.state.lock().has_stream = false;
+    }
+
     fn begin_stream(&self) {
         let mut state = self.state.lock();
+        state.has_stream = true;
         state.subscription.begin_stream();
         state.unsent = state.devices.reported().collect();
         state.has_sent_snapshot = false;

@@ -70,6 +70,7 @@ impl IntoResponse for Refused {
         };
         let body = serde_json::to_string(&problem).expect("plain data in memory always serializes");
         let mut response = (status, body).into_response();
+        response.extensions_mut().insert(code);
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         if let Some(ms) = retry_after_ms {

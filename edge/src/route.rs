@@ -20,19 +20,23 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use instruments::queue;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use shard_client::OwnerView;
 use tokio::sync::{oneshot, watch};
+use trace::{Kind, Span, Value};
 use wire::change::Home;
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::signal::Signal;
 use wire::stream::ToOwner;
+use wire::trace::TraceContext;
 use wire::{ConversationId, ErrorCode, NodeId, ShardId};
 
 use crate::admission::shedding::Shedding;
 use crate::env::Env;
 use feed::{Feed, Watches as _};
 use homes::Homes;
+use latency::Latency;
 use link::Link;
 
 /// Delay before a link's task is restarted after a panic.
@@ -40,8 +44,8 @@ const LINK_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 
 #[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub(crate) enum OwnerRequest {
-    /// A user's command.
-    Command(Actor, UserCommand),
+    /// A user's command, with its parent span if it is sampled.
+    Command(Actor, UserCommand, Option<TraceContext>),
     /// A query on behalf of a user, or of the edge itself.
     Query(Option<Actor>, Query),
 }
@@ -53,15 +57,15 @@ impl OwnerRequest {
     /// Returns the user, or `None` for the edge's own requests.
     fn actor(&self) -> Option<&Actor> {
         match self {
-            Self::Command(actor, _) => Some(actor),
+            Self::Command(actor, ..) => Some(actor),
             Self::Query(actor, _) => actor.as_ref(),
         }
     }
 
     fn frame(self, rid: u64, conversation: ConversationId) -> ToOwner {
         match self {
-            Self::Command(actor, command) => {
-                ToOwner::Command { rid, actor, conversation, command: command.into() }
+            Self::Command(actor, command, trace) => {
+                ToOwner::Command { rid, actor, conversation, command: command.into(), trace }
             }
             Self::Query(actor, query) => ToOwner::Query { rid, actor, conversation, query },
         }
@@ -114,8 +118,12 @@ impl<F: Feed> Route<F> {
         if let Some(link) = links.get(shard) {
             return link.clone();
         }
-        let home = self.env.world.region_name(shard.home);
-        let link = Arc::new(Link::new(*shard, home, self.env.limits.requests_per_shard));
+        let home = self.env.world.serving_home(shard);
+        let latency = Latency::new(self.env.world.region_name(home), home == self.env.node.region);
+        let capacity = self.env.limits.requests_per_shard;
+        let link = Arc::new(Link::<F>::new(*shard, latency, capacity));
+        queue::track("edge_shard_requests", &link, move |link| (link.requests().len(), capacity));
+        queue::track("edge_signals", &link, |link| link.signals().usage());
         links.insert(*shard, link.clone());
         self.env.tasks.spawn_until_stop("links", keep_running(self.clone(), link.clone()));
         link
@@ -185,17 +193,21 @@ impl<F: Feed> Route<F> {
     pub(crate) fn submit(
         self: &Arc<Self>,
         conversation: ConversationId,
-        request: OwnerRequest,
+        mut request: OwnerRequest,
         reply: Reply,
     ) {
+        let reply = self.trace(&conversation, &mut request, reply);
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
-        let is_message = matches!(request, OwnerRequest::Command(_, UserCommand::Send(_)));
+        let is_message = matches!(request, OwnerRequest::Command(_, UserCommand::Send(_), _));
         let refused = {
             let _guard = self.lock_shared();
             let link = self.link(&self.homes.shard_of(&conversation));
-            let reply =
-                if is_message { Box::new(link.latency.until_ack(started, reply)) } else { reply };
+            let reply = if is_message {
+                Box::new(link.latency.until_ack(conversation, started, reply))
+            } else {
+                reply
+            };
             let refused = link.requests().push(conversation, request, reply, deadline);
             link.wake();
             refused
@@ -203,6 +215,31 @@ impl<F: Feed> Route<F> {
         if let Some(reply) = refused {
             reply(Err(overloaded()));
         }
+    }
+
+    /// Starts the `mesh.request` span of a sampled request, and makes it the parent of the owner's
+    /// spans. Returns a callback that also ends the span.
+    fn trace(
+        &self,
+        conversation: &ConversationId,
+        request: &mut OwnerRequest,
+        reply: Reply,
+    ) -> Reply {
+        let parent = match request {
+            OwnerRequest::Command(.., parent) => parent,
+            OwnerRequest::Query(..) => &mut trace::current(),
+        };
+        if parent.is_none() {
+            return reply;
+        }
+        let mut span = Span::child_of(*parent, "mesh.request", Kind::Client, &self.env.node);
+        span.set("hearth.shard", Value::Shard(self.homes.shard_of(conversation)));
+        *parent = span.context();
+        Box::new(move |result: Result<Answer, Refusal>| {
+            span.set_error(result.as_ref().err().map(|refusal| refusal.code.as_str()));
+            drop(span);
+            reply(result);
+        })
     }
 
     /// Queues a signal for the owner. A signal alone does not open a stream.
@@ -239,7 +276,7 @@ impl<F: Feed> Route<F> {
         actor: Actor,
         command: UserCommand,
     ) -> Result<Answer, Refusal> {
-        self.call(conversation, OwnerRequest::Command(actor, command)).await
+        self.call(conversation, OwnerRequest::Command(actor, command, trace::current())).await
     }
 
     /// Sends a query on behalf of `actor`, or of the edge itself, and waits for the response.
@@ -316,6 +353,7 @@ pub(crate) fn unavailable() -> Refusal {
 }
 
 fn overloaded() -> Refusal {
+    queue::dropped("edge_shard_requests");
     metrics::counter!("hearth_edge_overloaded_total").increment(1);
     let refusal = Refusal::new(
         ErrorCode::Overloaded,

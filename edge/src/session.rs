@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use conversation::delivery::Settling;
 use tasks::clock::unix_ms;
+use wire::client::close;
 use wire::client::request::SyncAfter;
 use wire::command::Actor;
 use wire::{ConversationId, UserId};
@@ -37,10 +38,13 @@ use crate::delivery::dispatcher::{Dispatcher, Observer};
 use crate::delivery::effects::Backfill;
 use crate::delivery::recipient::ProgressCallback;
 use crate::env::Env;
+use crate::outbox::Close;
 use crate::presence::Presences;
 use crate::problem::Refused;
 use crate::region::{Region, Registration};
 use crate::route::Route;
+
+const RESTORED: Close = Close { code: close::GOING_AWAY, reason: "restored from a backup" };
 
 /// The handle of the session layer. A transport calls [`admit`](Self::admit),
 /// [`create`](Self::create), [`begin`](Self::begin) and [`end`](Self::end), in this order.
@@ -162,7 +166,7 @@ impl Sessions {
         // The sync must be counted before the backfill task can see it.
         session.outbox.settle(Settling::on_sync);
         session.outbox.on_sync();
-        self.backfills.request(session, BackfillRequest::Sync { re, after });
+        self.backfills.sync(session, re, after);
     }
 
     /// Ends a session and releases everything it holds.
@@ -191,6 +195,16 @@ impl Sessions {
 }
 
 impl Observer for Sessions {
+    /// Closes the sessions whose `hello` did not report the restore.
+    fn on_era(&self) {
+        for session in self.registry.all() {
+            let era = self.env.restore_of(&session.actor.tenant).unwrap_or_default().era;
+            if session.eras.lock().greeted.is_some_and(|greeted| greeted < era) {
+                session.outbox.close(RESTORED);
+            }
+        }
+    }
+
     fn backfill_needed(&self, Backfill { session, conversation, have, slow }: Backfill) {
         self.backfills.request(&session, BackfillRequest::Behind { conversation, have, slow });
     }

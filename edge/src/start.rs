@@ -26,6 +26,7 @@ use crate::listener::{self, Listener};
 use crate::options::Limits;
 use crate::presence::Presences;
 use crate::region::{self, Region};
+use crate::send_metrics::SendMetrics;
 use crate::session::{Sessions, erasure, peers};
 use crate::shared::{Origins, Shared};
 use crate::{api, maintenance, transport};
@@ -87,6 +88,8 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let tasks = Tasks::new("edge");
     let (follow_owners, owners) = OwnerView::follow(mesh.membership(), world.clone());
     let env = Arc::new(Env {
+        restores: tokio::sync::watch::Sender::default(),
+        sends: SendMetrics::new(&world),
         region_name: world.region_name(node.region),
         node,
         world,

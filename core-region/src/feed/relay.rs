@@ -10,6 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use instruments::queue;
 use mesh::{Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::Tasks;
@@ -49,7 +50,7 @@ impl Relays {
         let mut running = self.running.lock();
         running.retain(|_, term| !term.inputs.is_closed());
         let start = || {
-            let (inputs, edges) = mpsc::channel(self.limits.inputs_per_shard);
+            let (inputs, edges) = queue::channel("core_feed_relay", self.limits.inputs_per_shard);
             let relay = Relay::new(self.mesh.node().region, self.limits.deliveries_behind_replay);
             let purpose = Purpose::Feed { shard, owner: owner.clone() };
             let run = run(relay, self.mesh.clone(), owner.clone(), purpose, edges);
@@ -222,7 +223,7 @@ impl Relay {
                     if let Some(after_ver) = watched.and_then(|watched| watched.after_ver.as_mut())
                     {
                         *after_ver = change.ver.max(*after_ver);
-                        self.feed.publish(change, &delivery.view);
+                        self.feed.publish(change, &delivery.view, delivery.trace);
                     }
                 }
             }
@@ -297,6 +298,7 @@ fn watching(head_ver: u64) -> Answer {
         pair: Vec::new(),
         head_ts_ms: None,
         joined_seqs: Vec::new(),
+        restore: wire::Restore::default(),
         visibility: wire::change::HistoryVisibility::default(),
     }
 }
@@ -342,7 +344,8 @@ mod tests {
     }
 
     fn send(relay: &mut Relay, ver: u64) {
-        let deliveries = vec![wire::command::Delivery { change: change(ver), view: None }];
+        let deliveries =
+            vec![wire::command::Delivery { change: change(ver), view: None, trace: None }];
         relay.on_owner_frame(FromOwner::Feed { deliveries });
     }
 

@@ -131,7 +131,7 @@ async fn deliver(store: &Arc<dyn Store>, read_permits: &Semaphore, replay: &Repl
             }
             last = change.ver;
             let view = change.event.view_needed().then(|| replay.view.clone()).flatten();
-            replay.to.deliver_or_wait(&Delivery::encode(&change, &view)).await;
+            replay.to.deliver_or_wait(&Delivery::encode(&change, &view, None)).await;
         }
     }
     Some(())

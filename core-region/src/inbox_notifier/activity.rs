@@ -15,6 +15,7 @@ use std::time::Duration;
 use conversation::inbox::activity;
 use conversation::log::LogFrame;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use instruments::queue;
 use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -148,6 +149,7 @@ async fn notify_members(
     for member in rows.members.into_iter().filter(|member| !member.gone) {
         let Some(stream) = context.user_stream(&facts.tenant, &member.user) else { continue };
         let Some(permit) = limiters.acquire(stream.shard.home).await else {
+            queue::dropped("core_inbox_activity");
             metrics::counter!("hearth_activity_notes_dropped_total").increment(1);
             continue;
         };
@@ -207,6 +209,9 @@ impl RegionLimiters {
 
 impl Default for RegionLimiter {
     fn default() -> Self {
-        Self { permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)), is_down: AtomicBool::new(false) }
+        Self {
+            permits: queue::semaphore("core_inbox_activity", OUTSTANDING_MAX),
+            is_down: AtomicBool::new(false),
+        }
     }
 }

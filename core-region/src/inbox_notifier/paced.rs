@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use conversation::log::LogFrame;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use instruments::queue;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wire::ConversationId;
@@ -46,7 +47,11 @@ struct Paced {
 
 impl PacedFrames {
     pub(super) fn new(pace: Arc<Pace>) -> Self {
-        Self { pace, capacity: Arc::new(Semaphore::new(NOTES_MAX)), frames: Vec::new() }
+        Self {
+            pace,
+            capacity: queue::semaphore("core_inbox_updates", NOTES_MAX),
+            frames: Vec::new(),
+        }
     }
 
     /// Waits for capacity, then returns a future that sends the notes and resolves when all have a

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
@@ -18,7 +19,10 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
         let reply = match NodeRequest::from_bytes(&bytes) {
             Ok(NodeRequest::Handover { rid, shard }) => {
-                NodeReply::Done { rid, result: handover(&intake, &peer, shard) }
+                let timer = CORE.start("handover");
+                let result = handover(&intake, &peer, shard);
+                timer.finish(Outcome::of(&result));
+                NodeReply::Done { rid, result }
             }
             Ok(
                 NodeRequest::EndSession { rid, .. }

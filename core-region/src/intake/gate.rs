@@ -425,7 +425,13 @@ mod tests {
     }
 
     fn command(tenant: &str, conversation: ConversationId, command: impl Into<Command>) -> ToOwner {
-        ToOwner::Command { rid: 1, actor: actor(tenant), conversation, command: command.into() }
+        ToOwner::Command {
+            rid: 1,
+            actor: actor(tenant),
+            conversation,
+            command: command.into(),
+            trace: None,
+        }
     }
 
     fn group(shard: ShardId) -> ConversationId {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
 use tokio::time::timeout;
 use wire::command::{Actor, Query, Refusal};
@@ -22,6 +23,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
         let reply = match ToReplica::from_bytes(&bytes) {
             Ok(ToReplica::Read { rid, reader, conversation, query, as_of }) => {
+                let timer = CORE.start("replica_read");
                 let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
                     Ok(()) => timeout(
                         READ_TIMEOUT,
@@ -31,10 +33,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                     .unwrap_or_else(|_| Err(timed_out())),
                     Err(refusal) => Err(refusal),
                 };
+                timer.finish(classify(&outcome));
                 stream::reply(rid, outcome)
             }
             Ok(ToReplica::ReadLatest { rid, reader, conversation, shard, query, at_least_ver }) => {
                 let place = (conversation, shard);
+                let timer = CORE.start("replica_read");
                 let outcome = match check(&intake, &peer, (&reader, conversation), &query) {
                     Ok(()) => timeout(
                         READ_TIMEOUT,
@@ -44,6 +48,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                     .unwrap_or_else(|_| Err(timed_out())),
                     Err(refusal) => Err(refusal),
                 };
+                timer.finish(classify(&outcome));
                 stream::reply(rid, outcome)
             }
             Ok(ToReplica::Subscribe) => {
@@ -68,6 +73,15 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
         if sender.send(reply).await.is_err() {
             return;
         }
+    }
+}
+
+/// A replica that is behind only redirects the edge to the owner, which is not a failure.
+fn classify(result: &crate::outbox::Outcome) -> Outcome {
+    match result {
+        Ok(_) => Outcome::Ok,
+        Err(refusal) if *refusal == timed_out() => Outcome::Failed,
+        Err(_) => Outcome::Rejected,
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) async fn run(
     let (sender, receiver) = channel.split();
     let outbox =
         Arc::new(Outbox::new(peer, limits.outstanding_per_stream, limits.feed_bytes_per_stream));
+    outbox.track();
     let writer = tokio::spawn(write(outbox.clone(), sender));
     // No shutdown check is needed: a stopping core ends its terms, and each term closes its streams
     // after the last reply.
@@ -168,16 +169,17 @@ fn decode_and_authorize(
             StreamKind::FeedBatch { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
         });
     Ok(match frame {
-        ToOwner::Command { rid, actor, conversation, command } => {
-            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Command {
+        ToOwner::Command { rid, actor, conversation, command, trace } => {
+            accept_or_reject(outbox, rid, "command", verdict).then_some(OwnerRequest::Command {
                 rid,
                 actor,
                 conversation,
                 command,
+                trace,
             })
         }
         ToOwner::Query { rid, actor, conversation, query } => {
-            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Query {
+            accept_or_reject(outbox, rid, "query", verdict).then_some(OwnerRequest::Query {
                 rid,
                 actor,
                 conversation,
@@ -185,7 +187,7 @@ fn decode_and_authorize(
             })
         }
         ToOwner::Watch { rid, conversation, after_ver, users, after_epoch, relayed } => {
-            accept_or_reject(outbox, rid, verdict).then_some(OwnerRequest::Watch {
+            accept_or_reject(outbox, rid, "watch", verdict).then_some(OwnerRequest::Watch {
                 rid,
                 conversation,
                 after_ver,
@@ -212,7 +214,13 @@ fn decode_and_authorize(
     })
 }
 
-fn accept_or_reject(outbox: &Outbox, rid: u64, verdict: Result<(), Refusal>) -> bool {
+fn accept_or_reject(
+    outbox: &Outbox,
+    rid: u64,
+    operation: &str,
+    verdict: Result<(), Refusal>,
+) -> bool {
+    outbox.start_timer(rid, operation);
     match verdict {
         Ok(()) => true,
         Err(refusal) => {

@@ -40,6 +40,7 @@ impl Backlog {
         while let Some(rejected) =
             self.waiting.shed(|requester| matches!(requester, Requester::Tenant(_)))
         {
+            instruments::queue::dropped("core_backlog");
             match rejected.request.rid() {
                 Some(rid) => rejected.from.reply(rid, Err(overloaded())),
                 None => metrics::counter!("hearth_signals_shed_total").increment(1),
@@ -137,7 +138,13 @@ mod tests {
         let actor = actor(user);
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
-        let request = OwnerRequest::Command { rid, actor, conversation: conversation(), command };
+        let request = OwnerRequest::Command {
+            rid,
+            actor,
+            conversation: conversation(),
+            command,
+            trace: None,
+        };
         Input::new(from.clone(), request, 20_000)
     }
 

@@ -4,3 +4,4 @@
 pub(crate) mod batch;
 pub(super) mod committed;
 pub(super) mod pipeline;
+mod spans;

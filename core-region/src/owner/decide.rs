@@ -10,7 +10,7 @@ use conversation::shard::Starts;
 use topology::World;
 use wire::change::{Change, Recorded};
 use wire::command::{Actor, Answer, Command, MeshCommand, Refusal};
-use wire::{ConversationKind, Epoch, ErrorCode, Position, RegionId, ShardId, UserId};
+use wire::{ConversationKind, Epoch, Era, ErrorCode, Position, RegionId, ShardId, UserId};
 
 use super::commit::batch::{Pending, PendingReply};
 use super::entry::Entry;
@@ -34,6 +34,7 @@ pub(super) struct Decider {
     pub(super) region: RegionId,
     pub(super) shard: ShardId,
     pub(super) epoch: Epoch,
+    pub(super) era: Era,
     pub(super) starts: Starts,
     /// The wall clock in milliseconds since the Unix epoch, read once per iteration of the owner
     /// task.
@@ -54,6 +55,7 @@ impl Decider {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: self.progress.has_forks(),
+            era: self.era,
         }
     }
 
@@ -139,7 +141,15 @@ impl Decider {
             // Both cases are handled before a command is decided.
             Decision::Moved(_) | Decision::NeedsReload => return Err(transfer_not_ready()),
         };
-        Ok(entry.conversation.answer(decided, self.region, requester))
+        Ok(self.in_era(entry.conversation.answer(decided, self.region, requester)))
+    }
+
+    /// Raises the epoch in the view of a conversation that has not changed since a restore.
+    pub(super) fn in_era(&self, mut answer: Answer) -> Answer {
+        if let Answer::View { view, .. } = &mut answer {
+            view.epoch = view.epoch.max(self.era.floor());
+        }
+        answer
     }
 
     /// Applies the changes to the conversation and adds them to the open frame.

@@ -6,7 +6,7 @@ use conversation::moving::redirects::Redirect;
 use conversation::shard::Term;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Command, MeshCommand, Query, Refusal};
-use wire::{ConversationId, Durability, ErrorCode, Slot};
+use wire::{ConversationId, Durability, ErrorCode, NodeId, Slot};
 
 use super::OwnerOptions;
 use super::cache::CacheSlot;
@@ -31,6 +31,7 @@ use crate::reads::Reads;
 use consumer::log_tail::CommittedLog;
 
 pub(super) struct Dispatch {
+    node: NodeId,
     pub(super) decider: Decider,
     pub(super) relocation: Relocation,
     pub(super) feed: Feed,
@@ -61,10 +62,12 @@ impl Dispatch {
         let (shard_client, heads) = (options.shard_client.clone(), options.heads.clone());
         let reads = Reads::new(log, shard_client, heads, limits.reads_at_once);
         Self {
+            node: options.node.clone(),
             decider: Decider {
                 region,
                 shard: *shard,
                 epoch: term.epoch,
+                era: options.restore.era,
                 starts: term.starts.clone(),
                 now_ms: options.wall_clock.unix_ms(),
                 pending: Pending::new(term.epoch, term.start, last_ts_ms),
@@ -80,6 +83,7 @@ impl Dispatch {
             messages: MessageLookups::new(store.clone(), projected.clone(), term.starts.clone()),
             conflicts: ConflictLookups::new(store.clone(), projected.clone()),
             watches: Watches {
+                restore: options.restore,
                 region,
                 store: store.clone(),
                 projected,
@@ -158,16 +162,10 @@ impl Dispatch {
                 }
             }
             OwnerRequest::Watch { rid, users, relayed: true, .. } => {
-                watch::reply_watching(entry, ReplyTo { outbox: from, rid }, &users);
+                let to = ReplyTo { outbox: from, rid };
+                watch::reply_watching(entry, to, &users, self.watches.restore);
             }
-            OwnerRequest::Watch {
-                rid,
-                conversation,
-                after_ver,
-                users,
-                after_epoch,
-                relayed: false,
-            } => {
+            OwnerRequest::Watch { rid, conversation, after_ver, users, after_epoch, .. } => {
                 // With multi-region durability, every change that an edge has received is
                 // acknowledged and cannot be lost.
                 let epoch =
@@ -251,15 +249,20 @@ impl Dispatch {
             Ok(seen) => seen,
             Err(lookup) => return Err(QueuedRequest { input, lookup }),
         };
-        let Input { from: outbox, request, .. } = input;
+        let Input { from: outbox, request, arrived, .. } = input;
         match request {
             OwnerRequest::Command { rid, command, .. } if self.expires_early(entry, &command) => {
                 let message = "the expiring messages have not reached every region yet";
                 outbox.reply(rid, Err(Refusal::new(ErrorCode::HomeUnavailable, message)));
             }
-            OwnerRequest::Command { rid, actor, command, .. } => {
-                let to = ReplyTo { outbox, rid };
+            OwnerRequest::Command { rid, actor, command, trace, .. } => {
+                let (to, before) = (ReplyTo { outbox, rid }, self.decider.pending.changes());
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
+                let added = self.decider.pending.changes() - before;
+                if let Some(parent) = trace.filter(|_| added > 0) {
+                    let (spans, changes) = self.decider.pending.open_spans(added);
+                    spans.start(parent, &self.node, arrived.elapsed(), changes);
+                }
             }
             OwnerRequest::Recover { rid, stranded, first_seq, .. } => {
                 let to = ReplyTo { outbox, rid };

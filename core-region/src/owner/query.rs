@@ -79,7 +79,7 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         Query::View { members_after } => {
             let reader = actor.as_ref().map(|actor| &actor.user);
             let view = Box::new(entry.view(decider.region, reader, members_after.as_ref()));
-            return Plan::Reply(Ok(Answer::View { view, created: false }));
+            return Plan::Reply(Ok(decider.in_era(Answer::View { view, created: false })));
         }
         // The edge resets a client whose position is beyond the head, so these heads must not be
         // stale.

@@ -33,6 +33,11 @@ pub(super) struct Receipts {
 }
 
 impl Receipts {
+    /// Returns the number of receipts that wait for a frame.
+    pub(super) fn uncommitted(&self) -> usize {
+        self.uncommitted.len()
+    }
+
     /// Handles a receipt from an edge. Other signals are forwarded earlier and never reach this
     /// function.
     pub(super) fn receive(
@@ -53,6 +58,7 @@ impl Receipts {
         let Some(ReceiptUpdate { receipts, delivery, audience }) = receipt_update else { return };
         for receipt in receipts {
             if !self.uncommitted.add(receipt) {
+                instruments::queue::dropped("core_receipts");
                 metrics::counter!("hearth_receipts_dropped_total").increment(1);
             }
         }

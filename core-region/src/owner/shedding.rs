@@ -162,8 +162,13 @@ mod tests {
         };
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
-        let send =
-            OwnerRequest::Command { rid: 8, actor: ann(), conversation: CONVERSATION, command };
+        let send = OwnerRequest::Command {
+            rid: 8,
+            actor: ann(),
+            conversation: CONVERSATION,
+            command,
+            trace: None,
+        };
         let mut shedding = Shedding::new(SHARD);
         for _ in SHED_ORDER {
             let late = changes(None);

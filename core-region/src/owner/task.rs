@@ -22,6 +22,7 @@ use super::commit::batch::InFlight;
 use super::commit::committed::Committed;
 use super::commit::pipeline::{self, AppendResult, FenceResult, Launch, Pipeline};
 use super::decide::ReplyTo;
+use super::depths::Depths;
 use super::dispatch::Dispatch;
 use super::moves::Moves;
 use super::relocation::{PendingOffer, Relocation};
@@ -46,6 +47,7 @@ const INPUTS_PER_ITERATION: usize = 256;
 pub(crate) struct OwnerTask {
     inputs: mpsc::Receiver<Input>,
     backlog: Backlog,
+    depths: Depths,
     shedding: Shedding,
     requests: Requests,
     dispatch: Dispatch,
@@ -97,6 +99,7 @@ impl OwnerTask {
         Self {
             inputs,
             backlog: Backlog::new(&limits),
+            depths: Depths::new(&limits),
             shedding: Shedding::new(shard),
             requests: Requests::new(cache),
             dispatch,
@@ -141,6 +144,7 @@ impl OwnerTask {
             if draining && self.dispatch.has_committed_all() {
                 break TermEnd::Drained(self.pipeline.release());
             }
+            self.publish_depths();
             let reading = !draining && !self.backlog.is_full();
             let wake = [wake, self.dispatch.receipts.wake_at()].into_iter().flatten().min();
             let wake_at = wake.unwrap_or_else(Instant::now);
@@ -190,6 +194,13 @@ impl OwnerTask {
         (ended, ShutdownNotice { streams, inputs: self.inputs })
     }
 
+    fn publish_depths(&self) {
+        self.depths.backlog.set(self.backlog.len());
+        self.depths.conversations.set(self.requests.waiting());
+        self.depths.receipts.set(self.dispatch.receipts.uncommitted());
+        self.depths.projector.set(self.committed.changes_unprojected());
+    }
+
     /// Returns whether more requests can be accepted: no full frame is waiting, and queued
     /// requests, unconfirmed answers and unprojected changes are below their limits.
     fn has_capacity(&self) -> bool {
@@ -220,7 +231,7 @@ impl OwnerTask {
             self.announcer.announce(&frame);
             self.pipeline.append(&frame)?;
             if feeds_too_early() {
-                frame.changes.iter().for_each(|change| feed.publish(change, &None));
+                frame.changes.iter().for_each(|change| feed.publish(change, &None, None));
             }
         }
         Ok(None)
@@ -346,6 +357,9 @@ impl OwnerTask {
     /// instead of letting them wait.
     fn on_append(&mut self, append: AppendResult) -> Result<(), Stopped> {
         let has_failed = append.has_failed();
+        if !has_failed {
+            self.dispatch.decider.pending.trace_appended(append.slot);
+        }
         self.pipeline.on_append(append)?;
         if has_failed && let Some(refusal) = self.pipeline.refusal() {
             self.dispatch.decider.pending.fail_pending_replies(&refusal);
@@ -403,8 +417,9 @@ impl OwnerTask {
         let mut views = on_commit.views.into_iter().peekable();
         for (index, change) in frame.changes.iter().enumerate() {
             let view = views.next_if(|(view_index, _)| *view_index == index).map(|(_, view)| view);
-            self.dispatch.feed.publish(change, &view);
+            self.dispatch.feed.publish(change, &view, on_commit.spans.context(index));
         }
+        on_commit.spans.finish(&frame);
         self.committed.push(frame);
     }
 

@@ -42,6 +42,7 @@ pub(super) struct Trimmer {
     consumers: Vec<&'static str>,
     retention: Duration,
     wall_clock: WallClock,
+    frames: instruments::GaugeShare,
 }
 
 impl Trimmer {
@@ -54,6 +55,7 @@ impl Trimmer {
             consumers: options.consumers.names().chain([moves::CURSOR]).collect(),
             retention: options.log_retention,
             wall_clock: options.wall_clock.clone(),
+            frames: metrics::gauge!("hearth_log_frames", "shard" => log.shard.to_string()).into(),
         };
         tasks.spawn("trimmer", trimmer.run());
     }
@@ -79,8 +81,7 @@ impl Trimmer {
         let CommittedLog { store, shard, .. } = &self.log;
         let Some(trimmed) = store.trimmed(*shard).await? else { return Ok(false) };
         let committed = *self.log.committed.borrow();
-        metrics::gauge!("hearth_log_frames", "shard" => shard.to_string())
-            .set(committed.0.saturating_sub(trimmed.0) as f64);
+        self.frames.set(committed.0.saturating_sub(trimmed.0));
         let retention_ms = u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX);
         let cutoff_ms = self.wall_clock.unix_ms().saturating_sub(retention_ms);
         // Usually the oldest row has not expired, and this is the only read of the log.

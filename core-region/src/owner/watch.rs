@@ -7,7 +7,7 @@ use store::Store;
 use tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc};
 use wire::command::Answer;
-use wire::{ConversationId, ConversationKind, RegionId, Slot, UserId};
+use wire::{ConversationId, ConversationKind, RegionId, Restore, Slot, UserId};
 
 use super::decide::ReplyTo;
 use super::entry::Entry;
@@ -16,7 +16,7 @@ use crate::feed::replay::{self, After};
 use consumer::Projected;
 
 /// Replies with the conversation's heads and with the subset of `users` who are members.
-pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
+pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId], restore: Restore) {
     let members = entry.conversation.members();
     let is_direct = entry.conversation.id().kind == ConversationKind::Direct;
     let pair = members.keys().filter(|_| is_direct).cloned().collect();
@@ -34,10 +34,12 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId]) {
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
         joined_seqs,
         visibility: entry.conversation.history_visibility(),
+        restore,
     }));
 }
 
 pub(super) struct Watches {
+    pub(super) restore: Restore,
     pub(super) region: RegionId,
     pub(super) store: Arc<dyn Store>,
     pub(super) projected: Projected,
@@ -61,7 +63,7 @@ impl Watches {
     ) {
         let (head_ver, outbox) = (entry.committed_ver, to.outbox.clone());
         // Reply before the first delivery, so that the edge knows where the watch starts.
-        reply_watching(entry, to, users);
+        reply_watching(entry, to, users, self.restore);
         match after {
             None if feed.is_watching(&outbox, &conversation) => {}
             Some(after) if after.ver < head_ver || after.may_be_lost(entry.committed_epoch) => {

@@ -12,7 +12,7 @@ use conversation::shard::{
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use store::{CoreKey, Mark, Store, StoreError};
-use wire::{NodeId, ShardId};
+use wire::{Era, NodeId, ShardId};
 
 use crate::clock;
 use crate::projector::project_frames;
@@ -44,6 +44,7 @@ pub(crate) struct Claim {
     store: Arc<dyn Store>,
     shard: ShardId,
     node: NodeId,
+    era: Era,
     takeover: Takeover,
     /// Results of operations that ran ahead of time, kept until the state machine requests them.
     prefetched: Vec<(Op, OpResult)>,
@@ -62,10 +63,11 @@ impl Claim {
         shard: ShardId,
         node: NodeId,
         claimant: Claimant,
-        observed: Option<&Lease>,
+        era: Era,
+        observed: Option<Lease>,
     ) -> Result<Self, ClaimError> {
         let takeover = match observed {
-            Some(lease) => Takeover::from_lease(lease, claimant)?,
+            Some(lease) => Takeover::from_lease(&lease.in_era(era), claimant)?,
             None => Takeover::new(claimant),
         };
         let (prefetched, now) = (Vec::new(), Instant::now());
@@ -73,6 +75,7 @@ impl Claim {
             store,
             shard,
             node,
+            era,
             takeover,
             prefetched,
             has_read_marks: false,
@@ -131,6 +134,7 @@ impl Claim {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
         let done = match self.execute(next_op).await {
+            Ok(OpResult::Lease(lease)) => OpResult::Lease(lease.in_era(self.era)),
             Ok(done) => done,
             Err(error) => {
                 tracing::debug!(%error, step, "takeover step: outcome unknown, retrying");

@@ -190,7 +190,9 @@ impl Runner {
         handoff: &mut mpsc::Receiver<NodeId>,
     ) -> Result<Claim, ClaimError> {
         let started_at = Instant::now();
-        let mut lease = shared.store.lease(shard).await.ok();
+        let restore = shared.restores.load(&*shared.store, shard.zone);
+        let (lease, restore) = futures_util::future::join(shared.store.lease(shard), restore).await;
+        let mut lease = lease.ok();
         let owner = lease.as_ref().and_then(|lease| lease.owner.clone());
         if let Some(owner) = owner.filter(|owner| *owner != shared.node) {
             let mut membership = shared.mesh.membership();
@@ -214,9 +216,8 @@ impl Runner {
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
             .record(started_at.elapsed());
         let claimant = claimant(shared, shard).await;
-        Claim::new(shared.store.clone(), shard, shared.node.clone(), claimant, lease.as_ref())?
-            .prepare()
-            .await
+        let (store, node) = (shared.store.clone(), shared.node.clone());
+        Claim::new(store, shard, node, claimant, restore.era, lease)?.prepare().await
     }
 
     /// Breaks a deadlock in which a live process keeps renewing its timed lease but no longer
@@ -261,7 +262,8 @@ impl Runner {
     fn log_claim_error(&self, error: &ClaimError) -> Option<NodeId> {
         match error {
             ClaimError::Lost(TakeoverError::Superseded { epoch, owner }) => {
-                tracing::info!(epoch = epoch.0, ?owner, "another core claimed the shard first");
+                let (epoch, winner) = (epoch.0, owner.as_ref().map(tracing::field::display));
+                tracing::info!(epoch, owner = winner, "another core claimed the shard first");
                 owner.clone()
             }
             error => {
@@ -278,7 +280,7 @@ impl Runner {
         let (epoch, nonce) = (term.epoch, term.nonce);
         let uses_timed_lease = term.ack_by != AckBy::Fence;
         let forks = term.forks.clone();
-        let (inputs_tx, inputs) = mpsc::channel(self.shared.limits.inputs_per_shard);
+        let (inputs_tx, inputs) = crate::input::channel(&self.shared.limits);
         let serving = OwnerTask::start(self.options(), &term, inputs);
         drop(term);
         let Self { shard, shared, .. } = &*self;
@@ -361,6 +363,7 @@ impl Runner {
             world: self.shared.world.clone(),
             consumers: self.shared.consumers.clone(),
             heads: self.shared.heads.clone(),
+            restore: self.shared.restores.loaded(self.shard.zone),
             wall_clock: self.shared.mesh.wall_clock(),
             timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
         }
@@ -415,7 +418,7 @@ impl Runner {
         } else {
             "the timed lease was revoked"
         };
-        tracing::warn!(epoch, %stopped, ?owner, cause, "fenced, no longer acknowledging changes");
+        tracing::warn!(epoch, %stopped, owner = owner.as_ref().map(tracing::field::display), cause, "fenced, no longer acknowledging changes");
         metrics::counter!("hearth_terms_fenced_total").increment(1);
         self.set_not_owner(owner.clone());
         notice.end(&StreamEnd::NotOwner { owner });
@@ -482,11 +485,7 @@ async fn wait_until_undesired(
     if let Some(until) = handoff_until {
         tokio::time::sleep_until(until).await;
     }
-    if desired_owner
-        .wait_for(|desired_owner| *desired_owner != DesiredOwner::ThisCore)
-        .await
-        .is_err()
-    {
+    if desired_owner.wait_for(|owner| *owner != DesiredOwner::ThisCore).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -32,7 +32,7 @@ impl Pages {
                 change = Change { event, ..change.into_change() }.into();
             }
             let view = change.event.view_needed().then(|| view.clone()).flatten();
-            changes.push(Delivery { change, view });
+            changes.push(Delivery { change, view, trace: None });
         }
         changes.truncate(count_fitting(changes.iter().map(codec::size)));
         Ok(Answer::Changes { changes, head_ver })

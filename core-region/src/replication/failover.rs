@@ -171,10 +171,11 @@ impl Failover {
             .map(|zone| zone.id)
     }
 
-    /// Returns the single-region shards that are homed in `region` and belong to this core's zones.
+    /// Returns the single-region shards of this core's zones that `region` normally serves.
     fn shards(&self, region: RegionId) -> Result<Vec<ShardId>, FailoverError> {
         let zones: Vec<ZoneId> = self.zones().collect();
-        let homed = self.world.shards_homed_in(region).into_iter();
+        let homed =
+            self.world.all_shards().into_iter().filter(|it| self.world.serving_home(it) == region);
         let affected = homed
             .filter(|shard| shard.durability == Durability::Region && zones.contains(&shard.zone));
         let shards: Vec<ShardId> = affected.collect();
@@ -380,7 +381,8 @@ impl Failover {
     /// Estimates the data loss if the first successor region with a live core continued from its
     /// replica.
     async fn estimate(&self, shard: ShardId) -> Result<ShardLossEstimate, FailoverError> {
-        let lost = self.live().with_failed_over(FailedOver::from([(shard.zone, shard.home)]));
+        let home = self.world.serving_home(&shard);
+        let lost = self.live().with_failed_over(FailedOver::from([(shard.zone, home)]));
         let order = placement::region_order(&self.world, &shard, &lost);
         let successor = order.into_iter().find(|region| lost.in_region(*region).next().is_some());
         let successor = successor.unwrap_or(self.node.region);

@@ -11,7 +11,7 @@
 //! region's projections ([`consumer::rebuild`]). A cursor that is past a fork is rewound to the
 //! fork.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ use topology::World;
 use topology::placement::{self, LiveNodes};
 use wire::{Durability, NodeId, Position, RegionId, ShardId, Slot};
 
+use super::lag::{self, FollowerLag};
 use crate::projector::project_frames;
 use crate::status::FollowerStatus;
 use consumer::rebuild::{REBUILD_AFTER, Rebuild};
@@ -121,6 +122,8 @@ struct ShardFollower {
     /// The committed mark last read from the serving region.
     source_mark: Option<Position>,
     poll_source_at: Instant,
+    /// The end of the serving region's log at the last successful poll, and the time of that poll.
+    last_poll: Option<(Slot, Instant)>,
     /// When the next row was first found to be missing.
     missing_since: Option<Instant>,
     /// The last slot that was fetched from the serving region.
@@ -140,21 +143,28 @@ enum FollowError {
 
 async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
     let mut followers: HashMap<ShardId, ShardFollower> = HashMap::new();
+    let mut lags = BTreeMap::<ShardId, FollowerLag>::new();
     loop {
         let assigned = follow.assigned_shards();
         followers.retain(|shard, _| assigned.contains(shard));
+        lags.retain(|shard, _| assigned.contains(shard));
         let steps = assigned.into_iter().map(|shard| {
             let follower = followers.remove(&shard);
             let follow = &follow;
             async move { (shard, follow.step(shard, follower).await) }
         });
-        let steps: Vec<_> =
-            stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect().await;
+        let steps = stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect();
+        let steps: Vec<_> = lag::publish_during(&lags, steps).await;
         let mut behind = false;
         for (shard, step) in steps {
+            let new = || FollowerLag::new(shard, follow.world.region_name(follow.node.region));
+            let lag = lags.entry(shard).or_insert_with(new);
             match step {
                 Ok((follower, more)) => {
                     behind |= more;
+                    let FollowerStatus { next, committed, serves, .. } = follower.status;
+                    let missing = if serves { 0 } else { committed.saturating_sub(next) };
+                    lag.observe(Slot(next), missing, follower.last_poll);
                     followers.insert(shard, follower);
                 }
                 // The follower restarts from its stored progress mark.
@@ -163,6 +173,7 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
                 }
             }
         }
+        lags.values().for_each(FollowerLag::publish);
         let mut status: Vec<_> = followers.values().map(|follower| follower.status).collect();
         status.sort_by_key(|status| status.shard);
         let starts =
@@ -280,8 +291,6 @@ impl FollowerContext {
         follower.consumer = reader;
         let next = reader.next_slot().0;
         let committed = follower.lease.starts.bound(committed).0.max(next);
-        metrics::gauge!("hearth_follower_lag_frames", "shard" => shard.to_string())
-            .set((committed - next) as f64);
         follower.status = FollowerStatus {
             shard,
             next,
@@ -323,11 +332,15 @@ impl FollowerContext {
         // Refresh the lease first, because a previous serving region would return a stale progress
         // mark.
         follower.lease = self.store.lease(shard).await.ok()?;
-        let source = follower.lease.acting?.region;
-        if source == self.node.region {
-            return None;
+        let source = follower.lease.acting.map(|acting| acting.region);
+        let source_mark = match source.filter(|source| *source != self.node.region) {
+            Some(source) => self.store.at(source).mark(shard, &Mark::Committed).await,
+            None => Ok(None),
+        };
+        if let Ok(mark) = &source_mark {
+            let end = mark.map_or(Slot(0), |mark| follower.lease.starts.bound(mark));
+            follower.last_poll = Some((end, Instant::now()));
         }
-        let source_mark = self.store.at(source).mark(shard, &Mark::Committed).await;
         source_mark.inspect_err(|error| tracing::debug!(%shard, %error, "failed to read the committed mark from the serving region"))
             .ok()
             .flatten()
@@ -434,6 +447,7 @@ impl FollowerContext {
             lease,
             status,
             source_mark: None,
+            last_poll: None,
             poll_source_at: Instant::now(),
             missing_since: None,
             fetched: None,

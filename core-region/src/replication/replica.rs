@@ -19,6 +19,7 @@ use std::sync::Arc;
 use conversation::completeness::{Anonymized, ChangeRange, Revisions};
 use conversation::inbox::search::Search;
 use conversation::visibility;
+use instruments::queue;
 use lru::LruCache;
 use mesh::WallClock;
 use parking_lot::{Mutex, MutexGuard};
@@ -80,8 +81,10 @@ impl Replica {
     ) -> Self {
         let read_permits = Arc::new(Semaphore::new(concurrency));
         let pages = Pages { store: store.local(), shard_client, heads: None, read_permits };
-        let (verified, permits) =
-            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Turns::new(concurrency));
+        let (verified, permits) = (
+            Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)),
+            queue::fair_semaphore("core_replica_reads", concurrency),
+        );
         let (readers, streams) = (Readers::new(), Mutex::new(StreamCache::new()));
         Self {
             pages,
@@ -92,7 +95,7 @@ impl Replica {
             wall_clock,
             verified,
             permits,
-            inbox_permits: Turns::new(concurrency),
+            inbox_permits: queue::fair_semaphore("core_replica_reads", concurrency),
             inbox_read_permits: Arc::new(Semaphore::new(concurrency)),
         }
     }

@@ -201,7 +201,8 @@ impl Stream {
         self.last_rid += 1;
         let rid = self.last_rid;
         let command = command.into();
-        let frame = ToOwner::Command { rid, actor: actor.clone(), conversation, command };
+        let frame =
+            ToOwner::Command { rid, actor: actor.clone(), conversation, command, trace: None };
         let _ = self.sender.feed(frame.to_bytes()).await;
         rid
     }

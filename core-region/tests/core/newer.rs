@@ -79,6 +79,7 @@ async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
         actor: ann.clone(),
         conversation: id,
         command: send("m-1", "x").into(),
+        trace: None,
     };
     stream.send_raw(with_new_fields(&frame.to_bytes())).await;
     assert_eq!(ack(stream.recv_reply(77).await.unwrap()).seq, 1, "additional fields are skipped");

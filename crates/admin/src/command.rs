@@ -40,6 +40,11 @@ pub enum AdminCommand {
     Compliance { zone: Option<ZoneId>, operation: String, query: String },
     /// Searches the storage that the process can reach for data outside its tenant's zone.
     Residency,
+    /// Reports which nodes run with this node's world. Deployments only.
+    Rollout,
+    /// Copies a zone's files for a region change. Returns `null` until that is done. Deployments
+    /// only.
+    CopyFiles(ZoneId),
     /// Simulates a crash. Local mesh only.
     Kill(Target),
     /// Restarts killed or drained nodes. Local mesh only.
@@ -114,6 +119,8 @@ impl CommandRoutes {
             .route("/regions/{region}/failback", post(fail_back))
             .route("/compliance/{operation}", post(compliance))
             .route("/residency", post(residency))
+            .route("/rollout", post(rollout))
+            .route("/zones/{zone}/copy-files", post(copy_files))
             .with_state(self)
     }
 
@@ -162,6 +169,14 @@ async fn fail_over(
 
 async fn residency(State(routes): State<CommandRoutes>) -> Reply {
     routes.execute(AdminCommand::Residency).await
+}
+
+async fn rollout(State(routes): State<CommandRoutes>) -> Reply {
+    routes.execute(AdminCommand::Rollout).await
+}
+
+async fn copy_files(State(routes): State<CommandRoutes>, Path(zone): Path<String>) -> Reply {
+    routes.execute(AdminCommand::CopyFiles(routes.zone(&zone)?)).await
 }
 
 async fn fail_back(State(routes): State<CommandRoutes>, Path(region): Path<String>) -> Reply {

@@ -9,12 +9,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::Request;
 use axum::extract::connect_info::Connected;
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
+use instruments::requests::{ADMIN, Outcome};
 use serde::Serialize;
 use tasks::{Stopped, Tasks};
 use tokio::time::MissedTickBehavior;
@@ -54,6 +57,8 @@ pub struct AdminOptions {
     pub readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
     /// Called for each request to `/status`. Must not block.
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
+    /// Called before each scrape, to update the gauges that are derived from the node's state.
+    pub refresh_metrics: Arc<dyn Fn() + Send + Sync>,
     /// Enables the routes for admin commands, drain and reload.
     pub control: Option<NodeControl>,
     /// Enables the console.
@@ -99,6 +104,7 @@ impl Admin {
 /// Serves `router` until `stop` is cancelled, then finishes the requests in flight. Intended for
 /// operators and local tools; the edge has its own server for client traffic.
 pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
+    let router = router.layer(middleware::from_fn(measure));
     let service = router.into_make_service_with_connect_info::<Caller>();
     let served = axum::serve(AxumListener(listener), service)
         .with_graceful_shutdown(stop.cancelled_owned())
@@ -128,24 +134,41 @@ fn with_panics(
 /// Builds the router. Health probes and `/metrics` accept any `Host`, and so do the [`operator`]
 /// routes, which require a token.
 fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
-    let handle = telemetry::metrics();
+    telemetry::metrics();
     let readiness = with_panics(Arc::clone(&options.readiness), tasks);
     let status = Arc::clone(&options.status);
     let console = options.console.clone().map(|it| console::routes::router(it, tasks.stopping()));
     let views =
         console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
     let control = options.control.clone().map(|it| operator::router(it, options.console.clone()));
+    let (probe, refresh_node) = (Arc::clone(&readiness), Arc::clone(&options.refresh_metrics));
+    let refresh = move || {
+        metrics::gauge!("hearth_ready").set(u8::from(probe().ready));
+        refresh_node();
+    };
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(move || async move { ready(readiness()) }))
-        .route(
-            "/metrics",
-            get(move || async move {
-                ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], handle.render())
-            }),
-        )
+        .route("/metrics", get(move || scrape(refresh)))
         .merge(access::with_hosts(views, options.hosts.clone()))
         .merge(control.unwrap_or_default())
+}
+
+async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Response {
+    match telemetry::scrape(refresh).await {
+        Some(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
+        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+async fn measure(request: Request, next: Next) -> Response {
+    if matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics") {
+        return next.run(request).await;
+    }
+    let timer = ADMIN.start(if request.method().is_safe() { "read" } else { "command" });
+    let response = next.run(request).await;
+    timer.finish(Outcome::of_status(response.status().as_u16()));
+    response
 }
 
 fn ready(readiness: Readiness) -> impl IntoResponse {
@@ -158,7 +181,7 @@ async fn upkeep() {
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        telemetry::metrics().run_upkeep();
+        telemetry::upkeep().await;
     }
 }
 

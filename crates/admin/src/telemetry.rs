@@ -1,9 +1,13 @@
 //! Logging and metrics, initialized once per process by the first caller.
 
 mod help;
+mod labels;
+mod node_names;
+mod process;
+mod series;
 
 use std::io::IsTerminal as _;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde::Deserialize;
@@ -13,16 +17,18 @@ use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+pub use self::node_names::name_regions;
+pub use self::series::declare;
 use crate::console::meters::MirrorRecorder;
 
 /// The environment variable that holds the log filter, such as `info,hearth_mesh=debug`.
 pub const FILTER_VARIABLE: &str = "HEARTH_LOG";
 
 /// Upper bucket bounds for every metric whose name ends in `_seconds`. They range from a local disk
-/// write to a takeover.
-const SECONDS_BUCKETS: [f64; 16] = [
-    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
-    30.0,
+/// write to a takeover, and include the objectives of 300 ms and 60 s.
+const SECONDS_BUCKETS: [f64; 18] = [
+    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.25, 0.3, 0.5, 1.0, 2.5, 5.0,
+    10.0, 30.0, 60.0,
 ];
 
 /// The format of log lines.
@@ -51,7 +57,7 @@ pub fn init(format: LogFormat, default_filter: &str) -> bool {
     let directives = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
     let filter = EnvFilter::builder()
         .parse_lossy(format!("{QUIET_DIRECTIVE},{AUDIT_DIRECTIVE},{directives}"));
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(node_names::stderr);
     let installed = match format {
         LogFormat::Text => lines
             .with_target(false)
@@ -77,6 +83,29 @@ fn is_safe(metadata: &Metadata<'_>) -> bool {
     *metadata.level() <= most_verbose
 }
 
+/// Serializes scrapes. The listeners of a local mesh share one registry, and each sets its own
+/// region's gauges before it renders.
+static SCRAPING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Calls `refresh` and renders all metrics, on a thread that may block. Returns `None` after a panic.
+pub(crate) async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Option<String> {
+    let guard = SCRAPING.lock().await;
+    let render = move || {
+        let _guard = guard;
+        refresh();
+        series::sample_queues();
+        metrics().render() + process::render().as_str()
+    };
+    tokio::task::spawn_blocking(render).await.ok()
+}
+
+/// Frees the histogram samples and queue probes that would accumulate without scrapes.
+pub(crate) async fn upkeep() {
+    let _guard = SCRAPING.lock().await;
+    instruments::queue::sample();
+    metrics().run_upkeep();
+}
+
 /// Returns the handle to this process's metrics. The first call installs the recorder; metrics
 /// emitted before it are dropped.
 pub fn metrics() -> &'static PrometheusHandle {
@@ -90,7 +119,9 @@ pub fn metrics() -> &'static PrometheusHandle {
         if metrics::set_global_recorder(MirrorRecorder(recorder)).is_err() {
             tracing::warn!("another metrics recorder is already installed, /metrics will be empty");
         }
-        help::describe();
+        series::describe();
+        instruments::queue::enable();
+        LazyLock::force(&process::STARTED);
         handle
     })
 }

@@ -37,7 +37,5 @@ impl Consumers {
             };
             tokio::join!(runners, term);
         }
-        // The next node that runs these consumers reports their lag.
-        self.names().for_each(|name| runner::lag_gauge(name, shard).set(0.0));
     }
 }

@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod detached;
+mod lag;
 pub mod log_tail;
 mod pages;
 mod projected;

@@ -12,16 +12,20 @@ use conversation::log::{LogFrame, LogFrameError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use tasks::{Backoff, Tasks};
-use wire::{Position, ShardId};
+use wire::Position;
 
 use super::{Consumer, ConsumerContext, ConsumerError, ConsumerFactory, Consumers, Done};
+use crate::lag::Lag;
 use crate::log_tail::{CommittedLog, LogTail, Next, Page};
 use shard_client::ShardClient;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(10);
 const LAG_INTERVAL: Duration = Duration::from_millis(500);
+/// Keeps the lag metrics current while the consumer waits for the store.
+const BLOCKED_LAG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Default limit on the frames of one shard that a consumer processes concurrently.
 pub const FRAMES_OPEN_DEFAULT: usize = 256;
@@ -69,15 +73,11 @@ pub(super) fn all(
             },
             observer: observer.cloned(),
             frames_open_max: frames_open_max.max(1),
-            lag: lag_gauge(name, log.shard),
+            lag: Mutex::new(Lag::new(name, log.shard)),
         };
         runners.push(runner.run().boxed());
     }
     runners
-}
-
-pub(super) fn lag_gauge(name: &'static str, shard: ShardId) -> metrics::Gauge {
-    metrics::gauge!("hearth_consumer_lag_frames", "consumer" => name, "shard" => shard.to_string())
 }
 
 struct Runner {
@@ -88,7 +88,7 @@ struct Runner {
     /// `None` when running outside the shard's owner.
     observer: Option<Arc<dyn LagObserver>>,
     frames_open_max: usize,
-    lag: metrics::Gauge,
+    lag: Mutex<Lag>,
 }
 
 /// The reason why a consumer stopped.
@@ -104,6 +104,21 @@ enum Failure {
 
 impl Runner {
     async fn run(self) {
+        let refresh = async {
+            loop {
+                tokio::time::sleep(BLOCKED_LAG_INTERVAL).await;
+                let committed = *self.log.committed.borrow();
+                self.lag.lock().refresh(committed);
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.consume() => {}
+            () = refresh => {}
+        }
+    }
+
+    async fn consume(&self) {
         let mut backoff = Backoff::new(RETRY_BACKOFF, RETRY_BACKOFF_MAX);
         // The cursor at the time of the last failure.
         let mut failed_at = None;
@@ -169,8 +184,8 @@ impl Runner {
     /// Reports the lag. The consumer is reported as failing until the cursor has passed
     /// `failed_at`.
     fn report(&self, cursor: Position, failed_at: Option<Position>) {
-        let lag = self.log.committed.borrow().0.saturating_sub(cursor.slot.0);
-        self.lag.set(lag as f64);
+        let committed = *self.log.committed.borrow();
+        let lag = self.lag.lock().report(cursor.slot, committed);
         let is_failing = failed_at.is_some_and(|at| cursor <= at);
         if let Some(observer) = &self.observer {
             observer.record_lag(self.name, lag, is_failing);
@@ -213,7 +228,10 @@ impl ActiveConsumer<'_> {
                         tail.advance_past(at);
                         self.advance_cursor(tail.cursor());
                     },
-                    Next::Behind => self.catch_up(tail).await?,
+                    Next::Behind => {
+                        self.catch_up(tail).await?;
+                        self.runner.report(*self.cursor, self.failed_at);
+                    }
                     Next::WriteCursor => {
                         self.runner.report(*self.cursor, self.failed_at);
                         tail.write_cursor(*self.cursor).await;

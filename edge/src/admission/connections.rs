@@ -98,7 +98,12 @@ pub(crate) struct Protection(Arc<Connection>);
 impl Connections {
     pub(crate) fn new(max: usize) -> Arc<Self> {
         let low_priority = Semaphore::new(1);
-        Arc::new(Self { max, state: Mutex::default(), freed: Notify::new(), low_priority })
+        let connections =
+            Arc::new(Self { max, state: Mutex::default(), freed: Notify::new(), low_priority });
+        instruments::queue::track("edge_connections", &connections, |it| {
+            (it.state.lock().slots.len(), it.max)
+        });
+        connections
     }
 
     /// Waits for a slot and acquires it. Cancel safe.
@@ -174,6 +179,7 @@ impl State {
             Evictable::Unauthenticated => "unproven",
             Evictable::Idle => "idle",
         };
+        instruments::queue::dropped("edge_connections");
         metrics::counter!("hearth_edge_connections_evicted_total", "kind" => kind).increment(1);
         self.evicted += 1;
         if self.last_warned_at.is_none_or(|warned_at| warned_at.elapsed() >= LOG_INTERVAL) {

@@ -56,7 +56,7 @@ struct State {
 
 impl HandshakeLimiter {
     pub(crate) fn new(limit_max: usize, now: Instant) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State {
+        let limiter = Arc::new(Self(Mutex::new(State {
             limit_max: limit_max as f64,
             limit: limit_max as f64,
             is_open: true,
@@ -67,7 +67,12 @@ impl HandshakeLimiter {
             sampled_at: now,
             rate: RATE_INITIAL,
             next_slot: now,
-        })))
+        })));
+        instruments::queue::track("edge_handshakes", &limiter, |limiter| {
+            let state = limiter.0.lock();
+            (state.in_progress, state.limit as usize)
+        });
+        limiter
     }
 
     /// Starts a handshake.

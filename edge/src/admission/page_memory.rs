@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use instruments::queue;
 use limits::ExpiringMap;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -74,7 +75,7 @@ impl PageBudget {
     pub(crate) fn new(bytes: usize) -> Self {
         let total_units = units(bytes).min(Semaphore::MAX_PERMITS as u32).max(1);
         Self {
-            total: Arc::new(Semaphore::new(total_units as usize)),
+            total: queue::semaphore("edge_page_memory", total_units as usize),
             total_units,
             share_units: units(bytes / SHARES).clamp(1, total_units),
             tenants: ExpiringMap::new(usize::MAX),

@@ -13,6 +13,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use instruments::queue;
 use limits::{Capacity, Exhausted, Pacer, Pool, PoolPermit, Usage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -71,9 +72,18 @@ impl RequestPools {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
         let connections = limits.http_connections;
         Arc::new(Self {
-            requests: Pool::evicting(Capacity::new((connections / 8 * 3).max(2))),
-            sessions: Pool::evicting(Capacity::new((connections / 2).max(1))),
-            bodies: Pool::evicting(Capacity::new(limits.body_memory_bytes)),
+            requests: queue::pool(
+                "edge_http_requests",
+                Pool::evicting(Capacity::new((connections / 8 * 3).max(2))),
+            ),
+            sessions: queue::pool(
+                "edge_http_sessions",
+                Pool::evicting(Capacity::new((connections / 2).max(1))),
+            ),
+            bodies: queue::pool(
+                "edge_body_bytes",
+                Pool::evicting(Capacity::new(limits.body_memory_bytes)),
+            ),
             // An idle connection is evicted when its slot is needed, so there is no total.
             keep_alive: Pool::reserving(Capacity::new(usize::MAX)),
             rejections: Pacer::new(REJECTION_BURST).with_delay_max(REJECTION_DELAY_MAX),

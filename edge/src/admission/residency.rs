@@ -114,13 +114,18 @@ pub(crate) fn alternatives(env: &Env, tenant: &TenantId) -> Vec<String> {
 }
 
 fn urls(env: &Env, regions: &[RegionId]) -> Vec<String> {
-    let edges = (env.edges)();
-    let region_urls = |region: &RegionId| {
-        let region = *region;
-        edges
-            .iter()
-            .filter(move |(edge_region, url)| *edge_region == region && *url != env.public_url)
-            .map(|(_, url)| url.clone())
-    };
-    regions.iter().flat_map(region_urls).collect()
+    let mut edges = (env.edges)();
+    // The URL remains if other edges share it, so that clients do not leave the region.
+    if let Some(own) = edges.iter().position(|(_, url)| *url == env.public_url) {
+        edges.remove(own);
+    }
+    let mut urls = Vec::new();
+    for region in regions {
+        for (edge_region, url) in &edges {
+            if edge_region == region && !urls.contains(url) {
+                urls.push(url.clone());
+            }
+        }
+    }
+    urls
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::queue;
 use limits::{Capacity, Exhausted, KeyedSemaphore, Permit, Pool, PoolPermit, Usage};
 use topology::world::TenantLimits;
 use wire::command::{Actor, Refusal};
@@ -33,9 +34,12 @@ pub(crate) struct SessionPermit {
 impl SessionPools {
     pub(super) fn new(limits: &Limits) -> Arc<Self> {
         Arc::new(Self {
-            sessions: Pool::evicting(Capacity::new(limits.sessions)),
+            sessions: queue::pool("edge_sessions", Pool::evicting(Capacity::new(limits.sessions))),
             devices: KeyedSemaphore::default(),
-            watches: Pool::reserving(Capacity::new(limits.presence_watches)),
+            watches: queue::pool(
+                "edge_presence_watches",
+                Pool::reserving(Capacity::new(limits.presence_watches)),
+            ),
         })
     }
 
@@ -68,6 +72,11 @@ impl SessionPools {
     /// Returns the usage of each pool, with its metric label.
     pub(crate) fn usage(&self) -> [(&'static str, Usage); 2] {
         [("sessions", self.sessions.usage()), ("presence_watches", self.watches.usage())]
+    }
+
+    /// Returns the number of sessions of each tenant that has any.
+    pub(crate) fn by_tenant(&self) -> Vec<(TenantId, usize)> {
+        self.sessions.held_by_tenants()
     }
 }
 

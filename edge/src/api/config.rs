@@ -49,7 +49,8 @@ pub(super) async fn config(
     headers: HeaderMap,
 ) -> Result<JsonResponse<ConfigResponse>, Refused> {
     Parameters::<NoParams>::from_uri(&uri)?;
-    let edges = (shared.env.edges)().into_iter();
+    let mut seen = std::collections::BTreeSet::new();
+    let edges = (shared.env.edges)().into_iter().filter(|edge| seen.insert(edge.clone()));
     let edges =
         edges.map(|(region, url)| EdgeEntry { region: shared.env.world.region_name(region), url });
     let issuers = shared.env.world.sign_ins().into_iter().map(|(issuer, client)| {

@@ -193,6 +193,9 @@ fn choose_home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<
     let region = shared.env.world.region_by_name(requested);
     let region = region.ok_or_else(|| Refused::bad_request("home_region is not a known region"))?;
     if shared.env.world.zone_of(tenant).is_some_and(|zone| zone.regions.contains(&region.id)) {
+        if region.state != topology::RegionState::Active {
+            return Err(Refused::bad_request(format!("home_region is {}", region.state.name())));
+        }
         return Ok(region.id);
     }
     tracing::warn!(

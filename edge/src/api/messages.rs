@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::Json as JsonResponse;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
@@ -23,6 +23,7 @@ use crate::delivery::own_writes::Write;
 use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation};
 use crate::problem::Refused;
 use crate::problem::internal;
+use crate::send_metrics::SendAttempt;
 use crate::shared::Shared;
 
 /// The approximate maximum size of a history page: one mesh frame, expanded to JSON.
@@ -111,14 +112,16 @@ async fn read(
 pub(crate) async fn send(
     State(shared): State<Arc<Shared>>,
     user: User,
+    Extension(attempt): Extension<Arc<SendAttempt>>,
     Json(request): Json<PostMessage>,
 ) -> Result<(StatusCode, JsonResponse<AckPayload>), Refused> {
     let PostMessage { conversation_id, client_msg_id, content } = request;
     let id = conversation(&shared, &user, &conversation_id)?;
     let client_msg_id =
         ClientMsgId::new(client_msg_id).map_err(|error| Refused::bad_request(error.to_string()))?;
-    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let message_id = MessageId::derive(&id, &user.actor.user, &client_msg_id);
+    attempt.identify(&user.actor.tenant, message_id);
+    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
     attachments::resolve(&shared.env, &user.actor, id, &mut draft).await?;

@@ -86,7 +86,7 @@ mod tests {
         let change = |ver| {
             let event = Event::Unknown(Unknown::new(9_999, Vec::new()));
             let change = Change { conversation, ver, epoch: Epoch(1), ts_ms: 0, event };
-            Delivery { change: change.into(), view: None }
+            Delivery { change: change.into(), view: None, trace: None }
         };
         Answer::Changes { changes: vers.map(change).collect(), head_ver }
     }

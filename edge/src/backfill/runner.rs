@@ -280,10 +280,11 @@ impl Runner {
                     message_position(change)
                         .is_some_and(|at| at.seq > after && job.is_before_changes(at))
                 };
-                let messages = messages
-                    .into_iter()
-                    .filter(is_missing)
-                    .map(|change| Delivery { change, view: None });
+                let messages = messages.into_iter().filter(is_missing).map(|change| Delivery {
+                    change,
+                    view: None,
+                    trace: None,
+                });
                 (messages.collect(), Some(next))
             }
             (_, Ok(Answer::History { head_seq: seq, head_ver: ver, first_seq, .. })) => {

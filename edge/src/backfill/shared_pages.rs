@@ -141,7 +141,9 @@ fn cache_key(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     let Key { conversation, epoch, has_changes, from } = key;
     let kind = if *has_changes { "changes" } else { "messages" };
     let features = backfills.env.mesh.features();
-    let page = format!("{kind}/{from}/{}/{features}", epoch.0);
+    // The cache may outlive a restore, and have changes from after the backup in the same epoch.
+    let era = backfills.env.restore_of(tenant).unwrap_or_default().era;
+    let page = format!("{kind}/{from}/{}/{features}", epoch.0.max(era.floor().0));
     PageKey { tenant: tenant.clone(), conversation: *conversation, page }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the responses to a `sync` frame.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use conversation::delivery::ChangePosition;
 use wire::ConversationId;
@@ -18,6 +19,7 @@ pub(super) struct Sync {
     pub(super) weight: u32,
     /// The conversations that the frame names, if the response lists the others.
     pub(super) first_named: Option<BTreeSet<ConversationId>>,
+    started: Instant,
 }
 
 impl Sync {
@@ -27,7 +29,14 @@ impl Sync {
         first_named: Option<BTreeSet<ConversationId>>,
     ) -> Self {
         let weight = super::weight(conversations);
-        Self { re, done: SyncDonePayload::default(), remaining: conversations, weight, first_named }
+        Self {
+            re,
+            done: SyncDonePayload::default(),
+            remaining: conversations,
+            weight,
+            first_named,
+            started: Instant::now(),
+        }
     }
 
     /// Records that the client is caught up in a conversation.
@@ -38,6 +47,7 @@ impl Sync {
     }
 
     pub(super) fn into_frame(self) -> Queued {
+        metrics::histogram!("hearth_edge_sync_seconds").record(self.started.elapsed());
         let echo = Echo { re: self.re, ..Echo::default() };
         let frame = frame::response("sync.done", echo, self.done);
         Queued { conversation: None, seq: 0, frame }

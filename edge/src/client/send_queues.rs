@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
+use wire::trace::TraceContext;
 
-/// A command and the callback for its response.
-pub(crate) type QueuedCommand = (UserCommand, Box<dyn FnOnce(Result<Answer, Refusal>) + Send>);
+/// A command, its span, and the callback for its response.
+pub(crate) type QueuedCommand =
+    (UserCommand, Option<TraceContext>, Box<dyn FnOnce(Result<Answer, Refusal>) + Send>);
 
 #[derive(Default)]
 pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, VecDeque<QueuedCommand>>>);

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use conversation::delivery::StartAt;
 use shard_client::OwnerView;
 use tokio::sync::watch;
+use trace::{Kind, Span};
 use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};
@@ -38,6 +39,9 @@ pub(crate) trait Observer: Send + Sync {
 
     /// The stream of a session's user was closed, because the user is erased.
     fn on_erased(&self, session: &Session);
+
+    /// The era of a zone has become known or has risen.
+    fn on_era(&self);
 }
 
 /// The handle of the delivery layer.
@@ -144,6 +148,8 @@ impl Feed for Dispatcher {
     }
 
     fn deliver(&self, interest: &mut Interest, delivery: Delivery, effects: &mut Effects) {
+        let node = &self.route.env.node;
+        let _span = Span::child_of(delivery.trace, "message.deliver", Kind::Consumer, node);
         interest.deliver(delivery, &self.encoder, effects);
     }
 
@@ -152,8 +158,20 @@ impl Feed for Dispatcher {
     }
 
     fn apply(self: &Arc<Self>, effects: Effects) {
-        let Effects { backfills, joins, holes, direct_peers, settings, erased, own_signals, bound } =
-            effects;
+        let Effects {
+            backfills,
+            joins,
+            holes,
+            direct_peers,
+            settings,
+            erased,
+            own_signals,
+            bound,
+            restore,
+        } = effects;
+        if restore.is_some_and(|(zone, restore)| self.route.env.record_restore(zone, restore)) {
+            self.notify(|observer| observer.on_era());
+        }
         for (tenant, delivery) in own_signals {
             if let Some(user_stream) = self.route.env.world.user_stream_id(&tenant, &delivery.user)
             {

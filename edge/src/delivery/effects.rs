@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conversation::delivery::ChangePosition;
 use wire::signal::SignalDelivery;
-use wire::{ConversationId, TenantId, UserId};
+use wire::{ConversationId, Restore, TenantId, UserId, ZoneId};
 
 use crate::client::Session;
 use crate::outbox::Bound;
@@ -24,6 +24,8 @@ pub(crate) struct Effects {
     pub(crate) erased: Vec<Arc<Session>>,
     /// Signals that go only to their sender's own sessions, with the sender's tenant.
     pub(crate) own_signals: Vec<(TenantId, SignalDelivery)>,
+    /// The last restore of the shard's zone, if its owner has reported it.
+    pub(crate) restore: Option<(ZoneId, Restore)>,
 }
 
 /// A session was taken off the live feed of a conversation and needs the changes after `have`.
@@ -55,6 +57,7 @@ impl Effects {
             settings: Vec::new(),
             erased: Vec::new(),
             own_signals: Vec::new(),
+            restore: None,
         }
     }
 }

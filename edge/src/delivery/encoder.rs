@@ -70,7 +70,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
         zone: world
             .zone(shard.zone)
             .map_or_else(|| format!("z{}", shard.zone.0), |zone| zone.name.clone()),
-        home_region: world.region_name(shard.home),
+        home_region: world.region_name(world.serving_home(&shard)),
         acting_region: world.region_name(view.acting_region),
         durability: shard.durability,
         epoch: view.epoch.0,
@@ -191,7 +191,7 @@ impl EncodedEvent {
     /// Records what this change reveals about the history that the session's user can see. This
     /// is also needed for a change that is skipped because the client claims to have it.
     pub(crate) fn track_history_access(&self, session: &Session) {
-        let (Delivery { change, view }, known) = (&self.delivery, &session.history_access);
+        let (Delivery { change, view, .. }, known) = (&self.delivery, &session.history_access);
         if let Event::Joined(joined) = &change.event {
             let (joined_seq, ver) = (joined.joined_seq, joined.at_ver.saturating_sub(1));
             known.record(joined.conversation, Access { joined_seq, visibility: None, ver });
@@ -248,7 +248,7 @@ impl EncodedEvent {
     /// In a channel, a user sees all changes about themselves but few about others; see
     /// [`channel`].
     fn channel_frame_for(&self, user: &UserId) -> Option<Encoded> {
-        let Delivery { change, view } = &self.delivery;
+        let Delivery { change, view, .. } = &self.delivery;
         if let Event::MembersChanged(changed) = &change.event {
             if let Some((role, view)) = role_in(&changed.roles, user).zip(view.as_ref()) {
                 let (by, roles) = (Some(changed.by.to_string()), [(user.to_string(), role)].into());
@@ -281,7 +281,7 @@ impl EncodedEvent {
 
     /// Returns `None` if the event needs a view and the owner did not send one.
     fn encode(&self, viewpoint: Viewpoint) -> Option<Encoded> {
-        let Delivery { change, view } = &self.delivery;
+        let Delivery { change, view, .. } = &self.delivery;
         if let Some(encoded) = self.encode_without_view(change) {
             return Some(encoded);
         }
@@ -422,7 +422,7 @@ fn updated_payload(names: &Names, change: &Change, view: &View) -> UpdatedPayloa
     let mut payload = UpdatedPayload::new(change);
     if let Event::MovedIn(_) = change.event {
         let shard = names.homes.shard_of(&change.conversation);
-        payload.home_region = Some(names.world.region_name(shard.home));
+        payload.home_region = Some(names.world.region_name(names.world.serving_home(&shard)));
         payload.acting_region = Some(names.world.region_name(view.acting_region));
     }
     payload
@@ -470,6 +470,7 @@ pub(crate) fn notify_behind(
         let payload = BehindPayload { from_seq: have_seq + 1, to_seq };
         let frame = frame::notice("behind", Some(conversation.to_string()), payload);
         session.outbox.push_always(Queued { conversation: Some(conversation), seq: 0, frame });
+        instruments::queue::dropped("edge_outbox_bytes");
         metrics::counter!("hearth_edge_behind_total").increment(1);
     }
 }

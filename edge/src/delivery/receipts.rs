@@ -88,6 +88,10 @@ impl Dispatcher {
                 session.read_gate.lock().marks.restore(conversation);
             }
         });
-        self.route.submit(stream, OwnerRequest::Command(actor, clear_mark(conversation)), reply);
+        self.route.submit(
+            stream,
+            OwnerRequest::Command(actor, clear_mark(conversation), None),
+            reply,
+        );
     }
 }

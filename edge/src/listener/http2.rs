@@ -14,6 +14,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tasks::Tasks;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::HEAD_BYTES_MAX;
@@ -53,15 +54,19 @@ pub(super) async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .serve_connection(TokioIo::new(io), requests);
     let mut served = pin!(served);
-    let watchdog = Watchdog { connection, unsent, head, idle, write };
-    tokio::select! {
-        served = &mut served => return log_end(served),
-        kind = watchdog.expired() => {
-            count_timeout(kind);
-            if kind == "write" {
-                return;
-            }
+    let watchdog = Watchdog { connection, unsent: unsent.clone(), head, idle, write };
+    let mut expired = pin!(watchdog.expired());
+    let kind = loop {
+        tokio::select! {
+            served = &mut served => return log_end(served),
+            kind = &mut expired => break kind,
+            // Open requests, such as event streams, continue.
+            () = unsent.go_away.notified() => served.as_mut().graceful_shutdown(),
         }
+    };
+    count_timeout(kind);
+    if kind == "write" {
+        return;
     }
     // After GOAWAY, each request in flight is either served or known to be unprocessed.
     served.as_mut().graceful_shutdown();
@@ -127,7 +132,11 @@ impl Watchdog {
 
 /// The responses of a connection that the client has not fully received.
 #[derive(Default)]
-pub(super) struct UnsentResponses(Mutex<Responses>);
+pub(super) struct UnsentResponses {
+    responses: Mutex<Responses>,
+    /// Notified by a response after which the client should use a new connection.
+    pub(super) go_away: Notify,
+}
 
 #[derive(Default)]
 struct Responses {
@@ -139,7 +148,7 @@ struct Responses {
 impl UnsentResponses {
     /// Returns the time of the last progress of the most stalled response.
     fn oldest_progress(&self) -> Option<Instant> {
-        self.0.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
+        self.responses.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
     }
 }
 
@@ -152,7 +161,7 @@ pub(super) struct ResponseInFlight {
 
 impl ResponseInFlight {
     pub(super) fn new(unsent: Arc<UnsentResponses>, open: Arc<RequestPermits>) -> Arc<Self> {
-        let mut responses = unsent.0.lock();
+        let mut responses = unsent.responses.lock();
         responses.next_id += 1;
         let number = responses.next_id;
         drop(responses);
@@ -162,7 +171,7 @@ impl ResponseInFlight {
     /// Splits the next chunk off `rest` and tracks it.
     pub(super) fn chunk(self: &Arc<Self>, rest: &mut Bytes) -> Bytes {
         let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
-        let mut responses = self.unsent.0.lock();
+        let mut responses = self.unsent.responses.lock();
         responses.pending.entry(self.number).or_insert_with(|| (0, Instant::now())).0 += 1;
         drop(responses);
         Bytes::from_owner(Chunk { bytes, response: self.clone() })
@@ -182,7 +191,7 @@ impl AsRef<[u8]> for Chunk {
 
 impl Drop for Chunk {
     fn drop(&mut self) {
-        let mut responses = self.response.unsent.0.lock();
+        let mut responses = self.response.unsent.responses.lock();
         let Some((chunks, progressed_at)) = responses.pending.get_mut(&self.response.number) else {
             return;
         };

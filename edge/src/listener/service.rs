@@ -6,6 +6,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use axum::Router;
@@ -15,20 +16,26 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tower::Service as _;
+use wire::NodeId;
 
 use super::http2::{ResponseInFlight, UnsentResponses};
+use super::measurement::Measurement;
 use super::proxies::Proxies;
+use super::spans;
 use crate::admission::connections::Connection;
 use crate::admission::requests::{RequestPermits, RequestPools};
 use crate::admission::too_many_unauthenticated;
 use crate::extract::authenticate::{ForwardedFor, FromLoopback};
 use crate::problem::Refused;
+use crate::send_metrics::SendMetrics;
 
 /// Passes the requests of one connection to the router.
 #[derive(Clone)]
 pub(super) struct RequestService {
     pub(super) router: Router,
+    pub(super) node: NodeId,
     pub(super) connection: Arc<Connection>,
+    pub(super) sends: Arc<SendMetrics>,
     pub(super) pools: Arc<RequestPools>,
     /// The peer's address, or the client's if the peer is a proxy that uses the PROXY protocol.
     pub(super) address: IpAddr,
@@ -40,6 +47,7 @@ pub(super) struct RequestService {
     pub(super) is_rejected: bool,
     /// The number of pipelined requests after which the connection is closed.
     pub(super) pipelined_max: u32,
+    pub(super) keep_alive: Arc<AtomicBool>,
     /// The responses in flight. Set only for HTTP/2.
     pub(super) unsent: Option<Arc<UnsentResponses>>,
 }
@@ -102,17 +110,21 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
             request.extensions_mut().insert(local);
         }
         let (mut router, connection) = (self.router.clone(), self.connection.clone());
-        let is_rejected = self.is_rejected;
+        let (is_rejected, keep_alive) = (self.is_rejected, self.keep_alive.clone());
+        let span = spans::start(&request, &self.node);
+        let measurement = Measurement::start(&mut request, &self.sends);
         Box::pin(async move {
             connection.wait_for_priority().await;
             let mut response = match is_rejected {
                 true => too_many_unauthenticated().into_response(),
                 false => tokio::select! {
                     biased;
-                    response = router.call(request) => response?,
+                    response = trace::scope(span.context(), router.call(request)) => response?,
                     refusal = open.evicted() => Refused::from(refusal).into_response(),
                 },
             };
+            spans::finish(span, response.status());
+            measurement.finish(&response);
             let is_retry = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE]
                 .contains(&response.status());
             if is_retry && let Some(delay) = open.reject() {
@@ -124,7 +136,12 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
                 .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
             let is_exhausted = connection.is_exhausted();
             let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-            if (is_last || is_rejected || is_exhausted) && unsent.is_none() && !is_upgrade {
+            let is_leaving = !keep_alive.load(Ordering::Relaxed);
+            if is_leaving && let Some(unsent) = &unsent {
+                unsent.go_away.notify_one();
+            }
+            let is_final = is_last || is_rejected || is_exhausted || is_leaving;
+            if is_final && unsent.is_none() && !is_upgrade {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response.map(|body| ResponseBody::new(body, open, unsent)))

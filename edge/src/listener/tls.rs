@@ -31,7 +31,7 @@ pub(super) enum HttpVersion {
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ServerConfig>,
-    /// The certificate's expiry time, in Unix seconds.
+    /// The earliest expiry in the certificate chain, in Unix seconds.
     expires_s: i64,
 }
 
@@ -45,7 +45,7 @@ pub enum TlsError {
     #[error("no private key in PEM")]
     Key,
     /// The certificate has expired, so clients would reject it.
-    #[error("the certificate has expired")]
+    #[error("the certificate has expired, or an intermediate has")]
     Expired,
     /// The key does not match the certificate, or its type is unsupported.
     #[error("certificate and key: {0}")]
@@ -71,7 +71,8 @@ impl Tls {
     pub fn from_pem(chain: &str, key: &str, tickets: Option<&str>) -> Result<Self, TlsError> {
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|_| TlsError::Certificate)?;
-        let expires_s = expires_s(chain.first().ok_or(TlsError::Certificate)?)?;
+        let expiries = chain.iter().map(expires_s).collect::<Result<Vec<_>, _>>()?;
+        let expires_s = expiries.into_iter().min().ok_or(TlsError::Certificate)?;
         if expires_s <= i64::try_from(unix_time().as_secs()).unwrap_or(i64::MAX) {
             return Err(TlsError::Expired);
         }
@@ -85,6 +86,12 @@ impl Tls {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = Arc::new(Tickets::new(&secrets).ok_or(TlsError::Randomness)?);
         Ok(Self { config: Arc::new(config), expires_s })
+    }
+
+    /// Returns the earliest expiry in the certificate chain, in Unix seconds.
+    #[must_use]
+    pub fn expires_at(&self) -> u64 {
+        u64::try_from(self.expires_s).unwrap_or_default()
     }
 
     fn report_expiry(&self) {

@@ -57,13 +57,15 @@ impl Memory {
     /// Creates a budget of `max` bytes.
     pub(crate) fn new(max: usize, shedding: Arc<Shedding>) -> Arc<Self> {
         let users = (0..COUNTERS).map(|_| AtomicUsize::new(0)).collect();
-        Arc::new(Self {
+        let memory = Arc::new(Self {
             max,
             used: AtomicUsize::new(0),
             users,
             tenants: Mutex::default(),
             shedding,
-        })
+        });
+        instruments::queue::track("edge_outbox_bytes", &memory, |it| (it.used(), it.max));
+        memory
     }
 
     pub(crate) fn account(self: &Arc<Self>, actor: &Actor) -> Account {

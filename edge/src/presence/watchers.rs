@@ -40,6 +40,8 @@ struct Output {
 struct Watched {
     /// `None` until the hub has responded.
     presence: Option<Presence>,
+    /// Whether the user is shown as offline only because the hub has not responded.
+    is_assumed: bool,
     privacy: Privacy,
     sessions: Vec<u64>,
     /// The number of requests without a session that wait for the user's presence.
@@ -53,7 +55,15 @@ struct Watched {
 impl Watched {
     fn new(requested_ms: u64) -> Self {
         let (privacy, sessions) = (Privacy::default(), Vec::new());
-        Self { presence: None, privacy, sessions, lookups: 0, since_ms: unix_ms(), requested_ms }
+        Self {
+            presence: None,
+            is_assumed: false,
+            privacy,
+            sessions,
+            lookups: 0,
+            since_ms: unix_ms(),
+            requested_ms,
+        }
     }
 
     fn is_unused(&self) -> bool {
@@ -247,9 +257,16 @@ impl Watchers {
         self.update(key, |_| {});
     }
 
+    /// Returns the watched users in arbitrary order, with their presence and whether it is assumed.
+    pub(super) fn shown(&self) -> impl Iterator<Item = (&TenantUser, Presence, bool)> {
+        self.users.iter().filter_map(|(user, it)| Some((user, it.presence?, it.is_assumed)))
+    }
+
     /// Handles a presence update from the hub.
     pub(super) fn on_changed(&mut self, key: &TenantUser, presence: Presence) {
-        self.update(key, |watched| watched.presence = Some(presence));
+        self.update(key, |watched| {
+            (watched.presence, watched.is_assumed) = (Some(presence), false)
+        });
     }
 
     /// Resets the matching users to the state of a user who never connected.
@@ -310,7 +327,9 @@ impl Watchers {
                 watched.presence.is_none() && watched.requested_ms + HUB_TIMEOUT_MS <= now_ms
             };
             if self.users.get(&key).is_some_and(is_overdue) {
-                self.on_changed(&key, Presence::UNKNOWN);
+                self.update(&key, |watched| {
+                    (watched.presence, watched.is_assumed) = (Some(Presence::UNKNOWN), true);
+                });
             }
         }
     }
@@ -343,8 +362,11 @@ impl Watcher {
         let visible = people::visible_presence(*presence, (user, privacy), viewer, watch.direct);
         if watch.reply_due && visible.last_seen_ms().is_some() {
             let key = (self.session.actor.tenant.clone(), user.clone());
-            if watch.recheck == Recheck::NotStarted && output.rechecks.try_send(key).is_ok() {
-                watch.recheck = Recheck::Running;
+            if watch.recheck == Recheck::NotStarted {
+                match output.rechecks.try_send(key) {
+                    Ok(()) => watch.recheck = Recheck::Running,
+                    Err(_) => instruments::queue::dropped("edge_presence_rechecks"),
+                }
             }
             if watch.recheck == Recheck::Running {
                 return;

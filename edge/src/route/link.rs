@@ -42,7 +42,7 @@ const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 /// The state of a link, shared between its task and its callers.
 pub(crate) struct Link<F: Feed> {
     pub(super) shard: ShardId,
-    pub(super) latency: Latency,
+    pub(super) latency: Arc<Latency>,
     requests: Mutex<Requests>,
     interest: Mutex<F::Watches>,
     signals: Mutex<Outgoing>,
@@ -56,10 +56,10 @@ pub(crate) struct Link<F: Feed> {
 }
 
 impl<F: Feed> Link<F> {
-    pub(crate) fn new(shard: ShardId, home: String, requests_max: usize) -> Self {
+    pub(super) fn new(shard: ShardId, latency: Latency, requests_max: usize) -> Self {
         Self {
             shard,
-            latency: Latency::new(home),
+            latency: Arc::new(latency),
             requests: Mutex::new(Requests::new(requests_max)),
             interest: Mutex::default(),
             signals: Mutex::default(),
@@ -376,7 +376,7 @@ mod tests {
             durability: Durability::MultiRegion,
             n: 0,
         };
-        let link = Link::<Dispatcher>::new(shard, "eu-west".into(), 8);
+        let link = Link::<Dispatcher>::new(shard, Latency::new("eu-west".into(), true), 8);
         *link.interest.lock() = Interest::with_unwatch(shard);
         assert!(!link.is_needed());
         assert_eq!(link.status().watched, 0);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use topology::placement::{self, LiveNodes};
+use trace::{Kind, Span};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::version::Feature;
@@ -44,6 +45,7 @@ impl<F: Feed> Route<F> {
     }
 
     pub(crate) async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {
+        let _span = Span::child_of(trace::current(), "replica.read", Kind::Client, &self.env.node);
         let channel = self.env.mesh.open(replica, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(read.to_bytes()).await.ok()?;

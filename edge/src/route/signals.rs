@@ -30,10 +30,16 @@ impl Default for Outgoing {
 }
 
 impl Outgoing {
+    /// Returns the number of queued signals other than receipts, and the limit.
+    pub(super) fn usage(&self) -> (usize, usize) {
+        (self.transient.len(), WAITING_MAX)
+    }
+
     pub(crate) fn push(&mut self, actor: Actor, conversation: ConversationId, signal: Signal) {
         let sender = (actor.tenant.clone(), actor.user.clone());
         self.transient.push(sender, ToOwner::Signal { actor, conversation, signal }, 1);
         if self.transient.shed(|_| true).is_some() {
+            instruments::queue::dropped("edge_signals");
             metrics::counter!("hearth_signals_shed_total").increment(1);
         }
     }

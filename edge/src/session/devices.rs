@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use instruments::queue;
 use limits::{Capacity, Pool};
 use region_cache::{TRANSIT_SEEN_TTL, Unavailable, UserKey};
 use tasks::clock::unix_ms;
@@ -39,7 +40,10 @@ pub(super) struct Removals {
 
 impl Default for Removals {
     fn default() -> Self {
-        Self { retained: Pool::evicting(RETAINED), retries: Semaphore::new(CONCURRENT_RETRIES) }
+        Self {
+            retained: queue::pool("edge_device_removals", Pool::evicting(RETAINED)),
+            retries: Semaphore::new(CONCURRENT_RETRIES),
+        }
     }
 }
 

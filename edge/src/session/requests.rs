@@ -1,16 +1,21 @@
 //! Dispatches the frames of a client. `wire` and the home validate them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
+use instruments::requests::{Outcome, Timer, WEBSOCKET};
+use instruments::sends::SendOutcome;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
+use trace::Span;
 use wire::client::event::{AckPayload, PongPayload, TokenRenewedPayload};
-use wire::client::request::RequestBody;
+use wire::client::request::{RequestBody, SyncAfter};
 use wire::client::{Request, RequestError};
 use wire::command::{Answer, Draft, Query, Refusal, UserCommand};
 use wire::signal::Signal;
+use wire::trace::TraceParent;
 use wire::{ConversationId, ErrorCode, MessageId, UserId};
 
 use super::Sessions;
@@ -22,6 +27,7 @@ use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
 use crate::route::OwnerRequest;
+use crate::send_metrics::SendAttempt;
 
 /// A presence watch is charged one extra frame for this many users.
 const PRESENCES_PER_FRAME: usize = 100;
@@ -42,22 +48,70 @@ pub(crate) enum Handled {
 /// Handles one text frame.
 pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &str) -> Handled {
     let is_first = session.is_first_frame();
-    let Request { id, body } = match Request::parse(text) {
+    let (Request { id, body }, parent) = match Request::parse_traced(text) {
         Ok(request) => request,
-        Err(error) => return reject(session, error),
+        Err(error) => {
+            WEBSOCKET.start("other").finish(Outcome::Rejected);
+            // The error does not include the frame's type.
+            if error.client_msg_id.is_some() && text.contains("\"message.send\"") {
+                sessions.env.sends.start().finish(SendOutcome::Rejected);
+            }
+            return reject(session, error);
+        }
     };
+    let timer = WEBSOCKET.start(operation(&body));
     // Amendments cost as much log space as messages, so they are charged as sends.
     let is_send = matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. });
     if !is_send
         && let Err(refusal) = sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)
     {
+        timer.finish(refusal.code.into());
         let echo = Echo { re: id, ..Echo::default() };
         session.outbox.respond(frame::error(echo, refusal));
         return Handled::Wasted;
     }
+    if is_first && continues_a_session(&body) {
+        metrics::counter!("hearth_reconnects_total").increment(1);
+    }
+    let handled = dispatch(sessions, session, Request { id, body }, is_first, (parent, timer));
+    let is_refused = is_send && session.sends_refused_ms(sessions.env.now_ms()).is_some();
+    if is_refused { Handled::Wasted } else { handled }
+}
+
+/// Returns the metric label of a frame.
+fn operation(body: &RequestBody) -> &'static str {
+    match body {
+        RequestBody::Send { .. } => "send",
+        RequestBody::Amend { .. } => "amend",
+        RequestBody::Typing { .. } => "typing",
+        RequestBody::Receipt { .. } => "receipt",
+        RequestBody::SetPresence(_)
+        | RequestBody::WatchPresence(_)
+        | RequestBody::UnwatchPresence(_) => "presence",
+        RequestBody::Sync { .. } | RequestBody::Resume { .. } => "sync",
+        RequestBody::RenewToken { .. } => "token",
+        RequestBody::Ping => "ping",
+    }
+}
+
+fn continues_a_session(body: &RequestBody) -> bool {
+    matches!(body, RequestBody::Resume { .. })
+        || matches!(body, RequestBody::Sync { after } if !after.is_empty())
+}
+
+fn dispatch(
+    sessions: &Arc<Sessions>,
+    session: &Arc<Session>,
+    Request { id, body }: Request,
+    is_first: bool,
+    (parent, timer): (Option<TraceParent>, Timer),
+) -> Handled {
+    let (mut outcome, mut handled) = (Outcome::Ok, Handled::Request);
     match body {
         RequestBody::Send { conversation, draft } => {
-            send(sessions, session, id, conversation, draft)
+            let span = Span::request("message.send", &sessions.env.node, parent);
+            send(sessions, session, (id, span, timer), conversation, draft);
+            return handled;
         }
         RequestBody::Amend { conversation, client_msg_id, seq, amendment } => {
             let echo = Echo {
@@ -66,58 +120,73 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
                 client_msg_id: Some(client_msg_id.to_string()),
             };
             let command = UserCommand::Amend { client_msg_id, seq, amendment };
-            submit_command(sessions, session, (echo, None), conversation, command);
+            let span = Span::request("message.amend", &sessions.env.node, parent);
+            submit_command(sessions, session, (echo, None, span, timer), conversation, command);
+            return handled;
         }
         RequestBody::Typing { conversation, active } => {
-            handle_typing(sessions, session, id, conversation, active);
+            outcome = handle_typing(sessions, session, id, conversation, active);
         }
         RequestBody::Receipt { conversation, kind, seq } => {
             if check_signal(sessions, session, id, conversation) {
                 sessions.dispatcher.send_receipt(session, conversation, (kind, seq));
+            } else {
+                outcome = Outcome::Rejected;
             }
         }
         RequestBody::SetPresence(choice) => sessions.presences.set(session, choice.into()),
         RequestBody::WatchPresence(users) => {
             if let Err(refusal) = watch_presence(sessions, session, users) {
+                outcome = refusal.code.into();
                 session.outbox.respond(frame::error(Echo { re: id, ..Echo::default() }, refusal));
             }
         }
         RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
         RequestBody::Sync { after } => {
             sessions.sync(session, id, after);
-            return Handled::Sync;
+            handled = Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {
+            outcome = Outcome::Rejected;
             let reason = "resume must be the first frame of a session";
             let echo = Echo { re: id, ..Echo::default() };
             let refusal = Refusal::new(ErrorCode::ResumeInvalid, reason);
             session.outbox.respond(frame::error(echo, refusal));
         }
         RequestBody::Resume { ticket, after } => {
-            session.begin_requests(backfill::weight(after.len()));
-            session.outbox.settle(Settling::on_sync);
-            session.outbox.on_resume();
-            sessions.presences.begin_resume(session);
-            let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
-            sessions.env.tasks.spawn_until_stop("resume", resuming);
-            return Handled::Sync;
+            start_resume(sessions, session, id, ticket, after);
+            handled = Handled::Sync;
         }
         RequestBody::RenewToken { token } => {
             session.begin_requests(1);
-            let renewing = handle_renewal(sessions.clone(), session.clone(), id, token);
+            let renewing = handle_renewal(sessions.clone(), session.clone(), id, token, timer);
             sessions.env.tasks.spawn_until_stop("renewal", session.queue_renewal(renewing));
+            return handled;
         }
         RequestBody::Ping => {
             let echo = Echo { re: id, ..Echo::default() };
-            session.outbox.respond(frame::response(
-                "pong",
-                echo,
-                PongPayload { server_time_ms: unix_ms() },
-            ));
+            let pong = PongPayload { server_time_ms: unix_ms() };
+            session.outbox.respond(frame::response("pong", echo, pong));
         }
     }
-    let is_refused = is_send && session.sends_refused_ms(sessions.env.now_ms()).is_some();
-    if is_refused { Handled::Wasted } else { Handled::Request }
+    timer.finish(outcome);
+    handled
+}
+
+fn start_resume(
+    sessions: &Arc<Sessions>,
+    session: &Arc<Session>,
+    id: Option<String>,
+    ticket: String,
+    after: BTreeMap<ConversationId, SyncAfter>,
+) {
+    session.begin_requests(backfill::weight(after.len()));
+    session.outbox.settle(Settling::on_sync);
+    session.outbox.on_resume();
+    resume::note_era(session, &ticket);
+    sessions.presences.begin_resume(session);
+    let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
+    sessions.env.tasks.spawn_until_stop("resume", resuming);
 }
 
 /// Returns whether a signal may be sent to a conversation. The client gets a response only on
@@ -172,13 +241,16 @@ fn handle_typing(
     re: Option<String>,
     conversation: ConversationId,
     active: bool,
-) {
-    if check_signal(sessions, session, re, conversation)
-        && !sessions.admission.shedding.sheds(Work::Typing)
+) -> Outcome {
+    if !check_signal(sessions, session, re, conversation) {
+        return Outcome::Rejected;
+    }
+    if !sessions.admission.shedding.sheds(Work::Typing)
         && session.should_forward_typing(conversation, active, sessions.env.now_ms())
     {
         sessions.route.signal(session.actor.clone(), conversation, Signal::Typing { active });
     }
+    Outcome::Ok
 }
 
 /// Runs in its own task, because the token's key may have to be fetched.
@@ -187,9 +259,12 @@ async fn handle_renewal(
     session: Arc<Session>,
     re: Option<String>,
     token: String,
+    timer: Timer,
 ) {
     let echo = Echo { re, ..Echo::default() };
-    session.outbox.respond(match renew_token(&sessions, &session, &token).await {
+    let renewed = renew_token(&sessions, &session, &token).await;
+    timer.finish(Outcome::of(&renewed));
+    session.outbox.respond(match renewed {
         Ok(renewed) => frame::response("token.renewed", echo, renewed),
         Err(refusal) => frame::error(echo, refusal),
     });
@@ -221,7 +296,7 @@ async fn renew_token(
 fn send(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
-    re: Option<String>,
+    (re, span, timer): (Option<String>, Span, Timer),
     conversation: ConversationId,
     draft: Draft,
 ) {
@@ -234,7 +309,7 @@ fn send(
     submit_command(
         sessions,
         session,
-        (echo, Some(message_id)),
+        (echo, Some(message_id), span, timer),
         conversation,
         UserCommand::Send(draft),
     );
@@ -244,30 +319,41 @@ fn send(
 fn submit_command(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
-    (echo, message_id): (Echo, Option<MessageId>),
+    (echo, message_id, mut span, timer): (Echo, Option<MessageId>, Span, Timer),
     conversation: ConversationId,
     mut command: UserCommand,
 ) {
+    let attempt = message_id.map(|id| {
+        let attempt = sessions.env.sends.start();
+        attempt.identify(&session.actor.tenant, id);
+        attempt
+    });
+    let measurement = Measurement { timer, attempt };
     let charged = charge_send(sessions, session);
     let admitted = charged
         .and_then(|()| sessions.env.check_conversation(&session.actor.tenant, &conversation));
     if let Err(refusal) = admitted {
+        measurement.finish(Err(&refusal));
+        span.set_error(Some(refusal.code.as_str()));
         session.outbox.respond(frame::error(echo, refusal));
         return;
     }
     sessions.auth.erased.anonymize(&session.actor.tenant, &mut command);
     session.begin_request();
-    let pending = PendingAck { session: session.clone(), echo, conversation, message_id };
+    let parent = span.context();
+    let pending =
+        PendingAck { session: session.clone(), echo, conversation, message_id, span, measurement };
     let reply = Box::new(move |result| pending.reply(result));
     let drain = || {
         let draining = drain_sends(sessions.clone(), session.clone(), conversation);
         sessions.env.tasks.spawn_unboxed_until_stop("attachments", draining);
     };
-    if let Some((command, reply)) = session.send_queues.push(conversation, (command, reply), drain)
+    if let Some((command, parent, reply)) =
+        session.send_queues.push(conversation, (command, parent, reply), drain)
     {
         sessions.route.submit(
             conversation,
-            OwnerRequest::Command(session.actor.clone(), command),
+            OwnerRequest::Command(session.actor.clone(), command, parent),
             reply,
         );
     }
@@ -276,7 +362,7 @@ fn submit_command(
 /// Resolves attachments and submits the queued commands in order.
 async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
     let mut outcome = Ok(());
-    while let Some((mut command, reply)) = session.send_queues.pop(&conversation) {
+    while let Some((mut command, parent, reply)) = session.send_queues.pop(&conversation) {
         if let (Ok(()), UserCommand::Send(draft)) = (&outcome, &mut command) {
             outcome =
                 attachments::resolve(&sessions.env, &session.actor, conversation, draft).await;
@@ -284,7 +370,7 @@ async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversatio
         let Err(refusal) = outcome.clone() else {
             sessions.route.submit(
                 conversation,
-                OwnerRequest::Command(session.actor.clone(), command),
+                OwnerRequest::Command(session.actor.clone(), command, parent),
                 reply,
             );
             continue;
@@ -321,11 +407,15 @@ struct PendingAck {
     conversation: ConversationId,
     /// Set for new messages.
     message_id: Option<MessageId>,
+    span: Span,
+    measurement: Measurement,
 }
 
 impl PendingAck {
     fn reply(self, result: Result<Answer, Refusal>) {
-        let Self { session, echo, conversation, message_id } = self;
+        let Self { session, echo, conversation, message_id, mut span, measurement } = self;
+        measurement.finish(result.as_ref());
+        span.set_error(result.as_ref().err().map(|refusal| refusal.code.as_str()));
         let frame = match result {
             Ok(Answer::Ack(ack)) => {
                 let message_id = message_id.map(|id| id.to_string());
@@ -336,6 +426,26 @@ impl PendingAck {
             Err(refusal) => frame::error(echo, refusal),
         };
         session.end_request(frame);
+    }
+}
+
+/// The metrics of a message or amendment.
+struct Measurement {
+    timer: Timer,
+    /// Set for new messages.
+    attempt: Option<SendAttempt>,
+}
+
+impl Measurement {
+    fn finish(self, result: Result<&Answer, &Refusal>) {
+        self.timer.finish(result.map_or_else(|refusal| refusal.code.into(), |_| Outcome::Ok));
+        let Some(attempt) = self.attempt else { return };
+        attempt.finish(match result {
+            Ok(Answer::Ack(ack)) if ack.duplicate => SendOutcome::Duplicate,
+            Ok(Answer::Ack(_)) => SendOutcome::Acked,
+            Ok(_) => SendOutcome::Internal,
+            Err(refusal) => refusal.code.into(),
+        });
     }
 }
 

@@ -17,13 +17,12 @@ use tasks::clock::unix_ms;
 use wire::client::request::SyncAfter;
 use wire::command::Refusal;
 use wire::presence::DevicePresence;
-use wire::{ConversationId, ErrorCode};
+use wire::{ConversationId, Era, ErrorCode};
 
 use super::Sessions;
 use super::peers;
 use crate::backfill;
 use crate::client::Session;
-use crate::client::backfill_queue::BackfillRequest;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
@@ -32,15 +31,23 @@ use crate::route::feed::Watches as _;
 const FALLBACK_WAIT: Duration = Duration::from_secs(2);
 
 /// Issues the resume ticket of a session.
-pub(super) fn issue_ticket(sessions: &Sessions, session: &Session) -> String {
-    sessions.auth.verifier().issue_resume(&ResumeTicket {
+pub(super) fn issue_ticket(sessions: &Sessions, session: &Session, era: Era) -> String {
+    let ticket = ResumeTicket {
         tenant: session.actor.tenant.clone(),
         user: session.actor.user.clone(),
         edge: sessions.env.node.clone(),
         session: session.number,
         id: session.ticket,
         issued_ms: unix_ms(),
-    })
+    };
+    sessions.auth.verifier().issue_resume(&ticket, era)
+}
+
+/// Notes a ticket from before a restore. This also applies to the `sync` that follows its rejection.
+pub(super) fn note_era(session: &Session, ticket: &str) {
+    let mut eras = session.eras.lock();
+    let current = eras.greeted.unwrap_or_default();
+    eras.resumed = ResumeTicket::era_of(ticket).filter(|era| *era < current);
 }
 
 /// Redeems the ticket and responds to the `resume`. Live events are held back until then.
@@ -60,7 +67,7 @@ pub(super) async fn resume(
                     sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
             }
-            sessions.backfills.request(&session, BackfillRequest::Sync { re, after });
+            sessions.backfills.sync(&session, re, after);
         }
         Err(refusal) => {
             sessions.presences.end_resume(&session, DevicePresence::default());

@@ -13,7 +13,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::client::event::{Hello, HelloLimits};
 use wire::command::{Answer, InboxItem, Query, Refusal};
-use wire::{ConversationId, ErrorCode, limits};
+use wire::{ConversationId, ErrorCode, ZoneId, limits};
 
 use super::Sessions;
 use super::resume;
@@ -86,7 +86,7 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
                 if next.is_none() {
                     session.is_listed.store(true, Ordering::Release);
                     guard.report(AttachProgress::Complete { stream: user_stream, ver: head_ver });
-                    return;
+                    return Box::pin(wait_for_era(&sessions, user_stream.shard.zone)).await;
                 }
                 after = next;
             }
@@ -100,6 +100,13 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
             }
         }
     }
+}
+
+/// Delays the first `hello` of a zone until the watch of the user's stream has reported its era.
+async fn wait_for_era(sessions: &Sessions, zone: ZoneId) {
+    let mut restores = sessions.env.restores.subscribe();
+    let known = async { restores.wait_for(|restores| restores.contains_key(&zone)).await.is_ok() };
+    let _ = tokio::time::timeout(sessions.env.limits.hello_wait, known).await;
 }
 
 /// Registers the user before `hello`, so that they can be added to conversations once they have
@@ -134,6 +141,11 @@ async fn inbox_page(
 
 fn hello(sessions: &Sessions, session: &Session) -> Encoded {
     let actor = &session.actor;
+    // The lock orders this with the check of all sessions that follows a change of the era.
+    let mut eras = session.eras.lock();
+    let restore = sessions.env.restore_of(&actor.tenant);
+    let era = *eras.greeted.insert(restore.unwrap_or_default().era);
+    drop(eras);
     let hello = Hello {
         session_id: format!("ses_{}", random_id()),
         user_id: actor.user.to_string(),
@@ -143,7 +155,8 @@ fn hello(sessions: &Sessions, session: &Session) -> Encoded {
         edge: sessions.env.node.to_string(),
         server_time_ms: unix_ms(),
         heartbeat_ms: u64::try_from(sessions.env.limits.heartbeat.as_millis()).unwrap_or(u64::MAX),
-        resume: resume::issue_ticket(sessions, session),
+        resume: resume::issue_ticket(sessions, session, era),
+        restore,
         limits: HelloLimits {
             frame_bytes: limits::FRAME_BYTES as u64,
             body_bytes: limits::BODY_BYTES as u64,

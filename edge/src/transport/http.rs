@@ -27,7 +27,7 @@ use wire::client::close;
 use wire::client::event::SyncDonePayload;
 use wire::client::request::PresenceChoice;
 use wire::command::Refusal;
-use wire::{ConversationId, DeviceId, Epoch, ErrorCode, UserId};
+use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode, UserId};
 
 use crate::auth::actor_of;
 use crate::client::{DEVICE_REMOVED, Session};
@@ -51,6 +51,8 @@ const RECONNECT: Close = Close { code: close::GOING_AWAY, reason: "reconnect to 
 struct Reader {
     open: OpenSession,
     tracker: Tracker,
+    /// The era of the cursor. After a restore, it rises once the client has caught up.
+    era: Era,
     /// The latest epoch of each conversation in which the client is behind.
     epochs: BTreeMap<ConversationId, Epoch>,
     /// Whether the catch-up is still in progress.
@@ -67,6 +69,12 @@ struct OpenSession {
     shared: Arc<Shared>,
     session: Arc<Session>,
     is_parked: bool,
+}
+
+impl OpenSession {
+    fn era(&self) -> Era {
+        self.session.eras.lock().greeted.unwrap_or_default()
+    }
 }
 
 impl Drop for OpenSession {
@@ -123,7 +131,7 @@ impl Reader {
         shared: Arc<Shared>,
         claims: auth::Claims,
         (device, presence): (Option<String>, Option<PresenceChoice>),
-        from: Option<Cursor>,
+        from: Option<cursor::Position>,
         list: bool,
     ) -> Result<Self, Refused> {
         let claims = bind_device(claims, device)?;
@@ -157,6 +165,8 @@ impl Reader {
             let detail = "the user's home is not responding; retry later";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
         };
+        let (from, era) = from.unzip();
+        let era = era.unwrap_or_else(|| open.era());
         let since_ms =
             from.as_ref().map_or(started_ms.saturating_sub(CLOCK_SKEW_MS), Cursor::since_ms);
         let left =
@@ -165,11 +175,18 @@ impl Reader {
         let heads = memberships.iter().filter_map(|(id, it)| Some((*id, it.head?)));
         let tracker =
             Tracker::begin(started_ms, heads.clone().chain(leave_positions), from.clone());
-        let epochs = heads.map(|(id, head)| (id, head.epoch)).collect();
+        let epochs = heads.map(|(id, head)| (id, head.epoch.max(open.era().floor()))).collect();
         let unanswered = memberships.iter().filter(|(_, it)| it.head.is_none());
         let excluded = unanswered.map(|(id, _)| *id).collect();
-        let mut reader =
-            Self { open, tracker, epochs, is_behind: false, is_removal_reported: false, excluded };
+        let mut reader = Self {
+            open,
+            tracker,
+            era,
+            epochs,
+            is_behind: false,
+            is_removal_reported: false,
+            excluded,
+        };
         for (id, leave) in left {
             match leave {
                 // The tracker drops the event if the client already has it.
@@ -217,7 +234,13 @@ impl Reader {
             session.outbox.settle(Settling::stop_waiting);
             return Ok(());
         };
-        let after = missing::sync_positions(shared, memberships, &from, &mut self.excluded).await?;
+        let mut after =
+            missing::sync_positions(shared, memberships, &from, &mut self.excluded).await?;
+        if self.era < self.open.era() {
+            after.extend(
+                Box::pin(missing::abandoned(&self.open, memberships, &from, self.era)).await?,
+            );
+        }
         self.epochs.retain(|conversation, _| after.contains_key(conversation));
         shared.sessions.sync(session, None, after);
         self.is_behind = true;
@@ -235,7 +258,12 @@ impl Reader {
 
     /// Returns the cursor after the events sent so far.
     fn cursor(&self, poll: cursor::PollState) -> String {
-        cursor::encode(&self.open.session.actor, &self.tracker.cursor(), poll, unix_ms())
+        cursor::encode(
+            &self.open.session.actor,
+            &(self.tracker.cursor(), self.era),
+            poll,
+            unix_ms(),
+        )
     }
 
     /// Returns the next item, or `None` when the session has ended.
@@ -306,6 +334,7 @@ impl Reader {
             // The client sent no `sync`, so it does not get this frame.
             if self.excluded.is_empty() {
                 self.tracker.caught_up();
+                self.era = self.era.max(self.open.era());
             }
             return Some(Next::CaughtUp);
         }

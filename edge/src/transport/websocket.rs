@@ -36,6 +36,7 @@ fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
 ) -> impl Future<Output = ()> + Send {
     async move {
         Box::pin(shared.sessions.begin(&session, starting, Arc::new(|_| {}))).await;
+        metrics::counter!("hearth_sessions_started_total").increment(1);
         let end = pump::pump(&shared, &session, &mut socket).await;
         shared.sessions.end(&session);
         tracing::debug!(session = session.number, ?end, "session ended");
@@ -49,6 +50,12 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
     end: pump::End,
 ) {
+    let reason = match end {
+        pump::End::Close(_) => "server",
+        pump::End::ClientClosed => "client",
+        pump::End::Disconnected => "lost",
+    };
+    metrics::counter!("hearth_disconnects_total", "reason" => reason).increment(1);
     let closed = async {
         match end {
             pump::End::Close(close) => {

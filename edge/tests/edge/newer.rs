@@ -35,9 +35,9 @@ pub(crate) fn frames(frame: &FromOwner) -> [FromOwner; 3] {
     [unknown(SKIPPABLE), unknown(0), FromOwner::Unknown(Unknown::new(head.kind, fields))]
 }
 
-fn newer_delivery(Delivery { change, view }: &Delivery) -> Vec<u8> {
+fn newer_delivery(Delivery { change, view, trace }: &Delivery) -> Vec<u8> {
     let mut fields = Vec::new();
-    codec::write(&(newer_change(change), view), &mut fields);
+    codec::write(&(newer_change(change), view, trace), &mut fields);
     append_new_fields(&mut fields);
     fields
 }

@@ -129,7 +129,7 @@ impl Owner {
     fn handle(&self, stream: u64, frame: ToOwner) -> Option<FromOwner> {
         let mut homes = self.homes();
         match frame {
-            ToOwner::Command { rid, actor, conversation, command } => {
+            ToOwner::Command { rid, actor, conversation, command, .. } => {
                 homes.commands.push((rid, command.clone()));
                 if homes.ignore_commands {
                     return None;
@@ -223,6 +223,7 @@ impl Homes {
             edit_window_ms: None,
             custom_reactions: &[],
             has_forks: false,
+            era: wire::Era(0),
         };
         let outcome = match home.state.decide(context, actor, command, None) {
             Decision::Reject(refusal) => return Err(refusal),
@@ -347,6 +348,7 @@ impl Homes {
                     pair,
                     head_ts_ms,
                     joined_seqs: Vec::new(),
+                    restore: wire::Restore::default(),
                     visibility: wire::change::HistoryVisibility::All,
                 }),
             },
@@ -489,6 +491,6 @@ impl Home {
     fn delivery(&self, change: Change) -> Delivery {
         let needs_view = matches!(change.event, Event::Created(_) | Event::MembersChanged(_));
         let view = needs_view.then(|| Box::new(self.state.outline(REGION)));
-        Delivery { change: change.into(), view }
+        Delivery { change: change.into(), view, trace: None }
     }
 }

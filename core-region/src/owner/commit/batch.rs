@@ -3,6 +3,7 @@
 //! Replies that no future commit vouches for are held until the term has been confirmed.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -13,6 +14,7 @@ use wire::limits::LOG_FRAME_BYTES;
 use wire::receipt::Receipt;
 use wire::{ConversationKind, Epoch, Slot};
 
+use super::spans::CommitSpans;
 use crate::outbox::{Outbox, Outcome};
 
 /// Maximum bytes per frame for changes to user streams.
@@ -39,6 +41,7 @@ pub(crate) struct OnCommit {
     /// For changes that need it, the state of the conversation right after the change. Sorted by
     /// the change's index in the frame.
     pub(crate) views: Vec<(usize, Box<View>)>,
+    pub(crate) spans: CommitSpans,
 }
 
 /// A frame that has not been sent to the log yet.
@@ -161,6 +164,19 @@ impl Pending {
         self.changes += 1;
     }
 
+    /// Returns the spans of the open frame, and the indexes of its last `count` changes.
+    pub(crate) fn open_spans(&mut self, count: usize) -> (&mut CommitSpans, Range<usize>) {
+        let end = self.open.changes.len();
+        (&mut self.open.on_commit.spans, end.saturating_sub(count)..end)
+    }
+
+    /// Records in the spans of an in-flight frame that its append has completed.
+    pub(crate) fn trace_appended(&mut self, slot: Slot) {
+        if let Some(in_flight) = self.in_flight.iter_mut().find(|it| it.frame.slot == slot) {
+            in_flight.on_commit.spans.enter("store.fence");
+        }
+    }
+
     /// Sends a reply once the slot `after` is committed **and** a check that started after this
     /// call has confirmed the term, so that the reply is linearizable.
     pub(crate) fn reply_confirmed(&mut self, after: Option<Slot>, reply: PendingReply) {
@@ -233,7 +249,7 @@ impl Pending {
         now_ms: u64,
         receipts: impl FnOnce(&[Recorded]) -> Vec<Receipt>,
     ) -> Option<Arc<LogFrame>> {
-        let open = self.full.pop_front().unwrap_or_else(|| std::mem::take(&mut self.open));
+        let mut open = self.full.pop_front().unwrap_or_else(|| std::mem::take(&mut self.open));
         let receipts = receipts(&open.changes);
         if open.changes.is_empty() && receipts.is_empty() {
             self.open = open;
@@ -248,6 +264,7 @@ impl Pending {
             changes: open.changes,
             receipts,
         });
+        open.on_commit.spans.enter("store.append");
         self.in_flight.push_back(InFlight {
             frame: frame.clone(),
             on_commit: open.on_commit,

@@ -37,7 +37,7 @@ const REFUSED_RETRY_MS: u64 = 2_000;
 
 /// The result of appending one row.
 pub(in crate::owner) struct AppendResult {
-    slot: Slot,
+    pub(in crate::owner) slot: Slot,
     /// The number of previous attempts to append the row.
     retries: u32,
     outcome: Result<(), StoreError>,
@@ -92,7 +92,7 @@ struct PipelineMetrics {
     commits: metrics::Counter,
     changes: metrics::Histogram,
     seconds: metrics::Histogram,
-    in_flight: metrics::Gauge,
+    in_flight: instruments::GaugeShare,
     retries: metrics::Counter,
 }
 
@@ -120,7 +120,7 @@ impl Pipeline {
                 commits: metrics::counter!("hearth_commits_total"),
                 changes: metrics::histogram!("hearth_commit_changes"),
                 seconds: metrics::histogram!("hearth_commit_seconds"),
-                in_flight: metrics::gauge!("hearth_frames_in_flight", "shard" => label),
+                in_flight: metrics::gauge!("hearth_frames_in_flight", "shard" => label).into(),
                 retries: metrics::counter!("hearth_append_retries_total"),
             },
         }
@@ -150,7 +150,7 @@ impl Pipeline {
         debug_assert_eq!(row.at, frame.at());
         self.write(row, 0);
         self.last_launch = Some(Instant::now());
-        self.metrics.in_flight.set(self.owner.in_flight() as f64);
+        self.metrics.in_flight.set(self.owner.in_flight() as u64);
         Ok(())
     }
 
@@ -290,7 +290,7 @@ impl Pipeline {
         self.metrics.commits.increment(1);
         self.metrics.changes.record(frame.changes.len() as f64);
         self.metrics.seconds.record(elapsed);
-        self.metrics.in_flight.set(self.owner.in_flight() as f64);
+        self.metrics.in_flight.set(self.owner.in_flight() as u64);
     }
 }
 

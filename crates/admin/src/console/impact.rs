@@ -167,7 +167,8 @@ impl Model<'_> {
         if writable.is_empty() && !stopped.is_empty() {
             impact.push(format!("All {class} writes stop"));
         } else if !stopped.is_empty() {
-            let homes: Regions = stopped.iter().map(|shard| shard.home).collect();
+            let homes: Regions =
+                stopped.iter().map(|shard| self.world.serving_home(shard)).collect();
             let (count, total) = (stopped.len(), stopped.len() + writable.len());
             let homes = self.names(homes).join(" and ");
             impact.push(format!(

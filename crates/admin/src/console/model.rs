@@ -96,10 +96,11 @@ impl Model<'_> {
             return current.cloned();
         }
         let may_leave_home = shard.durability == Durability::MultiRegion
-            || self.failed_over.contains(&(shard.zone, shard.home));
+            || self.failed_over.contains(&(shard.zone, self.world.serving_home(shard)));
         let mut side = self.largest_group(zone);
         if !may_leave_home || side.len() < zone.majority() {
-            side = self.reachable(current.map_or(shard.home, |owner| owner.region));
+            side = self
+                .reachable(current.map_or(self.world.serving_home(shard), |owner| owner.region));
         }
         let cores = self.active(NodeRole::Core).filter(|core| side.contains(&core.region));
         let live = LiveNodes::new(cores.cloned()).with_failed_over(self.failed_over.clone());
@@ -136,6 +137,8 @@ impl Model<'_> {
             AdminCommand::Failback(region) => next.failed_over.retain(|(_, home)| home != region),
             AdminCommand::Move { .. }
             | AdminCommand::Residency
+            | AdminCommand::Rollout
+            | AdminCommand::CopyFiles(_)
             | AdminCommand::EndSessions { .. }
             | AdminCommand::Compliance { .. } => {}
         }

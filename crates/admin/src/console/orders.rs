@@ -33,6 +33,8 @@ impl CommandHandler for CommandLine {
         let request = Request::describing(command, &options.world);
         if let AdminCommand::EndSessions { .. }
         | AdminCommand::Compliance { .. }
+        | AdminCommand::Rollout
+        | AdminCommand::CopyFiles(_)
         | AdminCommand::Residency = command
         {
             let outcome = options.deployment.execute(command).await;

@@ -98,7 +98,8 @@ impl<'a> View<'a> {
 
     fn region(&self, region: RegionId) -> Value {
         let in_region = self.owners.iter().filter(|(_, (owner, _))| owner.region == region);
-        let homes: BTreeSet<_> = in_region.map(|(shard, _)| shard.home).collect();
+        let homes: BTreeSet<_> =
+            in_region.map(|(shard, _)| self.world.serving_home(shard)).collect();
         json!({
             "name": self.world.region_name(region),
             "state": self.region_state(region),
@@ -230,7 +231,7 @@ impl<'a> View<'a> {
         json!({
             "shard": shard.to_string(),
             "zone": self.world.zone(shard.zone).map(|zone| &zone.name),
-            "home": self.world.region_name(shard.home),
+            "home": self.world.region_name(self.world.serving_home(&shard)),
             "class": shard.durability,
             "owner": owner.map(|owner| self.world.name_of(owner)),
             "stage": stage,

@@ -27,6 +27,7 @@ async fn start_with(
         listener,
         readiness: Arc::new(readiness),
         status,
+        refresh_metrics: Arc::new(|| ()),
         control,
         console: None,
         hosts: Vec::new(),
@@ -69,7 +70,9 @@ async fn readiness_is_evaluated_for_each_request() {
     })
     .await;
     assert_eq!(fetch(&admin, "/readyz").await, (200, r#"{"ready":true,"reasons":[]}"#.into()));
+    assert!(fetch(&admin, "/metrics").await.1.contains("\nhearth_ready 1\n"));
     draining.store(true, Ordering::SeqCst);
+    assert!(fetch(&admin, "/metrics").await.1.contains("\nhearth_ready 0\n"));
     assert_eq!(
         fetch(&admin, "/readyz").await,
         (503, r#"{"ready":false,"reasons":["draining"]}"#.into())

@@ -36,6 +36,15 @@ pub trait Handler: Send + Sync + 'static {
     /// Same as [`Handler::forget`].
     async fn purge(&self, zone: ZoneId) -> Result<(), Refusal>;
 
+    /// Copies the zone's objects in this region that too few other regions have. A leaving region's
+    /// copies do not count. Services that keep only tables and derived data have nothing to copy.
+    ///
+    /// # Errors
+    /// Fails if any object may still lack a copy.
+    async fn copy_files(&self, _zone: ZoneId) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of this service
     /// may use. All services together must leave a quarter of them for the shards.
     fn channels_max(&self) -> usize {

@@ -27,7 +27,9 @@ impl ServiceContext {
             |node: &NodeId| node.role == NodeRole::Edge && node.region == self.node.region;
         let members = self.mesh.membership().borrow().clone();
         let edges: Vec<_> = members.nodes.keys().filter(|node| is_local(node)).collect();
-        if edges.is_empty() && self.mesh.links().iter().any(|link| is_local(&link.peer)) {
+        let has_edges =
+            self.mesh.has_edge_pool() || self.mesh.links().iter().any(|link| is_local(&link.peer));
+        if edges.is_empty() && has_edges {
             return Err(unavailable("no edge of this region is running".to_owned()));
         }
         // One at a time, because the edges share a Redis server that runs one rewrite at a time.

@@ -50,6 +50,7 @@ impl From<Unfinished> for Refusal {
 enum Request {
     Forget(Forget),
     Purge(ZoneId),
+    CopyFiles(ZoneId),
 }
 
 impl ServiceContext {
@@ -87,6 +88,19 @@ impl ServiceContext {
         let nodes = Box::pin(Nodes::load(self, zone, &[self.node.region])).await?;
         self.call_all(&[(SEARCH, nodes.covering(SEARCH, Scope::Node))], &Request::Purge(zone))
             .await?;
+        Ok(())
+    }
+
+    /// Calls [`Handler::copy_files`] in every region of the zone. A leaving region is first, so that
+    /// the others make a second copy of what they receive from it.
+    pub async fn copy_files(&self, zone: &topology::Zone) -> Result<(), Refusal> {
+        let regions: Vec<RegionId> =
+            zone.standby.into_iter().chain(zone.active_regions()).collect();
+        for region in regions {
+            let nodes = Box::pin(Nodes::load(self, zone.id, &[region])).await?;
+            let services = NAMES.map(|name| (name, nodes.covering(name, Scope::Region)));
+            self.call_all(&services, &Request::CopyFiles(zone.id)).await?;
+        }
         Ok(())
     }
 
@@ -164,6 +178,9 @@ pub(crate) async fn serve(
     let forgotten = match request {
         Request::Forget(request) => handler.forget(&request).await?,
         Request::Purge(zone) => handler.purge(zone).await.map(|()| Forgotten::default())?,
+        Request::CopyFiles(zone) => {
+            handler.copy_files(zone).await.map(|()| Forgotten::default())?
+        }
     };
     Ok(Reply::json(200, &forgotten))
 }
@@ -171,7 +188,7 @@ pub(crate) async fn serve(
 fn is_authorized(world: &World, node: &NodeId, request: &Request) -> bool {
     let zone = match request {
         Request::Forget(it) => world.zone_of(&it.tenant).filter(|zone| zone.id == it.zone),
-        Request::Purge(zone) => world.zone(*zone),
+        Request::Purge(zone) | Request::CopyFiles(zone) => world.zone(*zone),
     };
     node.role != NodeRole::Edge && zone.is_some_and(|zone| zone.regions.contains(&node.region))
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use instruments::queue;
 use mesh::Mesh;
 use parking_lot::Mutex;
 use shard_client::{Response, ShardClient};
@@ -51,7 +52,7 @@ impl Owners {
             return Err(version::missing_feature(Feature::Compliance));
         }
         let holder = actor.clone();
-        let frame = move |rid| ToOwner::Command { rid, actor, conversation, command };
+        let frame = move |rid| ToOwner::Command { rid, actor, conversation, command, trace: None };
         Box::pin(self.request(conversation, Some(&holder), frame)).await
     }
 
@@ -103,7 +104,10 @@ impl Owners {
     ) -> Option<Response> {
         let permits = {
             let mut permits = self.permits.lock();
-            permits.entry(shard).or_insert_with(|| FairSemaphore::new(IN_FLIGHT_MAX)).clone()
+            permits
+                .entry(shard)
+                .or_insert_with(|| queue::fair_semaphore("service_shard_requests", IN_FLIGHT_MAX))
+                .clone()
         };
         let (tenant, user) = actor.map(|it| (it.tenant.clone(), it.user.clone())).unzip();
         let permit = permits.acquire(tenant, user).await;

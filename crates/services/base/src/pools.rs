@@ -1,6 +1,7 @@
 //! The types with which services share bounded resources between tenants and their users.
 //! `docs/guides/limits.md` lists the resources.
 
+pub use instruments::queue;
 pub use limits::{Capacity, Exhausted, FairSemaphore, Pacer, Pool, PoolPermit};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use instruments::queue;
+use instruments::requests::{Outcome, SERVICE};
 use mesh::{Channel, Receiver, Sender};
 use parking_lot::Mutex;
 use shard_client::calls::{self, Body, Chunks};
@@ -81,7 +83,13 @@ impl Server {
         let channel: SharedChannel = Arc::new((sender, receiver).into());
         let rest = later_chunks((!is_last).then(|| channel.clone()));
         let call = Call { head: *head, body: calls::body(first).chain(rest).boxed() };
-        let result = self.handle(&peer, call, &channel).await;
+        let timer = SERVICE.start(&call.head.service);
+        let reply = self.handle(&peer, call).await;
+        timer.finish(Outcome::of(&reply));
+        let result = match reply {
+            Ok((reply, _slots)) => send_reply(reply, &channel).await,
+            Err(refusal) => Err(refusal),
+        };
         let Some(channel) = Arc::into_inner(channel) else { return };
         let (mut sender, _receiver) = channel.into_inner();
         // The caller may have disconnected.
@@ -91,15 +99,11 @@ impl Server {
         let _ = sender.finish().await;
     }
 
-    async fn handle(
-        &self,
-        peer: &NodeId,
-        call: Call,
-        channel: &SharedChannel,
-    ) -> Result<(), Refusal> {
+    /// Returns the reply, and the slots that must be held until it has been sent.
+    async fn handle(&self, peer: &NodeId, call: Call) -> Result<(Reply, Vec<Slot>), Refusal> {
         if call.operation() == forget::OPERATION {
             let reply = forget::serve(&self.context, self.handler(&call.head)?, peer, call);
-            return send_reply(catch_panic(Box::pin(reply)).await?, channel).await;
+            return Ok((catch_panic(Box::pin(reply)).await?, Vec::new()));
         }
         let head = &call.head;
         check_zone(&self.context.world, self.context.node.region, peer, head)?;
@@ -108,12 +112,12 @@ impl Server {
         }
         let handler = self.handler(head)?;
         let (client, secret) = (Client::of(head, &self.context.known_urls), secret(head).cloned());
-        let _slot = self.slots.acquire(peer, head, &client, handler.channels_max())?;
+        let slots = self.slots.acquire(peer, head, &client, handler.channels_max())?;
         let reply = catch_panic(handler.call(call)).await;
         if let Some(secret) = secret.filter(|_| reply.is_ok()) {
             self.context.known_urls.insert(&secret);
         }
-        send_reply(reply?, channel).await
+        Ok((reply?, slots))
     }
 
     fn handler(&self, head: &CallHead) -> Result<&dyn Handler, Refusal> {
@@ -154,7 +158,7 @@ impl Slots {
         }
         let acquire = |(name, capacity): (String, Capacity)| {
             all.entry(name)
-                .or_insert_with(|| Pool::reserving(capacity))
+                .or_insert_with(|| queue::pool("service_calls", Pool::reserving(capacity)))
                 .try_acquire_within(tenant.clone(), client.clone(), 1, bound)
                 .map_err(|bound| pools::rejected("calls", bound))
         };

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use service::pools::{Capacity, UserPermit, UserPool};
+use service::pools::{Capacity, UserPermit, UserPool, queue};
 use service::{EgressError, ServiceContext, UrlSource};
 use tasks::Backoff;
 use tasks::clock::unix_time;
@@ -67,9 +67,9 @@ impl Outgoing {
             accounts,
             subscriptions: Subscriptions::new(context.clone()),
             health: Health::new(context.clone()),
-            originals: UserPool::reserving(ORIGINALS),
-            deliveries: UserPool::evicting(DELIVERIES),
-            tests: UserPool::evicting(TESTS),
+            originals: queue::pool("hooks_originals", UserPool::reserving(ORIGINALS)),
+            deliveries: queue::pool("hooks_deliveries", UserPool::evicting(DELIVERIES)),
+            tests: queue::pool("hooks_tests", UserPool::evicting(TESTS)),
             context,
         }
     }

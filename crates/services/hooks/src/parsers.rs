@@ -1,6 +1,6 @@
 //! Parses untrusted input outside the runtime's threads, which also acknowledge messages.
 
-use service::pools::FairSemaphore;
+use service::pools::{FairSemaphore, queue};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
@@ -10,7 +10,7 @@ pub(crate) struct Parsers(FairSemaphore<TenantId, UserId>);
 
 impl Parsers {
     pub(crate) fn new() -> Self {
-        Self(FairSemaphore::new(1))
+        Self(queue::fair_semaphore("hooks_parsers", 1))
     }
 
     pub(crate) async fn run<T: Send + 'static>(

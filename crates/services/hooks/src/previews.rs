@@ -14,7 +14,7 @@ use bytes::Bytes;
 use linkify::{LinkFinder, LinkKind};
 use parking_lot::Mutex;
 use serde::Serialize;
-use service::pools::{self, Capacity, Exhausted, UserPool};
+use service::pools::{self, Capacity, Exhausted, UserPool, queue};
 use service::{Call, Reply, ServiceContext};
 use tokio::time::Instant;
 use url::Url;
@@ -69,7 +69,7 @@ impl Previews {
         Self {
             context,
             is_enabled,
-            waiting: UserPool::evicting(WAITING),
+            waiting: queue::pool("hooks_previews", UserPool::evicting(WAITING)),
             rates: Mutex::new(RateLimiter::new(FETCHES_PER_USER_AND_MINUTE, "new link previews")),
             parsers: Parsers::new(),
             responses: Responses::new(CACHE_BYTES),

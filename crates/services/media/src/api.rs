@@ -61,6 +61,15 @@ impl Handler for Api {
         crate::forget::forget(&self.0, request).await.map(|()| Forgotten::default())
     }
 
+    async fn copy_files(&self, zone: ZoneId) -> Result<(), Refusal> {
+        for tenant in self.0.context.world.current_tenants() {
+            if tenant.zone == zone {
+                Box::pin(repair::repair_tenant(&self.0, &tenant)).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
         crate::forget::purge(&self.0, zone).await
     }

@@ -33,8 +33,9 @@ use std::sync::Arc;
 use service::{Service, ServiceContext, StartError};
 
 pub use config::{Config, ScannerConfig};
+pub use storage::AREAS;
 
-/// Starts the service. No bucket or folder is accessed before the first upload or sweep.
+/// Starts the service. It accesses no bucket or folder before the first upload or sweep.
 ///
 /// # Errors
 /// Fails if the configuration is invalid. Nothing has been started in that case.

@@ -1,5 +1,6 @@
 //! Replicates the files that only this region has, daily and after each purge. This covers a region
-//! that has lost its storage, and files from versions without replication.
+//! that has lost its storage, and files from versions without replication. Before a region is
+//! removed, it also copies that region's files to the others.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use wire::{Durability, RegionId, TenantId, ZoneId};
 
 use crate::id::{DAY_MS, MediaId};
 use crate::record::{Record, State};
-use crate::shared::{File, SERVICE, Shared, not_found};
+use crate::shared::{File, SERVICE, Shared, not_found, unavailable};
 use crate::storage::{COPIES, id_in_key};
 use crate::ticket::Variant;
 use crate::{removal, replicas};
@@ -29,8 +30,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let until_midnight = Duration::from_millis(DAY_MS - tasks::clock::unix_ms() % DAY_MS);
         let _ = tokio::time::timeout(until_midnight, shared.repair_requested.notified()).await;
         for tenant in &world.current_tenants() {
-            if tenant.durability == Durability::MultiRegion
-                && world.zones_of(region).any(|zone| zone.id == tenant.zone)
+            if world.zones_of(region).any(|zone| zone.id == tenant.zone)
                 && let Err(error) = Box::pin(repair_tenant(&shared, tenant)).await
             {
                 tracing::warn!(%error, tenant = %tenant.id, "media repair failed, retrying within a day");
@@ -68,13 +68,19 @@ async fn stored_ids(
 fn peers(Shared { context, .. }: &Shared, zone: ZoneId) -> Vec<RegionId> {
     let mut regions = context.world.zone(zone).map(|it| it.regions.clone()).unwrap_or_default();
     regions.retain(|region| *region != context.node.region && context.can_call(SERVICE, *region));
+    regions.retain(|region| !context.world.is_leaving(*region));
     regions
 }
 
-async fn repair_tenant(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
+/// Tries every file, and returns the last error.
+pub(crate) async fn repair_tenant(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
+    let is_leaving = shared.context.world.is_leaving(shared.context.node.region);
+    if tenant.durability == Durability::Region && !is_leaving {
+        return Ok(());
+    }
     let mut ids = stored_ids(shared, tenant.zone, &tenant.id).await?;
     let regions = peers(shared, tenant.zone);
-    if ids.is_empty() || regions.is_empty() {
+    if ids.is_empty() || (regions.is_empty() && !is_leaving) {
         return Ok(());
     }
     for &region in &regions {
@@ -83,21 +89,40 @@ async fn repair_tenant(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refu
         let body = shared.context.call_long(head, service::body("")).await?.body;
         let listed = object_store::collect_bytes(body, None).await?;
         for id in listed.as_chunks::<16>().0 {
-            ids.remove(&MediaId::from_bytes(*id));
+            let id = MediaId::from_bytes(*id);
+            // An interrupted repair leaves a replica that no reader would look for.
+            if !is_leaving || (ids.contains(&id) && is_recorded(shared, tenant, id, region).await?)
+            {
+                ids.remove(&id);
+            }
         }
     }
+    let mut result = Ok(());
     for id in ids {
         // A region that has returned may have the remaining files.
         if peers(shared, tenant.zone) != regions {
             shared.repair_requested.notify_one();
-            break;
+            return Err(unavailable());
         }
         let Ok(file) = shared.file(&tenant.id, &id.to_string()) else { continue };
         if let Err(error) = Box::pin(repair_file(&file)).await {
             tracing::warn!(%error, media = %id, "media repair failed, retrying within a day");
+            result = Err(error);
         }
     }
-    Ok(())
+    result
+}
+
+/// Returns whether the file's record lists a replica in the region.
+async fn is_recorded(
+    shared: &Arc<Shared>,
+    tenant: &Tenant,
+    id: MediaId,
+    region: RegionId,
+) -> Result<bool, Refusal> {
+    let file = shared.file(&tenant.id, &id.to_string())?;
+    let record = Box::pin(file.record()).await?;
+    Ok(file.regions(record.as_ref().and_then(Record::content)).contains(&region))
 }
 
 async fn repair_file(file: &File) -> Result<(), Refusal> {

@@ -31,13 +31,15 @@ pub(crate) async fn replicate(
     content: &Content,
 ) -> Result<Option<RegionId>, Refusal> {
     let context = &file.shared.context;
-    if context.world.tenancy(&file.tenant).ok_or_else(not_found)?.durability == Durability::Region {
+    let durability = context.world.tenancy(&file.tenant).ok_or_else(not_found)?.durability;
+    let is_leaving = context.world.is_leaving(source);
+    if durability == Durability::Region && !is_leaving {
         return Ok(None);
     }
     let storage = file.storage_in(source).await?;
     let zone = context.world.zone(file.zone).ok_or_else(not_found)?;
     let mut regions = context.world.nearest_first(source, &zone.regions);
-    regions.retain(|region| *region != source);
+    regions.retain(|region| *region != source && !context.world.is_leaving(*region));
     regions.sort_by_cached_key(|region| !context.can_call(SERVICE, *region));
     for &region in &regions {
         let sent = Box::pin(send(file, storage, region, name, content)).await;
@@ -45,6 +47,9 @@ pub(crate) async fn replicate(
         metrics::counter!("hearth_media_replications_total", "outcome" => outcome).increment(1);
         let Err(error) = sent else { return Ok(Some(region)) };
         tracing::warn!(%error, media = %file.id, region = region.0, "media replication failed, skipping the region");
+    }
+    if is_leaving {
+        return Err(Refusal::new(ErrorCode::HomeUnavailable, "no other region accepts the file"));
     }
     for region in regions {
         context.require_disabled(SERVICE, &file.tenant, Some(region)).await?;

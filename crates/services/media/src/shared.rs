@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use objects::{Storage, open_buckets};
 use parking_lot::Mutex;
-use service::pools::{Capacity, FairSemaphore, Pacer, Pool};
+use service::pools::{Capacity, FairSemaphore, Pacer, Pool, queue};
 use service::{ServiceContext, Table};
 use tokio::sync::{Notify, OnceCell, watch};
 use wire::command::Refusal;
@@ -77,9 +77,9 @@ impl Shared {
             buckets,
             local,
             limiters_by_tenant: Mutex::default(),
-            images: FairSemaphore::new(IMAGES_MAX),
-            checks: Pool::reserving(CHECKS),
-            transfers: Pool::evicting(TRANSFERS),
+            images: queue::fair_semaphore("media_images", IMAGES_MAX),
+            checks: queue::pool("media_checks", Pool::reserving(CHECKS)),
+            transfers: queue::pool("media_transfers", Pool::evicting(TRANSFERS)),
             bandwidth: Pacer::new(Duration::ZERO),
             repair_requested: Notify::new(),
         })
@@ -89,8 +89,11 @@ impl Shared {
     /// outside its tenant's zone.
     pub(crate) fn file(self: &Arc<Self>, tenant: &TenantId, id: &str) -> Result<File, Refusal> {
         let id = MediaId::parse(id).ok_or_else(not_found)?;
-        let zone =
-            self.context.world.zone_of(tenant).filter(|it| it.regions.contains(&id.region()));
+        let zone = self
+            .context
+            .world
+            .zone_of(tenant)
+            .filter(|it| it.homes().any(|home| home == id.region()));
         let zone = zone.ok_or_else(not_found)?.id;
         let mut limiters_by_tenant = self.limiters_by_tenant.lock();
         let limiters = limiters_by_tenant.entry(tenant.clone()).or_default().clone();
@@ -153,6 +156,7 @@ impl File {
     pub(crate) fn regions(&self, content: Option<&Content>) -> Vec<RegionId> {
         let (context, mut regions) = (&self.shared.context, vec![self.id.region()]);
         regions.extend(content.into_iter().flat_map(|content| &content.replicas));
+        regions.retain(|region| context.world.region(*region).is_some());
         let mut regions = context.world.nearest_first(context.node.region, &regions);
         regions.sort_by_cached_key(|region| !context.can_call(SERVICE, *region));
         regions

@@ -18,6 +18,10 @@ use wire::command::Refusal;
 use crate::id::MediaId;
 use crate::ticket::Variant;
 
+/// The top-level directories, which a backup copies in this order.
+pub const AREAS: &[&str] = &[SCAN_MARKERS, DUE_MARKERS, INCOMING, COPIES];
+
+const INCOMING: &str = "in";
 pub(crate) const COPIES: &str = "m";
 pub(crate) const SCAN_MARKERS: &str = "scan";
 pub(crate) const DUE_MARKERS: &str = "due";
@@ -37,7 +41,7 @@ impl Keys {
     pub(crate) fn new(tenant: &TenantId, id: MediaId) -> Self {
         let key = |area| Path::from_iter([area, tenant.as_str(), id.to_string().as_str()]);
         Self {
-            incoming: key("in"),
+            incoming: key(INCOMING),
             attempts: key(COPIES),
             scan_marker: key(SCAN_MARKERS),
             due_marker: key(DUE_MARKERS),

@@ -29,6 +29,7 @@ mod member_list;
 mod notification;
 mod owners;
 mod policy;
+mod probe;
 mod provider;
 mod recipient;
 mod registration;
@@ -45,6 +46,7 @@ use std::sync::Arc;
 use service::{Service, ServiceContext, StartError};
 
 pub use config::Config;
+pub use probe::Provider;
 
 /// # Errors
 /// Fails if a key cannot be read or the configuration names a zone that does not exist in the

@@ -13,6 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use service::pools::queue;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
@@ -101,7 +102,7 @@ impl Consumer for Retrier {
             let (hold, _) =
                 frame_hold.get_or_insert_with(|| self.holds.acquire(frame.ts_ms / HOLD_MS, tasks));
             let writes = self.writes.get_or_insert_with(|| {
-                let (writes, receiver) = mpsc::channel(WRITES_MAX);
+                let (writes, receiver) = queue::channel("push_retry_writes", WRITES_MAX);
                 tasks.spawn_until_stop("push retries", run(self.shared.clone(), receiver));
                 writes
             });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use service::pools::{Capacity, FairSemaphore, UserPool};
+use service::pools::{Capacity, FairSemaphore, UserPool, queue};
 use service::suspensions::Suspensions;
 use service::{Cache, ServiceContext};
 use store::StoreError;
@@ -90,7 +90,7 @@ impl Providers {
     ) -> Result<Self, String> {
         let dir = &context.config_dir;
         Ok(Self {
-            mailer: smtp.map(|config| Mailer::load(config, context)).transpose()?,
+            mailer: smtp.map(|config| Mailer::load(config, dir, &context.egress)).transpose()?,
             fcm: fcm.map(|config| Fcm::load(config, dir)).transpose()?,
             apns: apns.map(|config| Apns::load(config, dir)).transpose()?,
         })
@@ -146,8 +146,8 @@ impl Shared {
             configured_vapid: vapid.transpose()?.map(Arc::new),
             generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
             permits: Mutex::default(),
-            prompt: UserPool::reserving(PROMPT),
-            excess: UserPool::reserving(EXCESS),
+            prompt: queue::pool("push_prompt", UserPool::reserving(PROMPT)),
+            excess: queue::pool("push_excess", UserPool::reserving(EXCESS)),
             context,
             config,
         })
@@ -171,8 +171,8 @@ impl Shared {
         let new = || Permits {
             users: Arc::new(Semaphore::new(CONCURRENT_USERS_MAX)),
             excess: FairSemaphore::new(CONCURRENT_EXCESS_MAX),
-            retries: Arc::new(Semaphore::new(CONCURRENT_RETRIES_MAX)),
-            digests: Arc::new(Semaphore::new(CONCURRENT_DIGESTS_MAX)),
+            retries: queue::semaphore("push_retries", CONCURRENT_RETRIES_MAX),
+            digests: queue::semaphore("push_digests", CONCURRENT_DIGESTS_MAX),
         };
         self.permits.lock().entry(tenant.clone()).or_insert_with(new).clone()
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
 use service::ServiceContext;
+use service::pools::queue;
 use store::StoreError;
 use tasks::Backoff;
 use tokio::sync::mpsc;
@@ -69,7 +70,7 @@ impl Feed {
 
     /// Starts one task per shard. The tasks run until the returned receiver is dropped.
     pub(crate) fn follow(&self, from: &Checkpoint) -> mpsc::Receiver<Step> {
-        let (sender, steps) = mpsc::channel(STEPS_MAX);
+        let (sender, steps) = queue::channel("search_indexer", STEPS_MAX);
         for &shard in self.shards.iter() {
             let (feed, sender) = (self.clone(), sender.clone());
             let mut frames = self.context.follow(shard, from.cursor(shard));

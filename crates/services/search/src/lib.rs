@@ -40,7 +40,7 @@ mod zone;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use service::pools::FairSemaphore;
+use service::pools::queue;
 use service::{Service, ServiceContext, StartError};
 
 use crate::budget::Budgets;
@@ -49,7 +49,7 @@ use crate::embedded::Embedded;
 use crate::engine::Engine;
 use crate::feed::Feed;
 use crate::opensearch::OpenSearch;
-pub use crate::opensearch::foreign_indexes;
+pub use crate::opensearch::{foreign_indexes, probe};
 use crate::zone::Zone;
 
 /// Maximum number of concurrent searches that a node sends to one OpenSearch cluster.
@@ -73,7 +73,7 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let dir = context.dir.join("search").join(context.node.to_string().replace('/', "-"));
     // Searches leave half of the processors to the messages.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let local_turns = FairSemaphore::new(processors.div_ceil(2));
+    let local_turns = queue::fair_semaphore("search_queries", processors.div_ceil(2));
     let mut zones = HashMap::new();
     for zone in context.world.zones_of(context.node.region) {
         let engine: Box<dyn Engine> = match config.opensearch.get(&zone.name) {
@@ -83,7 +83,7 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
         let turns = if engine.is_local() {
             local_turns.clone()
         } else {
-            FairSemaphore::new(REMOTE_SEARCHES_MAX)
+            queue::fair_semaphore("search_queries", REMOTE_SEARCHES_MAX)
         };
         zones.insert(zone.id, Zone::start(Feed::new(&context, &config, zone), engine, turns));
     }

@@ -9,12 +9,13 @@ mod bodies;
 mod client;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use http::Method;
 use serde_json::{Value, json};
-use service::{ServiceContext, StartError};
+use service::{Egress, ServiceContext, StartError};
 use wire::ZoneId;
 
 use self::client::Client;
@@ -45,7 +46,11 @@ impl OpenSearch {
             return Err(StartError("search.opensearch: prefix must start with a letter and contain only a-z, 0-9 and -".into()));
         }
         let prefix = index_prefix(cluster, zone);
-        Ok(Self { client: Client::new(context, zone, cluster)?, cluster: cluster.clone(), prefix })
+        Ok(Self {
+            client: Client::new(&context.egress, &context.config_dir, zone, cluster)?,
+            cluster: cluster.clone(),
+            prefix,
+        })
     }
 }
 
@@ -56,6 +61,26 @@ fn index_prefix(cluster: &Cluster, zone: ZoneId) -> String {
 async fn index_names(client: &Client, prefix: &str) -> Result<Vec<String>, EngineError> {
     let found = client.send(Method::GET, &format!("{prefix}*/_alias"), "").await?;
     Ok(found.iter().filter_map(Value::as_object).flat_map(|found| found.keys()).cloned().collect())
+}
+
+/// Checks that a zone's cluster accepts the credentials and can read all shards of its indexes.
+///
+/// # Errors
+/// Returns the reason why it does not.
+pub async fn probe(
+    egress: &Egress,
+    config_dir: &Path,
+    zone: ZoneId,
+    cluster: &Cluster,
+) -> Result<(), EngineError> {
+    let client = Client::new(egress, config_dir, zone, cluster).map_err(unavailable)?;
+    let path = format!("{}*/_count", index_prefix(cluster, zone));
+    let reply = client.send(Method::GET, &path, "").await?.unwrap_or_default();
+    match ["successful", "total"].map(|field| reply["_shards"][field].as_u64()) {
+        [Some(up), Some(total)] if up == total => Ok(()),
+        [Some(up), Some(total)] => Err(unavailable(format!("{up} of {total} shards responded"))),
+        _ => Err(unavailable("the server is not OpenSearch")),
+    }
 }
 
 /// Returns the URLs of a zone's indexes in the clusters that this node uses. The node must be
@@ -79,7 +104,8 @@ pub async fn foreign_indexes(
         if shared.is_some() && local.regions.iter().any(|region| zone.regions.contains(region)) {
             continue;
         }
-        let client = Client::new(context, local.id, cluster).map_err(unavailable)?;
+        let client = Client::new(&context.egress, &context.config_dir, local.id, cluster)
+            .map_err(unavailable)?;
         let names = index_names(&client, &index_prefix(shared.unwrap_or(cluster), zone.id)).await?;
         found.extend(names.iter().map(|name| format!("{url}/{name}")));
     }

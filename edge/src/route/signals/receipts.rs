@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::{Duration, Instant};
 
+use instruments::queue;
 use limits::{Capacity, Pool, PoolPermit};
 use wire::command::Actor;
 use wire::signal::Signal;
@@ -28,7 +29,10 @@ pub(crate) struct Receipts {
 
 impl Default for Receipts {
     fn default() -> Self {
-        Self { cursors: HashMap::new(), entries: Pool::reserving(ENTRIES) }
+        Self {
+            cursors: HashMap::new(),
+            entries: queue::pool("edge_receipts", Pool::reserving(ENTRIES)),
+        }
     }
 }
 

@@ -8,12 +8,15 @@ use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use wire::command::Actor;
-use wire::{ErrorCode, codec};
+use wire::{Era, ErrorCode, codec};
 
 use crate::problem::Refused;
 
 const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 const DIGEST_BYTES: usize = 8;
+
+/// A cursor and the era of the history that it refers to.
+pub(super) type Position = (Cursor, Era);
 
 pub(super) type Digest = [u8; DIGEST_BYTES];
 
@@ -26,9 +29,14 @@ pub(super) struct PollState {
     pub(super) presence: Option<Digest>,
 }
 
-pub(super) fn encode(actor: &Actor, cursor: &Cursor, poll: PollState, now_ms: u64) -> String {
+pub(super) fn encode(
+    actor: &Actor,
+    (cursor, era): &Position,
+    poll: PollState,
+    now_ms: u64,
+) -> String {
     let mut fields = Vec::new();
-    codec::write(&(now_ms, cursor, poll), &mut fields);
+    codec::write(&(now_ms, cursor, poll, era), &mut fields);
     let mut bytes = digest(actor, &fields).to_vec();
     bytes.extend_from_slice(&fields);
     BASE64URL_NOPAD.encode(&bytes)
@@ -40,19 +48,21 @@ pub(super) fn decode(
     actor: &Actor,
     text: &str,
     now_ms: u64,
-) -> Result<(Cursor, PollState), Refused> {
+) -> Result<(Position, PollState), Refused> {
     let invalid = || Refused::bad_request("the cursor is invalid or belongs to another user");
     let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| invalid())?;
     let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(invalid)?;
     if claimed != digest(actor, fields) {
         return Err(invalid());
     }
+    let mut fields = codec::Reader::new(fields);
     let (issued_ms, cursor, poll): (u64, Cursor, PollState) =
-        codec::read(fields).map_err(|_| invalid())?;
+        fields.fields().map_err(|_| invalid())?;
+    let era = fields.optional().map_err(|_| invalid())?;
     if now_ms.saturating_sub(issued_ms) >= LIFETIME_MS {
         return Err(expired("the cursor is older than a day"));
     }
-    Ok((cursor, poll))
+    Ok(((cursor, era), poll))
 }
 
 /// Returns the error that makes a client reload its inbox and continue without a cursor.
@@ -91,13 +101,13 @@ mod tests {
     #[test]
     fn a_cursor_is_valid_for_one_day_and_one_user() {
         let (ann, bob) = (actor("ann"), actor("bob"));
-        let cursor = Tracker::begin(NOW_MS, std::iter::empty(), None).cursor();
+        let cursor = (Tracker::begin(NOW_MS, std::iter::empty(), None).cursor(), Era(2));
         let poll = PollState { parked: Some(7), presence: None };
         let text = encode(&ann, &cursor, poll, NOW_MS);
         let day = LIFETIME_MS;
         assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), (cursor, poll));
         let code =
-            |read: Result<(Cursor, PollState), Refused>| read.err().map(|refused| refused.code);
+            |read: Result<(Position, PollState), Refused>| read.err().map(|refused| refused.code);
         assert_eq!(code(decode(&ann, &text, NOW_MS + day)), Some(ErrorCode::CursorExpired));
         assert_eq!(code(decode(&bob, &text, NOW_MS)), Some(ErrorCode::BadRequest));
         for wrong in ["", "x", "not base64!", &text[1..], &text[..text.len() - 2]] {

@@ -48,6 +48,8 @@ pub(crate) async fn events(
     let from = from.transpose()?.map(|(cursor, _)| cursor);
     let reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
     reader.watch(watch)?;
+    metrics::counter!("hearth_sessions_started_total").increment(1);
+    metrics::counter!("hearth_reconnects_total").increment(u64::from(last.is_some()));
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
     let events = stream::unfold(reader, move |mut reader| {
         let retry = retry.take();

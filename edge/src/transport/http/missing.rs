@@ -6,13 +6,14 @@ use std::sync::Arc;
 use conversation::delivery::cursor::{ChangeAt, Cursor, LISTED_MAX, Missing, ReceivedUpTo};
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use wire::ConversationId;
 use wire::client::request::SyncAfter;
 use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::limits::SYNC_CHANGES;
+use wire::{ConversationId, Era};
 
-use super::Membership;
 use super::cursor::expired;
+use super::{Membership, OpenSession};
+use crate::backfill::restored::ABANDONED;
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -63,6 +64,39 @@ pub(super) async fn sync_positions(
         }
     }
     Ok(after)
+}
+
+/// Returns the conversations that must be reset for a cursor from before a restore. These include
+/// all that the cursor does not list, because the client may have any of their lost changes.
+///
+/// # Errors
+/// `cursor_expired` if a cursor could not list them all.
+pub(super) async fn abandoned(
+    open: &OpenSession,
+    memberships: &BTreeMap<ConversationId, Membership>,
+    from: &Cursor,
+    era: Era,
+) -> Result<Vec<(ConversationId, SyncAfter)>, Refused> {
+    if memberships.len() > 2 * LISTED_MAX {
+        return Err(expired("the data was restored from a backup"));
+    }
+    let check = |id: ConversationId| async move {
+        let is_shared = match from.last_in(&id) {
+            // An earlier request was interrupted after it had handled this conversation.
+            Some((_, epoch)) if Era::of(epoch) >= open.era() => true,
+            Some((ver, _)) => {
+                let backfills = &open.shared.sessions.backfills;
+                let is_shared = backfills.is_shared(&open.session, era, id, SyncAfter::Ver(ver));
+                is_shared.await.unwrap_or(false)
+            }
+            None => false,
+        };
+        (!is_shared).then_some((id, ABANDONED))
+    };
+    let ids: Vec<_> = memberships.iter().filter_map(|(id, it)| it.head.map(|_| *id)).collect();
+    let checked: Vec<_> =
+        stream::iter(ids).map(check).buffer_unordered(SEARCHES_MAX).collect().await;
+    Ok(checked.into_iter().flatten().collect())
 }
 
 /// Finds the last change up to `up_to` that the client has. Searches backwards, at most as far as a

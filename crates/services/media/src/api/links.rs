@@ -124,7 +124,7 @@ impl<'a> Links<'a> {
     /// Returns the bucket's own URL, or `None` if the client must go through the edge.
     async fn presigned_url(&self, record: &Record, action: Action) -> Result<Option<Url>, Refusal> {
         let regions = self.file.regions(record.content());
-        let bucket = self.file.bucket(regions[0]).filter(|_| !self.proxy);
+        let bucket = regions.first().and_then(|it| self.file.bucket(*it)).filter(|_| !self.proxy);
         let (Some(bucket), Some(signer)) = (bucket, bucket.and_then(Storage::url_signer)) else {
             return Ok(None);
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use service::pools::queue;
 use tasks::Tasks;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
@@ -29,7 +30,10 @@ pub(crate) struct Checks {
 
 impl Checks {
     pub(super) fn new() -> Self {
-        Self { permits: Arc::new(Semaphore::new(RUNNING_MAX)), overdue: watch::Sender::new(0) }
+        Self {
+            permits: queue::semaphore("moderation_checks", RUNNING_MAX),
+            overdue: watch::Sender::new(0),
+        }
     }
 
     /// Starts a check as soon as a permit is available. Returns `None` if the check was shed.
@@ -40,13 +44,14 @@ impl Checks {
     ) -> Option<CheckDone> {
         let mut overdue = self.overdue.subscribe();
         let permit = tokio::select! {
-            biased;
-            permit = self.permits.clone().acquire_owned() => permit.ok()?,
-            _ = overdue.wait_for(|count| *count > 0) => {
-                count_unchecked("shed");
-                return None;
-            }
-        };
+                    biased;
+                    permit = self.permits.clone().acquire_owned() => permit.ok()?,
+                    _ = overdue.wait_for(|count| *count > 0) => {
+                        queue::dropped("moderation_checks");
+        count_unchecked("shed");
+                        return None;
+                    }
+                };
         let (overdue, (done_tx, done)) = (self.overdue.clone(), oneshot::channel());
         let mut check = Box::pin(check);
         tasks.spawn_unboxed_until_stop("moderation check", async move {

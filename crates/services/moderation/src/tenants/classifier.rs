@@ -8,7 +8,7 @@ use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use service::pools::FairSemaphore;
+use service::pools::{FairSemaphore, queue};
 use service::{ServiceContext, UrlSource};
 use tasks::Backoff;
 use tokio::time::{Instant, timeout};
@@ -45,7 +45,10 @@ struct Score {
 
 impl ClassifierClient {
     pub(super) fn new() -> Self {
-        Self { requests: FairSemaphore::new(REQUESTS_MAX), failures: Mutex::default() }
+        Self {
+            requests: queue::fair_semaphore("moderation_classifier", REQUESTS_MAX),
+            failures: Mutex::default(),
+        }
     }
 
     /// Returns the message's score, or `None` if the classifier did not provide one.

@@ -100,6 +100,18 @@ impl Apns {
         outcome(&client.send(UrlSource::Operator, head, payload.to_string()).await?)
     }
 
+    /// Pushes to a device that does not exist. Apple rejects bad credentials with 403, and the
+    /// device with 400 or 410.
+    pub(crate) async fn probe(&self, client: Client<'_>) -> Outcome {
+        let url = format!("{}/3/device/{:064}", self.url(Environment::Production), 0);
+        let head = Request::post(url)
+            .header("authorization", self.authorization(unix_time().as_secs()))
+            .header("apns-topic", "hearth.probe")
+            .header("apns-push-type", "alert");
+        let response = client.send(UrlSource::Operator, head, r#"{"aps":{}}"#).await?;
+        if matches!(response.status().as_u16(), 400 | 410) { Ok(()) } else { by_status(&response) }
+    }
+
     fn authorization(&self, now_s: u64) -> String {
         let mut cached = self.authorization.lock();
         if now_s.abs_diff(cached.0) >= TOKEN_REUSE_S {

@@ -67,16 +67,31 @@ impl Fcm {
         token: &str,
         notification: &Notification,
     ) -> Outcome {
+        outcome(&self.post(client, &json!({"message": message(token, notification)})).await?)
+    }
+
+    /// Has a message validated, but not delivered. Its device token is rejected only after the
+    /// account's permission for the project has been checked.
+    pub(crate) async fn probe(&self, client: Client<'_>) -> Outcome {
+        let body = json!({"validate_only": true, "message": {"token": "hearth-probe"}});
+        let response = self.post(client, &body).await?;
+        match outcome(&response) {
+            Err(Failure::Gone { .. }) => Ok(()),
+            Err(Failure::Rejected) if response.status() == 400 => Ok(()),
+            other => other,
+        }
+    }
+
+    async fn post(&self, client: Client<'_>, body: &Value) -> Result<Response<Bytes>, Failure> {
         let access = self.access_token(client).await?;
         let head = Request::post(&self.send_url)
             .header("authorization", format!("Bearer {access}"))
             .header("content-type", "application/json");
-        let body = json!({"message": message(token, notification)}).to_string();
-        let response = client.send(UrlSource::Operator, head, body).await?;
+        let response = client.send(UrlSource::Operator, head, body.to_string()).await?;
         if response.status() == 401 {
             self.access.lock().await.take_if(|(_, cached)| cached.as_ref() == Ok(&access));
         }
-        outcome(&response)
+        Ok(response)
     }
 
     async fn access_token(&self, client: Client<'_>) -> Result<String, Failure> {

@@ -1,6 +1,7 @@
 //! Submits emails over SMTP with TLS (RFC 8314), with one-click unsubscription (RFC 8058).
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use lettre::message::Mailbox;
@@ -9,7 +10,7 @@ use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
-use service::ServiceContext;
+use service::Egress;
 use tasks::clock::unix_time;
 
 use super::outcome::{Failure, Outcome, UNAVAILABLE};
@@ -31,14 +32,14 @@ pub(crate) struct Mailer {
 }
 
 impl Mailer {
-    pub(crate) fn load(config: &SmtpConfig, context: &ServiceContext) -> Result<Self, String> {
+    pub(crate) fn load(config: &SmtpConfig, dir: &Path, egress: &Egress) -> Result<Self, String> {
         let host = config.host.clone();
         let from: Mailbox =
             config.from.parse().map_err(|_| format!("{} is not an email address", config.from))?;
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let (port, tls) = match config.tls {
-            SmtpTls::Starttls => (587, Tls::Required(tls_parameters(&host, context)?)),
-            SmtpTls::Implicit => (465, Tls::Wrapper(tls_parameters(&host, context)?)),
+            SmtpTls::Starttls => (587, Tls::Required(tls_parameters(&host, egress)?)),
+            SmtpTls::Implicit => (465, Tls::Wrapper(tls_parameters(&host, egress)?)),
             SmtpTls::None if is_local => (587, Tls::None),
             SmtpTls::None => return Err("SMTP without TLS is allowed only on loopback".into()),
         };
@@ -50,13 +51,19 @@ impl Mailer {
             return Err("SMTP authentication needs both username and password_file".into());
         }
         if let (Some(username), Some(file)) = (&config.username, &config.password_file) {
-            let file = context.config_dir.join(file);
+            let file = dir.join(file);
             let password = std::fs::read_to_string(&file)
                 .map_err(|error| format!("{}: {error}", file.display()))?;
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
             transport = transport.credentials(Credentials::new(username.clone(), password));
         }
         Ok(Self { host, public_url: config.public_url.clone(), from, transport: transport.build() })
+    }
+
+    /// Connects and authenticates without sending anything.
+    pub(crate) async fn probe(&self) -> Result<(), String> {
+        let is_open = self.transport.test_connection().await.map_err(|error| error.to_string())?;
+        if is_open { Ok(()) } else { Err("the server closed the connection".into()) }
     }
 
     /// Sends one email. `id` becomes its `Message-ID`, by which mailboxes drop a repetition.
@@ -91,9 +98,9 @@ impl Mailer {
     }
 }
 
-fn tls_parameters(host: &str, context: &ServiceContext) -> Result<TlsParameters, String> {
+fn tls_parameters(host: &str, egress: &Egress) -> Result<TlsParameters, String> {
     let mut builder = TlsParameters::builder(host.to_owned());
-    for authority in context.egress.authorities() {
+    for authority in egress.authorities() {
         let certificate = Certificate::from_der(authority.to_vec());
         builder = builder.add_root_certificate(certificate.map_err(|error| error.to_string())?);
     }

@@ -1,10 +1,12 @@
 //! Sends requests to a zone's cluster, subject to the zone's egress rules.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode, Uri};
 use serde_json::Value;
-use service::{Egress, ServiceContext, StartError, UrlSource};
+use service::{Egress, StartError, UrlSource};
 use wire::ZoneId;
 
 use crate::config::Cluster;
@@ -20,7 +22,8 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(
-        context: &ServiceContext,
+        egress: &Egress,
+        config_dir: &Path,
         zone: ZoneId,
         cluster: &Cluster,
     ) -> Result<Self, StartError> {
@@ -31,13 +34,13 @@ impl Client {
         }
         let mut authorization = None;
         if let Some(file) = &cluster.credentials_file {
-            let credentials = std::fs::read(context.config_dir.join(file))
+            let credentials = std::fs::read(config_dir.join(file))
                 .map_err(|error| invalid(format!("{}: {error}", file.display())))?;
             let basic = format!("Basic {}", data_encoding::BASE64.encode(credentials.trim_ascii()));
             let value = HeaderValue::try_from(basic).expect("base64 is a valid header value");
             authorization.insert(value).set_sensitive(true);
         }
-        Ok(Self { egress: context.egress.clone(), zone, url, authorization })
+        Ok(Self { egress: egress.clone(), zone, url, authorization })
     }
 
     /// Sends a request. Returns `None` for a 404. An error contains only OpenSearch's error type,

@@ -1,0 +1,85 @@
+//! Tests the configured providers without notifying anyone.
+
+use std::path::Path;
+use std::time::Duration;
+
+use service::{Cache, Egress};
+use wire::{TenantId, ZoneId};
+
+use crate::config::{ApnsConfig, Config, FcmConfig, SmtpConfig};
+use crate::provider::apns::Apns;
+use crate::provider::client::Client;
+use crate::provider::fcm::Fcm;
+use crate::provider::outcome::Failure;
+use crate::provider::smtp::Mailer;
+use crate::provider::webpush::WebPush;
+
+/// The credentials for one provider.
+#[derive(Clone, Copy)]
+pub enum Provider<'a> {
+    Fcm(&'a FcmConfig),
+    Apns(&'a ApnsConfig),
+    Smtp(&'a SmtpConfig),
+    /// Only the key can be tested, because each browser chooses its server.
+    WebPush(&'a Path),
+}
+
+impl Config {
+    /// Returns all credentials, each with its tenant unless it is shared.
+    #[must_use]
+    pub fn providers(&self) -> Vec<(Option<&TenantId>, Provider<'_>)> {
+        let own = self.tenants.iter().map(|(id, it)| (Some(id), &it.fcm, &it.apns, &it.smtp));
+        let mut all = Vec::new();
+        for (tenant, fcm, apns, smtp) in own.chain([(None, &self.fcm, &self.apns, &self.smtp)]) {
+            all.extend(fcm.as_ref().map(|it| (tenant, Provider::Fcm(it))));
+            all.extend(apns.as_ref().map(|it| (tenant, Provider::Apns(it))));
+            all.extend(smtp.as_ref().map(|it| (tenant, Provider::Smtp(it))));
+        }
+        all.extend(self.webpush.key_file.as_deref().map(|it| (None, Provider::WebPush(it))));
+        all
+    }
+}
+
+impl Provider<'_> {
+    /// Returns the name of the provider's configuration section.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Fcm(_) => "fcm",
+            Self::Apns(_) => "apns",
+            Self::Smtp(_) => "smtp",
+            Self::WebPush(_) => "webpush",
+        }
+    }
+
+    /// Authenticates with the provider, under the first of `zones` whose egress rules allow it.
+    ///
+    /// # Errors
+    /// Returns the reason why pushes would fail.
+    pub async fn probe(self, egress: &Egress, dir: &Path, zones: &[ZoneId]) -> Result<(), String> {
+        let warm = Cache::new(2, Duration::from_secs(60));
+        for &zone in zones {
+            let client = Client { egress, zone, warm: &warm };
+            let outcome = match self {
+                Self::Fcm(config) => Box::pin(Fcm::load(config, dir)?.probe(client)).await,
+                Self::Apns(config) => Box::pin(Apns::load(config, dir)?.probe(client)).await,
+                Self::Smtp(config) if egress.check_host(zone, &config.host).is_err() => continue,
+                Self::Smtp(config) => {
+                    return Box::pin(Mailer::load(config, dir, egress)?.probe()).await;
+                }
+                Self::WebPush(file) => return WebPush::load(&dir.join(file), None).map(drop),
+            };
+            let Err(failure) = outcome else { return Ok(()) };
+            let reason = match failure {
+                Failure::Forbidden => continue,
+                Failure::Unauthorized => "the provider rejected the credentials",
+                Failure::Unavailable { .. } => "the provider is unreachable, untrusted or failing",
+                Failure::Gone { .. } | Failure::Rejected | Failure::Unconfigured => {
+                    "the provider does not know this URL or project"
+                }
+            };
+            return Err(reason.to_owned());
+        }
+        Err("[egress.zones] does not allow the provider's host".to_owned())
+    }
+}

@@ -1,0 +1,15 @@
+//! What a session's client knows about restores from backups.
+
+use std::collections::BTreeSet;
+
+use wire::{ConversationId, Era};
+
+#[derive(Debug, Default)]
+pub(crate) struct Eras {
+    /// The era in the session's `hello`, once that is queued.
+    pub(crate) greeted: Option<Era>,
+    /// The era of the resumed session, if there has been a restore since.
+    pub(crate) resumed: Option<Era>,
+    /// The user's conversations in which a position from that era has been checked.
+    pub(crate) checked: BTreeSet<ConversationId>,
+}
