@@ -164,8 +164,14 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
     let mut frame = |id: ConversationId, command: UserCommand, pending: &mut HashMap<_, _>| {
         rid += 1;
         pending.insert(rid, (id, Instant::now()));
-        ToOwner::Command { rid, actor: actor.clone(), conversation: id, command: command.into() }
-            .to_bytes()
+        ToOwner::Command {
+            rid,
+            actor: actor.clone(),
+            conversation: id,
+            command: command.into(),
+            trace: None,
+        }
+        .to_bytes()
     };
     let draft = |n: u64| {
         UserCommand::Send(Draft::text(

@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 use cli_io::out;
 use cli_io::runtime::block_on;
-use server::{export_command, local_mesh, node_process};
+use server::{backup_command, export_command, local_mesh, node_process};
 
 use crate::commands::{admin, check, console, conversation, region, sessions, sim, token};
 
@@ -38,6 +38,7 @@ enum Command {
     Bench(bench::Options),
     Capacity(bench::capacity::Options),
     Console(console::Options),
+    Doctor(server::doctor_command::Options),
     #[command(subcommand)]
     Region(region::RegionCommand),
     #[command(subcommand)]
@@ -55,6 +56,8 @@ enum Command {
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
     Export(export_command::Options),
+    #[command(subcommand)]
+    Backup(backup_command::Command),
     #[command(subcommand)]
     Admin(admin::Command),
 }
@@ -107,6 +110,7 @@ impl Cli {
             Command::Bench(options) => bench::run(options, env!("HEARTH_COMMIT")),
             Command::Capacity(options) => bench::capacity::run(&options),
             Command::Console(options) => block_on(console::run(options)),
+            Command::Doctor(options) => server::doctor_command::run(options),
             Command::Region(command) => block_on(region::region(command)),
             Command::Conversation(command) => block_on(conversation::run(command)),
             Command::Sessions(command) => block_on(sessions::run(command)),
@@ -118,6 +122,7 @@ impl Cli {
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),
             Command::Export(options) => export_command::run(options),
+            Command::Backup(command) => backup_command::run(command),
             Command::Admin(command) => admin::run(command),
         }
     }

@@ -58,6 +58,17 @@ impl<T: Ord + Clone, U: Ord + Clone> FairSemaphore<T, U> {
         permit
     }
 
+    /// Returns a function that reads the numbers of free permits and of waiters, without keeping
+    /// the semaphore alive.
+    pub fn probe(&self) -> impl Fn() -> Option<(usize, usize)> + use<T, U> {
+        let state = Arc::downgrade(&self.0);
+        move || {
+            let state = state.upgrade()?;
+            let state = state.lock();
+            Some((state.free, state.waiting.len().saturating_sub(state.cancelled)))
+        }
+    }
+
     fn enqueue(&self, tenant: T, user: U) -> Option<Arc<Mutex<Waiter>>> {
         let mut state = self.0.lock();
         if state.free > 0 {

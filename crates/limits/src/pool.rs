@@ -104,6 +104,8 @@ pub struct Usage {
     pub largest_tenant: usize,
     /// The permits evicted since the pool was created.
     pub evictions: u64,
+    /// The acquisitions rejected since the pool was created.
+    pub rejections: u64,
 }
 
 /// Shares a resource between tenants `T` and their users `U`. Clones refer to the same pool, which
@@ -165,6 +167,17 @@ impl<T: Ord + Clone, U: Ord + Clone> Pool<T, U> {
         units: usize,
         per_user: usize,
     ) -> Result<PoolPermit<T, U>, Exhausted> {
+        self.issue(tenant, user, units, per_user)
+            .inspect_err(|_| self.0.ledger.lock().rejections += 1)
+    }
+
+    fn issue(
+        &self,
+        tenant: T,
+        user: U,
+        units: usize,
+        per_user: usize,
+    ) -> Result<PoolPermit<T, U>, Exhausted> {
         let ticket = self.update(|ledger| ledger.acquire(tenant, user, units, per_user))?;
         Ok(PoolPermit { pool: self.clone(), ticket })
     }
@@ -201,7 +214,7 @@ impl<T: Ord + Clone, U: Ord + Clone> Pool<T, U> {
         let can_fit = units <= total.min(per_tenant).min(per_user);
         loop {
             let released = self.0.released.listen();
-            match self.try_acquire(tenant.clone(), user.clone(), units) {
+            match self.issue(tenant.clone(), user.clone(), units, per_user) {
                 Err(_) if can_fit => {}
                 result => return result,
             }
@@ -212,6 +225,17 @@ impl<T: Ord + Clone, U: Ord + Clone> Pool<T, U> {
     /// Returns the units that a user holds.
     pub fn held_by(&self, tenant: &T, user: &U) -> usize {
         self.0.ledger.lock().held_by(tenant, user).1
+    }
+
+    /// Returns the units of each tenant that holds any.
+    pub fn held_by_tenants(&self) -> Vec<(T, usize)> {
+        self.0.ledger.lock().held_by_tenants()
+    }
+
+    /// Returns a function that reads the usage without keeping the pool alive.
+    pub fn probe(&self) -> impl Fn() -> Option<Usage> + use<T, U> {
+        let shared = Arc::downgrade(&self.0);
+        move || Some(Self(shared.upgrade()?).usage())
     }
 
     /// Returns the current usage.

@@ -70,6 +70,15 @@ impl Redis {
         Ok(Self { connector, keys: Keys::new(region, zone), options })
     }
 
+    /// Checks that the server runs scripts that write. Stores nothing.
+    ///
+    /// # Errors
+    /// Also fails if the server is older than Redis 7, read-only or out of memory, because it then
+    /// rejects a script with a shebang.
+    pub async fn probe(&self) -> Result<(), Unavailable> {
+        self.query(cmd("EVAL").arg("#!lua\nreturn 1").arg(1).arg(self.keys.runs())).await
+    }
+
     async fn invoke<T: FromRedisValue>(
         &self,
         call: &ScriptInvocation<'_>,

@@ -82,8 +82,9 @@ impl Node {
     /// # Errors
     /// Fails if a socket cannot be bound or a certificate is rejected.
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
-        let Plan { world, mesh: mut options, component } = plan;
-        if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &component {
+        let Plan { world, mesh: mut options, mut component } = plan;
+        if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &mut component {
+            core.store = store::metered(Arc::clone(&core.store));
             core.services.advertise(&mut options.features);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));

@@ -74,14 +74,27 @@ pub fn write(path: &Path, pem: &str) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Checks that only its owner can read a private key.
+/// Checks that only its owner, or the group of a file that root owns, can read a private key.
 ///
 /// # Errors
 /// Fails if the file is missing or other users can read it.
 pub fn ensure_private(key: &Path) -> anyhow::Result<()> {
     let name = key.display();
     if auth::private::is_exposed(key).with_context(|| format!("cannot read {name}"))? {
-        bail!("{name}: this file is readable by other users; run chmod 600 on it");
+        bail!(
+            "{name}: this file is readable by other users; run chmod 600 on it, or mount the \
+             Kubernetes Secret with defaultMode 0440 and an fsGroup"
+        );
     }
     Ok(())
+}
+
+/// Logs a warning if the system trusts no public CA, which is common in minimal container images.
+pub(crate) fn warn_without_system_roots() {
+    if !client::Trust::has_system_roots() {
+        tracing::warn!(
+            "no trusted root certificates found, so HTTPS requests to identity providers, push \
+             providers, buckets and webhooks will fail: install ca-certificates or set SSL_CERT_FILE"
+        );
+    }
 }

@@ -7,9 +7,11 @@
 //! | `assembly` | builds a node, in the same way for both |
 //! | `residency` | searches for data outside its tenant's zone |
 //! | `services` | reads `services.toml` and starts the enabled services |
-//! | `status`, `observation` | report a node's state to `/status` and to the console |
+//! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
+//! | `traces` | exports spans to an OpenTelemetry collector |
+//! | [`doctor_command`], `doctor` | test everything that a node depends on |
 //! | [`authority`] | stores the certificate authority of a mesh |
-//! | [`encryption_command`], [`export_command`], [`schema_command`] | the commands that connect directly to the store |
+//! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
 //!
 //! This is the only crate that depends on all services. Messages never pass through its code, so
 //! release builds optimise it lightly: keep generic code of the message path out of it.
@@ -18,15 +20,22 @@
 
 mod assembly;
 pub mod authority;
+pub mod backup_command;
+mod backup_zone;
 mod control_request;
+mod doctor;
+pub mod doctor_command;
 pub mod encryption_command;
 pub mod export_command;
+mod gauges;
 mod limits;
 pub mod local_mesh;
 pub mod node_process;
 mod observation;
 mod pages;
+pub mod region_command;
 mod residency;
 pub mod schema_command;
 mod services;
 mod status;
+mod traces;

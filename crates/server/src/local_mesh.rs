@@ -6,17 +6,20 @@
 //! [`resources`]. Other commands locate the mesh through the files in [`data`] and operate it
 //! through [`control`].
 
+pub(crate) mod backups;
 mod banner;
 mod certificates;
 mod console;
 mod control;
 mod data;
+mod doctor;
 pub(crate) mod export;
 mod node;
 mod region;
 mod replica;
 mod residency;
 mod resources;
+mod scrape;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,6 +43,7 @@ use self::resources::{ResourceOptions, Resources};
 use crate::assembly::{Node, panic_problem};
 use crate::limits::UpLimits;
 use crate::services::Services;
+use crate::traces::{self, Endpoint, Exporter};
 
 /// Timeout for all shards to get an owner at startup.
 const SERVING_WAIT: Duration = Duration::from_secs(60);
@@ -89,6 +93,12 @@ pub struct Options {
     /// token` still works
     #[arg(long)]
     no_dev_login: bool,
+    /// Export traces to this OTLP/HTTP collector, such as `http://127.0.0.1:4318`
+    #[arg(long, value_name = "URL")]
+    otlp: Option<Endpoint>,
+    /// Fraction of requests to trace, from 0 to 1
+    #[arg(long, value_name = "RATIO", default_value = "1", requires = "otlp", value_parser = traces::parse_ratio)]
+    trace_ratio: f64,
     /// Print one line of JSON when the mesh is ready, and nothing else to stdout
     #[arg(long)]
     json: bool,
@@ -127,6 +137,9 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     admin::telemetry::metrics();
     let mut data = Data::open(&options.data.path()?)?;
     let world = data.world(options.world.as_deref())?;
+    admin::telemetry::name_regions(&world);
+    crate::authority::warn_without_system_roots();
+    crate::gauges::declare(&world, &world.nodes());
     let world_dir =
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
     let ports = control.block_on(data.ports(&world))?;
@@ -148,6 +161,13 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let (mut resources, report) = Resources::open(&data, world, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
+    let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
+    let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
+    let traces =
+        control.block_on(async { Exporter::start(&telemetry, resources.world.clone()) })?;
+    for zone in &resources.world.zones {
+        control.block_on(backup::status::publish(&*resources.store.store(zone.regions[0]), zone));
+    }
     let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
@@ -155,6 +175,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         Err(error) => Err(error),
     };
     let stopped = control.block_on(mesh.stop());
+    control.block_on(traces.stop());
     control.shutdown_timeout(Duration::from_secs(1));
     mesh.resources.store.close();
     outcome.and(stopped)
@@ -210,7 +231,17 @@ async fn serve(
         let handle = Arc::clone(region);
         let status = Arc::new(move || handle.admin_status());
         let (control, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
-        Admin::start(AdminOptions { listener, readiness, status, control, console, hosts })?;
+        let (scraped, id, dir) = (Arc::clone(mesh), region.id, data.dir().to_owned());
+        let refresh_metrics = Arc::new(move || scraped.refresh_metrics(id, &dir));
+        Admin::start(AdminOptions {
+            listener,
+            readiness,
+            status,
+            refresh_metrics,
+            control,
+            console,
+            hosts,
+        })?;
     }
     tokio::select! {
         served = mesh.wait_until_served() => served?,
@@ -296,10 +327,13 @@ impl LocalWorld {
 
     fn region_of(&self, node: &NodeId) -> anyhow::Result<Arc<Region>> {
         let nodes = self.resources.world.nodes();
-        let known = || nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let name = |node: &NodeId| self.resources.world.name_of(node);
+        let known = || nodes.iter().map(name).collect::<Vec<_>>().join(", ");
         let found =
             self.regions.iter().find(|region| region.id == node.region && nodes.contains(node));
-        found.cloned().with_context(|| format!("no node {node}; this mesh has: {}", known()))
+        found
+            .cloned()
+            .with_context(|| format!("no node {}; this mesh has: {}", name(node), known()))
     }
 
     /// Runs `work` on a running core, preferring regions that satisfy `is_best`.

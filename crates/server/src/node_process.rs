@@ -9,13 +9,16 @@
 //! | [`outages`] | detects lost regions, datacenters and store redundancy |
 //! | [`peers`] | periodically resolves the addresses of other nodes |
 //! | [`lifecycle`] | the node's state: starting, serving, draining or shutting down |
+//! | [`scrape`] | `/metrics` |
 //! | [`status`] | `/readyz` and `/status` |
 //! | [`operator`] | admin commands |
 //! | [`console`], [`reports`] | this node's console, and the exchange of reports with other nodes |
 //! | [`origins`] | the web origins allowed to use an edge |
 //! | [`proxies`] | the proxies that an edge trusts |
 //! | [`redis`] | the Redis servers that hold the soft state of an edge's region |
-//! | [`reload`] | applies configuration changes at runtime |
+//! | [`watcher`], [`reload`] | detect and apply configuration changes at runtime |
+//! | [`doctor`] | tests the node and its dependencies from another process |
+//! | [`expiry`] | reports certificates that have expired or soon will |
 //! | [`tls`] | the certificate that an edge presents to clients |
 //! | [`trust`] | the keys with which an edge verifies tokens |
 //!
@@ -25,6 +28,8 @@
 pub(crate) mod config;
 mod console;
 pub(crate) mod context;
+pub(crate) mod doctor;
+mod expiry;
 mod lifecycle;
 mod operator;
 pub mod origins;
@@ -32,15 +37,19 @@ mod outages;
 mod peers;
 mod proxies;
 mod redis;
+pub(crate) mod region_change;
 mod reload;
 mod reports;
+mod scrape;
 mod status;
 pub(crate) mod store;
 mod store_credentials;
 mod tls;
 mod trust;
+mod watcher;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -48,26 +57,44 @@ use ::store::scylla::Scylla;
 use admin::console::{Meters, Recorder};
 use admin::{Admin, AdminOptions, NodeControl, Operator as _};
 use anyhow::{Context as _, bail};
-use mesh::MeshOptions;
+use mesh::{Admission, MeshOptions};
 use net::{Net, OsNet};
+use parking_lot::Mutex;
 use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
 use topology::Addresses;
 use wire::version::Features;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
-pub use self::config::{core_example, edge_example, worker_example};
+pub use self::config::{core_example, edge_example, services_example, worker_example};
 use self::context::NodeContext;
 pub use self::context::read_world;
-use self::lifecycle::Lifecycle;
+use self::expiry::Expiries;
+use self::lifecycle::{Lifecycle, State};
 use self::outages::Outages;
 use self::store::Health;
 use self::trust::TrustAnchors;
-use crate::assembly::{ComponentPlan, CorePlan, EdgePlan, Node, Plan};
+use self::watcher::Watcher;
+use crate::assembly::{Component, ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::services::Services;
+use crate::traces::Exporter;
 
 /// Shutdown timeout for monitoring tasks, the admin listener and the runtime.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+// The arguments of all roles. A doc comment would become the description of their commands.
+#[derive(clap::Args, Debug)]
+struct NodeArgs {
+    /// The node's configuration file
+    #[arg(long, value_name = "FILE", env = "HEARTH_CONFIG")]
+    config: PathBuf,
+    /// The node's identity, as REGION/ROLE/NAME. Overrides `node` in the file
+    #[arg(long, value_name = "NODE", env = config::NODE_VARIABLE)]
+    node: Option<String>,
+    /// The IP address or HOST:PORT to announce to other nodes. Overrides `advertise` in the file
+    #[arg(long, value_name = "ADDRESS", env = "HEARTH_ADVERTISE")]
+    advertise: Option<String>,
+}
 
 /// Run a core node, which orders, stores and distributes messages
 #[derive(clap::Args, Debug)]
@@ -76,9 +103,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
         immediately. SIGHUP reloads the configuration."
 )]
 pub struct CoreOptions {
-    /// The node's configuration file
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    args: NodeArgs,
 }
 
 /// Run an edge node, which accepts client connections
@@ -88,9 +114,8 @@ pub struct CoreOptions {
         immediately. SIGHUP reloads the configuration."
 )]
 pub struct EdgeOptions {
-    /// The node's configuration file
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    args: NodeArgs,
 }
 
 /// Run a worker node, which hosts push, search, media, hooks, moderation or compliance outside the
@@ -101,9 +126,8 @@ pub struct EdgeOptions {
         immediately."
 )]
 pub struct WorkerOptions {
-    /// The node's configuration file
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    args: NodeArgs,
 }
 
 /// Runs a core until it receives a shutdown signal.
@@ -111,7 +135,8 @@ pub struct WorkerOptions {
 /// # Errors
 /// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn core(options: &CoreOptions) -> anyhow::Result<()> {
-    run(Role::Core(CoreConfig::read(&options.config)?))
+    let args = &options.args;
+    run(Role::Core(CoreConfig::read_as(&args.config, args.node.as_deref())?), args)
 }
 
 /// Runs an edge until it receives a shutdown signal.
@@ -119,7 +144,8 @@ pub fn core(options: &CoreOptions) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn edge(options: &EdgeOptions) -> anyhow::Result<()> {
-    run(Role::Edge(EdgeConfig::read(&options.config)?))
+    let args = &options.args;
+    run(Role::Edge(EdgeConfig::read_as(&args.config, args.node.as_deref())?), args)
 }
 
 /// Runs a worker until it receives a shutdown signal.
@@ -127,15 +153,19 @@ pub fn edge(options: &EdgeOptions) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn worker(options: &WorkerOptions) -> anyhow::Result<()> {
-    let config = CoreConfig::read(&options.config)?;
+    let args = &options.args;
+    let config = CoreConfig::read_as(&args.config, args.node.as_deref())?;
     if config.services.file.is_none() {
-        let file = options.config.display();
+        let file = args.config.display();
         bail!("{file}: a worker needs services: add [services] file = \"services.toml\"");
     }
-    run(Role::Worker(config))
+    run(Role::Worker(config), args)
 }
 
-fn run(role: Role) -> anyhow::Result<()> {
+fn run(mut role: Role, args: &NodeArgs) -> anyhow::Result<()> {
+    if let Some(advertise) = &args.advertise {
+        role.common_mut().mesh.advertise = Some(advertise.clone());
+    }
     let log = &role.common().log;
     admin::telemetry::init(log.format, &log.level);
     admin::telemetry::metrics();
@@ -158,10 +188,18 @@ struct Shared {
     /// Unset until the node has started.
     node: OnceLock<Node>,
     lifecycle: Lifecycle,
+    /// The nodes and certificates that the mesh admits.
+    admission: Mutex<Admission>,
+    /// Serializes the reloads of each part, so that an older file cannot replace a newer one.
+    reloading: [Mutex<()>; reload::Part::ALL.len()],
+    expiries: Expiries,
+    /// Whether startup is waiting for the node's own name to resolve.
+    is_resolving: AtomicBool,
     /// The store connection of a core or worker. Unset until it is established.
     store: OnceLock<Scylla>,
     /// The service configuration that a core or worker started with.
     services: OnceLock<Services>,
+    file_copies: region_change::FileCopies,
     health: Arc<Health>,
     outages: Arc<Outages>,
     recorder: Arc<Recorder>,
@@ -172,12 +210,20 @@ struct Shared {
 
 async fn run_process(role: Role) -> anyhow::Result<()> {
     let mut signals = Signals::listen().context("signals")?;
+    let watcher = Watcher::new(&role);
     let process = Process::new(role)?;
+    let Shared { role, context, .. } = &*process.shared;
+    let traces = Exporter::start(&role.common().telemetry, context.world.clone())?;
     let admin = process.start_admin().await?;
+    admin::telemetry::name_regions(&context.world);
+    crate::authority::warn_without_system_roots();
+    let (tasks, shared) = (&process.shared.tasks, Arc::clone(&process.shared));
+    tasks.spawn_until_stop("expiry", async move { shared.expiries.log_expired().await });
     tokio::select! {
         started = process.start() => started?,
         () = stop_signal(&mut signals) => return Ok(()),
     }
+    watcher.start(&process);
     loop {
         match signals.next().await {
             Signal::Stop => break,
@@ -196,6 +242,7 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
     if let Some(store) = process.shared.store.get() {
         store.close();
     }
+    traces.stop().await;
     admin.stop(STOP_TIMEOUT).await;
     tracing::info!("shutdown complete");
     Ok(())
@@ -213,6 +260,8 @@ impl Process {
     /// Reads and validates the node's files before anything is started.
     fn new(role: Role) -> anyhow::Result<Self> {
         let context = NodeContext::read(role.common(), role.node_role())?;
+        let expiries = Expiries::default();
+        expiries.set_mesh(context.identity()?.expires_at());
         let trust = match &role {
             Role::Core(_) | Role::Worker(_) => None,
             Role::Edge(config) => {
@@ -231,8 +280,13 @@ impl Process {
             addresses,
             node,
             lifecycle: Lifecycle::default(),
+            admission: Mutex::default(),
+            reloading: Default::default(),
+            expiries,
+            is_resolving: AtomicBool::new(false),
             store: OnceLock::new(),
             services: OnceLock::new(),
+            file_copies: region_change::FileCopies::default(),
             health: Arc::default(),
             outages: Arc::default(),
             recorder,
@@ -258,10 +312,13 @@ impl Process {
         let (ready, status) = (self.clone(), self.clone());
         let (readiness, status) =
             (Arc::new(move || ready.readiness()), Arc::new(move || status.status()));
+        self.declare_metrics();
+        let scraped = self.clone();
         Ok(Admin::start(AdminOptions {
             listener,
             readiness,
             status,
+            refresh_metrics: Arc::new(move || scraped.refresh_metrics()),
             control: steering,
             console,
             hosts,
@@ -273,27 +330,26 @@ impl Process {
         let shared = &self.shared;
         let context = &shared.context;
         let net: Arc<dyn Net> = Arc::new(OsNet);
+        let bind = context.mesh_bind(&shared.role.common().mesh);
+        shared.is_resolving.store(true, Ordering::Relaxed);
+        let advertised = peers::resolve_own(&*net, &context.advertised, bind).await;
+        shared.is_resolving.store(false, Ordering::Relaxed);
         let component = match &shared.role {
             Role::Core(config) => ComponentPlan::Core(self.core_plan(config).await?),
             Role::Worker(config) => ComponentPlan::Worker(self.core_plan(config).await?),
             Role::Edge(config) => ComponentPlan::Edge(self.edge_plan(config)?),
         };
-        let bind = context.mesh_bind(&shared.role.common().mesh);
         let mut mesh =
             MeshOptions::new(context.node.clone(), context.identity()?, bind, Arc::clone(&net));
         mesh.features = Features::all_except(&shared.role.common().mesh.withhold_features);
         mesh.admission = context.admission(&shared.addresses.borrow())?;
+        shared.admission.lock().clone_from(&mesh.admission);
+        shared.expiries.set_mesh(mesh.identity.expires_at());
         mesh.world = context.world.digests();
-        mesh.advertise = Some(peers::resolve_own(&*net, &context.address.mesh, bind).await?);
+        mesh.advertise = (advertised.port() != 0).then_some(advertised);
         let node = Node::start(Plan { world: Arc::clone(&context.world), mesh, component }).await?;
-        let follow = peers::refresh(
-            node.mesh.clone(),
-            net,
-            bind,
-            shared.addresses.subscribe(),
-            shared.tasks.stopping(),
-        );
-        shared.tasks.spawn("peers", follow);
+        let follow = peers::refresh(node.mesh.clone(), net, bind, shared.addresses.subscribe());
+        shared.tasks.spawn_until_stop("peers", follow);
         let regions = outages::watch_regions(
             node.clone(),
             Arc::clone(&context.world),
@@ -306,8 +362,7 @@ impl Process {
         }
         shared.lifecycle.mark_serving();
         self.start_reporting(node);
-        self.publish_mesh_metrics();
-        tracing::info!(node = %context.name, id = %context.node, region = %context.region, "started");
+        tracing::info!(node = %context.name, region = %context.region, "started");
         Ok(())
     }
 
@@ -323,6 +378,10 @@ impl Process {
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("store", watch);
+        for zone in context.world.zones_of(context.node.region) {
+            let last_backup = backup::status::watch(store.clone(), zone.clone());
+            shared.tasks.spawn_until_stop("last backup", last_backup);
+        }
         let datacenters = outages::watch_store(
             connection.clone(),
             Arc::clone(&context.world),
@@ -336,17 +395,6 @@ impl Process {
         Ok(CorePlan { store, limits: config.limits.clone(), services })
     }
 
-    /// Publishes the gauges that dashboards compare across nodes: the world digest and the
-    /// certificate expiry time.
-    fn publish_mesh_metrics(&self) {
-        let Some(node) = self.shared.node.get() else { return };
-        let digest = format!("{:016x}", node.mesh.world().digest);
-        metrics::gauge!("hearth_world_info", "digest" => digest).set(1.0);
-        #[expect(clippy::cast_precision_loss, reason = "Unix seconds fit in an f64")]
-        let expires_at = node.mesh.certificate_expiry() as f64;
-        metrics::gauge!("hearth_certificate_ends_seconds").set(expires_at);
-    }
-
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {
         let shared = &self.shared;
         let url =
@@ -356,7 +404,8 @@ impl Process {
         let (extra_origins, known_addresses) =
             (config.edge.origins.clone(), shared.addresses.subscribe());
         let options = edge::EdgeOptions {
-            tls: tls::read(&config.edge, &shared.context)?,
+            tls: tls::read(&config.edge, &shared.context)?
+                .inspect(|tls| shared.expiries.set_edge(tls)),
             proxies: config.edge.proxies(),
             public_url: url,
             regional: redis::region_cache(
@@ -377,12 +426,8 @@ impl Process {
             bind: config.edge.bind,
             options,
             edges: Box::new(move |mesh| {
-                let membership = mesh.membership();
-                Arc::new(move || {
-                    let (addresses, members) = (addresses.borrow(), membership.borrow());
-                    let serving = addresses.edges().filter(|(node, ..)| members.is_serving(node));
-                    serving.map(|(_, region, url)| (region, url.to_owned())).collect()
-                })
+                let (me, membership) = (mesh.node().clone(), mesh.membership());
+                Arc::new(move || peers::edge_urls(&me, &addresses.borrow(), &membership.borrow()))
             }),
         })
     }
@@ -392,7 +437,19 @@ impl Process {
         let shared = &self.shared;
         let Some(node) = shared.node.get() else { return };
         let timeouts = &shared.role.common().shutdown;
+        let was_drained = shared.lifecycle.state() == State::Drained;
         shared.lifecycle.mark_shutdown();
+        if let Role::Edge(config) = &shared.role
+            && let Component::Edge(edge) = &node.component
+            && !was_drained
+        {
+            let delay_s = config.edge.shutdown_delay_seconds;
+            tracing::info!(delay_s, "reporting not ready, and serving until load balancers notice");
+            edge.disable_keep_alive();
+            // Other edges stop redirecting clients here.
+            node.mesh.set_draining(true);
+            tokio::time::sleep(Duration::from_secs(delay_s)).await;
+        }
         tracing::info!(within_s = timeouts.drain_seconds, "shutting down, draining");
         let drain = node.drain(shared.role.spread());
         if tokio::time::timeout(Duration::from_secs(timeouts.drain_seconds), drain).await.is_err() {

@@ -33,7 +33,7 @@ enum Verb {
     /// Print the CQL statements needed to bring the schema up to date
     #[command(after_help = "Example:\n  hearth admin schema plan --config core.toml")]
     Plan(Common),
-    /// Create the missing keyspaces and tables. Safe to repeat, but not to run concurrently
+    /// Create or migrate the keyspaces and tables. Safe to repeat, interrupt and run concurrently
     #[command(after_help = "Example:\n  hearth admin schema apply --config core.toml")]
     Apply(Common),
     /// Check the keyspaces, tables and servers, and suggest a fix for each problem

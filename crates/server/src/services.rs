@@ -11,12 +11,17 @@ use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use mesh::Mesh;
 use net::Net;
+use objects::BucketConfig;
 use service::Consumers;
 use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError};
 use store::Store;
 use topology::World;
 use topology::world::Zone;
 use wire::version::Features;
+use wire::{RegionId, ZoneId};
+
+pub(crate) const BUCKET_HINT: &str = "check the bucket's name, endpoint, access key and secret in \
+    services.toml or the environment, its policy, and [egress.zones]";
 
 config::section! {
     /// The contents of `services.toml`. A node runs the services whose sections are present.
@@ -109,7 +114,7 @@ impl Services {
         let config_dir = self.config_dir.clone();
         let egress = Egress::new(self.egress.clone(), &config_dir, &world, net.clone())
             .context("[egress]")?;
-        let dir = config_dir.join(self.dir.as_deref().unwrap_or(Path::new("services")));
+        let dir = self.data_dir();
         let context = ServiceContext::new(ServiceContextOptions {
             world,
             mesh,
@@ -131,7 +136,41 @@ impl Services {
             }
         }
         service::server::start(&context, handlers);
+        self.report_unusable_buckets(&context);
         Ok((context, consumers))
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.config_dir.join(self.dir.as_deref().unwrap_or(Path::new("services")))
+    }
+
+    /// Returns the buckets of a region, each with its service and zone.
+    pub(crate) fn buckets(
+        &self,
+        world: &World,
+        region: RegionId,
+    ) -> Vec<(&'static str, ZoneId, &BucketConfig)> {
+        let media = self.media.iter().flat_map(|it| &it.buckets).map(|it| ("media", it));
+        let archives = self.compliance.iter().flat_map(|it| &it.buckets);
+        let all = media.chain(archives.map(|it| ("compliance", it)));
+        all.filter(|(_, it)| it.region == world.region_name(region))
+            .filter_map(|(service, it)| Some((service, world.zone_by_name(&it.zone)?.id, it)))
+            .collect()
+    }
+
+    /// Tries the region's buckets in the background. A failure does not stop the node, because
+    /// messages do not depend on them.
+    fn report_unusable_buckets(&self, context: &ServiceContext) {
+        for (service, zone, config) in self.buckets(&context.world, context.node.region) {
+            let opened = objects::open_bucket(config, &context.egress, zone);
+            let bucket = config.url.clone();
+            context.tasks.spawn_until_stop("bucket probe", async move {
+                if let Err(error) = async { opened?.probe_read().await }.await {
+                    let hint = BUCKET_HINT;
+                    tracing::error!(service, bucket, error, hint, "cannot access a bucket");
+                }
+            });
+        }
     }
 
     /// Returns the named zone if its egress rules allow all of `hosts`.

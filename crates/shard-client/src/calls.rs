@@ -172,7 +172,9 @@ impl Chunks {
 async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Refusal> {
     let zone = world.zone_of(&head.tenant).map(|zone| &zone.regions[..]).unwrap_or_default();
     let mut regions = world.nearest_first(mesh.node().region, zone);
-    regions.retain(|region| head.region.is_none_or(|required| required == *region));
+    // A joining region has no indexes yet, and a leaving one must not store new files.
+    let standby = world.zone_of(&head.tenant).and_then(|zone| zone.standby);
+    regions.retain(|it| head.region.map_or(Some(*it) != standby, |required| required == *it));
     let deadline = Instant::now() + LINK_TIMEOUT;
     while Instant::now() < deadline {
         let Some(nodes) = candidates(mesh, &regions, &head.service) else {

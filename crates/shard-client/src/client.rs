@@ -166,8 +166,13 @@ impl ShardClient {
     /// Queues a request for at-least-once delivery. Never blocks.
     pub fn send(&self, request: Request) {
         let Request { shard, conversation, actor, command, respond } = request;
-        let frame =
-            move |rid| ToOwner::Command { rid, actor, conversation, command: command.into() };
+        let frame = move |rid| ToOwner::Command {
+            rid,
+            actor,
+            conversation,
+            command: command.into(),
+            trace: None,
+        };
         self.send_frame(shard, conversation, frame, respond);
     }
 
@@ -192,6 +197,7 @@ impl ShardClient {
                 shard,
                 hint: None,
                 pending: Pending::new(PENDING_MAX, PENDING_BYTES_MAX),
+                depth: instruments::queue::depth("shard_client", PENDING_MAX),
             };
             self.shared.tasks.spawn_until_stop("shard-client", driver.run(requests));
             queue
@@ -208,6 +214,7 @@ struct Driver {
     /// The owner that the previously contacted node redirected to.
     hint: Option<NodeId>,
     pending: Pending<Respond>,
+    depth: instruments::queue::Depth,
 }
 
 /// Why a stream ended.
@@ -221,6 +228,7 @@ impl Driver {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Queued>) {
         let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
         loop {
+            self.depth.set(self.pending.len() + requests.len());
             if self.pending.is_empty() {
                 let Some(request) = requests.recv().await else { return };
                 self.enqueue(request);
@@ -275,6 +283,7 @@ impl Driver {
             return StreamOutcome::Broken(None);
         }
         let outcome = loop {
+            self.depth.set(self.pending.len() + requests.len());
             let wait = if self.pending.is_empty() { IDLE_TIMEOUT } else { SILENCE_TIMEOUT };
             tokio::select! {
                 received = receive(&mut receiver) => match received {

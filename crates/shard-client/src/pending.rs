@@ -153,8 +153,8 @@ impl<T> Pending<T> {
         }
         let rid = self.next_rid();
         let frame = match ToOwner::from_bytes(&request.frame) {
-            Ok(ToOwner::Command { actor, conversation, command, .. }) => {
-                ToOwner::Command { rid, actor, conversation, command }
+            Ok(ToOwner::Command { actor, conversation, command, trace, .. }) => {
+                ToOwner::Command { rid, actor, conversation, command, trace }
             }
             Ok(ToOwner::Query { actor, conversation, query, .. }) => {
                 ToOwner::Query { rid, actor, conversation, query }

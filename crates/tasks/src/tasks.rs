@@ -199,8 +199,7 @@ impl Tasks {
             .unwrap_or("no message");
         let component = self.0.component;
         tracing::error!(component, task, why, "task panicked");
-        metrics::counter!("hearth_task_panics_total", "component" => component, "task" => task)
-            .increment(1);
+        metrics::counter!("hearth_task_panics_total", "component" => component).increment(1);
         self.0.panicked.lock().push(task);
     }
 }

@@ -9,7 +9,7 @@ mod verify;
 
 use clap::{Subcommand, ValueEnum};
 use cli_io::out;
-use server::node_process::{core_example, edge_example, worker_example};
+use server::node_process::{core_example, edge_example, services_example, worker_example};
 use server::{encryption_command, schema_command};
 
 /// Set up a deployment: certificates, signing keys, database schema and configuration files
@@ -29,7 +29,7 @@ pub(crate) enum Command {
     Purge(purge::Options),
     Residency(residency::Options),
     Verify(verify::Options),
-    /// Print an example configuration file that documents every key
+    /// Print a commented example of a configuration file
     #[command(
         after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth admin config nodes > nodes.toml"
     )]
@@ -49,6 +49,10 @@ pub(crate) enum Kind {
     Worker,
     /// nodes.toml, shared by all nodes
     Nodes,
+    /// world.toml, shared by all nodes
+    World,
+    /// services.toml, for cores and workers
+    Services,
 }
 
 /// Runs `hearth admin`.
@@ -74,5 +78,7 @@ fn example(kind: Kind) -> String {
         Kind::Edge => edge_example(),
         Kind::Worker => worker_example(),
         Kind::Nodes => topology::addresses::example(),
+        Kind::World => topology::world::SHIPPED[0].1.to_owned(),
+        Kind::Services => services_example(),
     }
 }

@@ -9,9 +9,11 @@ use cli_io::out;
 use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
 use control_api::{FailoverStatus, RegionState, RegionStatus, ZoneQuorum};
+use server::region_command;
+use topology::region_change::Direction;
 use wire::NodeId;
 
-/// Inspect, drain and fail over regions, or simulate a region outage
+/// Inspect, drain, fail over, add and remove regions, or simulate a region outage
 #[derive(Subcommand, Debug)]
 #[command(
     after_help = "Examples:\n  hearth region status\n  hearth region kill eu-west\n  hearth region restore eu-west"
@@ -46,6 +48,20 @@ pub(crate) enum RegionCommand {
     /// core in the zone
     #[command(after_help = "Example:\n  hearth region failback eu-west")]
     Failback(Failback),
+    /// Add a region to a running deployment. Each run prints the next step, and exits with 1 until
+    /// the region is active
+    #[command(
+        after_help = "Examples:\n  hearth region add eu-north --config core.toml --dry-run\n  hearth region add \
+                      eu-north --config core.toml --admin http://10.0.0.7:9400 --token-file admin.token"
+    )]
+    Add(region_command::Options),
+    /// Remove a region from a running deployment. Each run prints the next step, and exits with 1
+    /// until the region has no replicas
+    #[command(
+        after_help = "Examples:\n  hearth region remove eu-west --config core.toml --dry-run\n  hearth region \
+                      remove eu-west --config core.toml --admin http://10.0.1.7:9400 --token-file admin.token"
+    )]
+    Remove(region_command::Options),
 }
 
 #[derive(Args, Debug)]
@@ -155,6 +171,10 @@ pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
         RegionCommand::Failover(args) => {
             let command = format!("failover?accept_loss={}", args.accept_loss);
             run_failover(&args.name, &command, &args.core, &args.common).await
+        }
+        RegionCommand::Add(options) => Box::pin(region_command::run(Direction::Add, options)).await,
+        RegionCommand::Remove(options) => {
+            Box::pin(region_command::run(Direction::Remove, options)).await
         }
         RegionCommand::Failback(args) => {
             run_failover(&args.name, "failback", &args.core, &args.common).await

@@ -49,6 +49,7 @@ pub(super) struct Ledger<T, U> {
     held: usize,
     issued: u64,
     evictions: u64,
+    pub(super) rejections: u64,
     /// The callbacks of evicted permits, which must run after the ledger is unlocked.
     pub(super) callbacks: Vec<Callback>,
 }
@@ -56,7 +57,16 @@ pub(super) struct Ledger<T, U> {
 impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
     pub(super) fn new(capacity: Capacity, when_full: WhenFull) -> Self {
         let (tenants, callbacks) = (Holders::default(), Vec::new());
-        Self { capacity, when_full, tenants, held: 0, issued: 0, evictions: 0, callbacks }
+        Self {
+            capacity,
+            when_full,
+            tenants,
+            held: 0,
+            issued: 0,
+            evictions: 0,
+            rejections: 0,
+            callbacks,
+        }
     }
 
     pub(super) fn acquire(
@@ -104,12 +114,17 @@ impl<T: Ord + Clone, U: Ord + Clone> Ledger<T, U> {
         (*held, users.members.get(user).map_or(0, |(held, _)| *held))
     }
 
+    pub(super) fn held_by_tenants(&self) -> Vec<(T, usize)> {
+        self.tenants.members.iter().map(|(tenant, (held, _))| (tenant.clone(), *held)).collect()
+    }
+
     pub(super) fn usage(&self) -> Usage {
         Usage {
             held: self.held,
             total: self.capacity.total,
             largest_tenant: self.tenants.largest().map_or(0, |(held, _)| *held),
             evictions: self.evictions,
+            rejections: self.rejections,
         }
     }
 

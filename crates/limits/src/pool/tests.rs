@@ -111,7 +111,8 @@ proptest! {
                 }
                 live.push((tenant, user, permit));
             } else {
-                prop_assert_eq!(pool.usage(), before);
+                let expected = super::Usage { rejections: before.rejections + 1, ..before };
+                prop_assert_eq!(pool.usage(), expected);
             }
             live.retain(|p| !p.2.is_evicted());
             let usage = pool.usage();

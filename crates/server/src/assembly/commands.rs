@@ -48,6 +48,8 @@ impl Node {
             AdminCommand::Drain(_)
             | AdminCommand::Undrain(_)
             | AdminCommand::Residency
+            | AdminCommand::Rollout
+            | AdminCommand::CopyFiles(_)
             | AdminCommand::Kill(_)
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)

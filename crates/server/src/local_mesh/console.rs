@@ -124,6 +124,9 @@ impl LocalWorld {
                 }
                 return self.on_core(is_in_zone, execute).await;
             }
+            AdminCommand::Rollout | AdminCommand::CopyFiles(_) => {
+                anyhow::bail!("only a deployment can add or remove a region while it runs")
+            }
             AdminCommand::Residency => return Ok(json!(Box::pin(self.residency()).await?)),
             AdminCommand::Move { to, .. } => {
                 return self.on_core(|region| region.id == *to, execute).await;

@@ -20,6 +20,8 @@ use wire::NodeId;
 use super::LocalWorld;
 use super::export::ExportRequest;
 use super::region::Region;
+use crate::backup_zone::BackupRequest;
+use crate::doctor::Check;
 use crate::encryption_command::KeyRequest;
 
 type Shared = State<(Arc<LocalWorld>, Arc<Console>)>;
@@ -37,6 +39,8 @@ pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String
         .route("/v1/regions/{region}/{verb}", post(change_region))
         .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
+        .route("/v1/doctor", post(doctor))
+        .route("/v1/backup", post(back_up))
         .route("/v1/encryption", post(encryption))
         .route("/v1/export", post(export))
         .with_state((mesh, console))
@@ -146,6 +150,12 @@ async fn change_link(
     Ok(Json(LinkStatus { a, b, cut: verb == "cut", quorums: quorums(&console).await }))
 }
 
+async fn doctor(State((mesh, _)): Shared) -> Result<Json<Vec<Check>>, Problem> {
+    super::doctor::settle(&mesh).await;
+    let checks = tokio::task::spawn_blocking(move || super::doctor::run(&mesh)).await;
+    checks.map_err(Problem::conflict)?.map(Json).map_err(Problem::conflict)
+}
+
 async fn export(
     State((mesh, console)): Shared,
     Json(request): Json<ExportRequest>,
@@ -157,6 +167,16 @@ async fn export(
         console.record_finished("export", Some(zone), lines.is_ok());
     }
     lines.map_err(Problem::conflict)
+}
+
+async fn back_up(
+    State((mesh, console)): Shared,
+    Json(request): Json<BackupRequest>,
+) -> Result<Json<backup::Summary>, Problem> {
+    let zone = request.zone.clone();
+    let summary = Box::pin(super::backups::serve(&mesh.resources, request)).await;
+    console.record_finished("backup", Some(zone), summary.is_ok());
+    summary.map(Json).map_err(Problem::conflict)
 }
 
 async fn encryption(

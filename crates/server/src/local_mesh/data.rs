@@ -8,6 +8,7 @@
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
 //! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
+//! | `restore-unfinished` | exists while a backup is being restored, and keeps a mesh from starting |
 //! | `hearth.lock`, `hearth.json` | the lock of the running process, and its discovery file |
 
 use std::collections::btree_map::Entry;
@@ -24,6 +25,8 @@ use net::{Net as _, OsNet};
 use serde::{Deserialize, Serialize};
 use topology::World;
 use wire::{NodeId, NodeRole};
+
+pub(super) const RESTORE_MARKER: &str = "restore-unfinished";
 
 /// Number of consecutive ports that a mesh reserves at a time.
 const BLOCK_PORTS: u16 = 32;
@@ -45,6 +48,16 @@ impl Data {
     /// # Errors
     /// Fails if another mesh is using the directory, or it is not writable.
     pub(super) fn open(dir: &Path) -> anyhow::Result<Self> {
+        Self::try_open(dir)?.with_context(|| {
+            let dir = dir.display();
+            format!(
+                "another mesh is running in {dir}: stop it first, or use a different --data DIR"
+            )
+        })
+    }
+
+    /// Like [`Data::open`], but returns `None` if another process is using the directory.
+    pub(super) fn try_open(dir: &Path) -> anyhow::Result<Option<Self>> {
         create_private_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join("hearth.lock");
         let lock = File::options().create(true).truncate(false).write(true).open(&path);
@@ -54,15 +67,10 @@ impl Data {
                 auth::private::remove_temp_files(dir)
                     .and_then(|()| auth::private::remove_temp_files(&LocalMesh::keys(dir)))
                     .with_context(|| format!("cannot write {}", dir.display()))?;
-                Ok(Self { dir: dir.to_owned(), _lock: lock, reserved: PortReservations::default() })
+                let reserved = PortReservations::default();
+                Ok(Some(Self { dir: dir.to_owned(), _lock: lock, reserved }))
             }
-            Err(TryLockError::WouldBlock) => {
-                bail!(
-                    "another mesh is running in {}: stop it first, or use a different \
-                     --data DIR",
-                    dir.display()
-                )
-            }
+            Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => {
                 Err(error).with_context(|| format!("cannot lock {}", path.display()))
             }
@@ -80,6 +88,10 @@ impl Data {
     /// # Errors
     /// Fails if the file is not a valid world, or is incompatible with the saved one.
     pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<World> {
+        if self.dir.join(RESTORE_MARKER).exists() {
+            let dir = self.dir.display();
+            bail!("the restore into {dir} has not finished: run `hearth backup restore` again");
+        }
         let saved_path = self.dir.join("world.toml");
         let saved = match fs::read_to_string(&saved_path) {
             Ok(text) => Some(text),
@@ -96,6 +108,12 @@ impl Data {
         let name = given
             .map_or_else(|| saved_path.display().to_string(), |path| path.display().to_string());
         let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{name}: {errors}"))?;
+        if let Some(region) = world.retired.first() {
+            anyhow::bail!(
+                "{name}: region {} is retired, which only a deployment supports",
+                region.name
+            );
+        }
         if let Some(saved) = saved.as_deref().and_then(|text| World::parse(text).ok()) {
             check_same_ids(&saved, &world).map_err(|reason| {
                 anyhow::anyhow!(
@@ -144,7 +162,7 @@ impl Data {
 
 /// Creates a directory that only its owner can access. An existing empty directory is restricted
 /// too, on the assumption that it was created for the mesh.
-fn create_private_dir(dir: &Path) -> std::io::Result<()> {
+pub(super) fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let is_empty = fs::read_dir(dir)?.next().is_none();
     if is_empty { fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) } else { Ok(()) }

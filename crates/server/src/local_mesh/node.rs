@@ -53,7 +53,8 @@ impl RunningNode {
             .build()
             .context("cannot create a runtime")?;
         let plan = plan(resources, &id)?;
-        let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {id}"))?;
+        let name = resources.world.name_of(&id);
+        let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {name}"))?;
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         let (handle, resources) = (runtime.handle().clone(), Arc::clone(resources));
         let running = Self { node, recorder, runtime: Some(runtime), handle, resources };
@@ -74,9 +75,11 @@ impl RunningNode {
         T: Send + 'static,
         F: Future<Output = anyhow::Result<T>> + Send + 'static,
     {
-        let (id, task) = (self.node.id.clone(), self.handle.spawn(work(self.node.clone())));
+        let name = self.resources.world.name_of(&self.node.id);
+        let task = self.handle.spawn(work(self.node.clone()));
         Box::pin(async move {
-            task.await.with_context(|| format!("node {id} stopped before the command completed"))?
+            task.await
+                .with_context(|| format!("node {name} stopped before the command completed"))?
         })
     }
 

@@ -229,7 +229,8 @@ impl Region {
         let node = {
             let mut inner = self.inner();
             let index = inner.nodes.iter().position(|running| running.node.id == *id);
-            inner.nodes.remove(index.with_context(|| format!("node {id} is not running"))?)
+            let name = self.resources.world.name_of(id);
+            inner.nodes.remove(index.with_context(|| format!("node {name} is not running"))?)
         };
         blocking(move || {
             node.kill();
@@ -251,7 +252,7 @@ impl Region {
                 bail!("region {} is {}; restore the region", self.info.name, inner.state);
             }
             if inner.nodes.iter().any(|running| running.node.id == *id) {
-                bail!("node {id} is already running");
+                bail!("node {} is already running", self.resources.world.name_of(id));
             }
         }
         let (resources, id) = (Arc::clone(&self.resources), id.clone());
@@ -272,6 +273,10 @@ impl Region {
         core.filter(|_| inner.state == RegionState::Up).map(action)
     }
 
+    pub(super) fn running_nodes(&self) -> Vec<Node> {
+        self.inner().nodes.iter().map(|running| running.node.clone()).collect()
+    }
+
     /// Returns the running edges.
     pub(super) fn edges(&self) -> Vec<Node> {
         let inner = self.inner();
@@ -290,8 +295,7 @@ impl Region {
     /// running core, plus the region's own fields.
     pub(super) fn admin_status(&self) -> Value {
         let (world, region) = (&self.resources.world, self.status());
-        let running: Vec<_> =
-            self.inner().nodes.iter().map(|running| running.node.clone()).collect();
+        let running = self.running_nodes();
         let find = |id: &NodeId| running.iter().find(|node| node.id == *id);
         let own = world.nodes().into_iter().filter(|id| id.region == self.id);
         let shown = own.min_by_key(|id| (find(id).is_none(), id.role != NodeRole::Core));
@@ -360,7 +364,8 @@ impl Region {
             replica.and_then(|replica| replica.trouble).map(|reason| format!("store: {reason}")),
         );
         for RunningNode { node, .. } in &inner.nodes {
-            reasons.extend(node.problems().iter().map(|problem| format!("{}: {problem}", node.id)));
+            let name = self.resources.world.name_of(&node.id);
+            reasons.extend(node.problems().iter().map(|problem| format!("{name}: {problem}")));
         }
         reasons
     }

@@ -52,7 +52,7 @@ pub(super) struct Resources {
     pub(super) limits: UpLimits,
     pub(super) services: Services,
     /// Absolute path of the data directory.
-    data_dir: PathBuf,
+    pub(super) data_dir: PathBuf,
 }
 
 /// The command-line settings of the mesh.
@@ -182,10 +182,13 @@ impl Resources {
     /// Fails if a server address is invalid.
     pub(super) fn regional(&self, region: RegionId) -> anyhow::Result<RegionCache> {
         let local = self.regional.get(&region).cloned().unwrap_or_default();
+        local.with_redis(region, self.redis_servers(region)).context("--redis")
+    }
+
+    pub(super) fn redis_servers(&self, region: RegionId) -> BTreeMap<ZoneId, RedisOptions> {
         let zones: Vec<_> = self.world.zones_of(region).map(|zone| zone.id).collect();
         let servers = self.redis.iter().filter(|(zone, _)| zones.contains(zone));
-        let servers = servers.map(|(zone, server)| (*zone, server.clone())).collect();
-        local.with_redis(region, servers).context("--redis")
+        servers.map(|(zone, server)| (*zone, server.clone())).collect()
     }
 
     pub(super) fn identity(&self, node: &NodeId) -> Identity {
@@ -231,15 +234,19 @@ fn for_each_pair(world: &World, mut f: impl FnMut(RegionId, RegionId, Duration, 
     }
 }
 
+pub(super) fn store_options(data: &Data, world: &World) -> EmbeddedOptions {
+    let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
+    let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
+    EmbeddedOptions::new(data.dir(), regions, zones)
+}
+
 fn open_store(
     data: &Data,
     world: &Arc<World>,
     settings: &ResourceOptions<'_>,
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
     let topology = Arc::clone(world);
-    let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
-    let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
-    let mut options = EmbeddedOptions::new(data.dir(), regions, zones);
+    let mut options = store_options(data, world);
     options.reserve = settings.limits.reserve;
     for name in settings.accept_loss {
         let region = world

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin::LogFormat;
-use config::{LoadError, Section as _, Table, section};
+use config::{LoadError, Section, Table, section};
 use wire::NodeRole;
 use wire::version::Feature;
 
@@ -18,21 +18,52 @@ section! {
     /// The node's identity and the files that all nodes share.
     #[derive(Clone, Debug)]
     pub(crate) struct IdentitySection {
-        /// This node's identity, as region/role/name. Must match its certificate.
-        node: String = required(r#""eu-west/core/1""#),
+        /// This node's identity, as region/role/name. Must match its certificate. Required,
+        /// unless `--node` or the `HEARTH_NODE` environment variable overrides it.
+        node_in_file as "node": Option<String> = optional(r#""eu-west/core/1""#),
         /// The world file, identical on all nodes. Paths are relative to this file.
         world: PathBuf = default(r#""world.toml""#),
         /// The file with the addresses of all nodes, identical on all nodes.
         nodes: PathBuf = default(r#""nodes.toml""#),
     }
+    internal {
+        /// The identity from the command line, the environment or the file.
+        node: String = String::new(),
+    }
+}
+
+/// The environment variable that overrides `node`.
+pub(super) const NODE_VARIABLE: &str = "HEARTH_NODE";
+
+/// Reads a node's file. `node`, or else [`NODE_VARIABLE`], overrides the identity in it.
+fn load<T: Section>(
+    path: &Path,
+    node: Option<&str>,
+    common: fn(&mut T) -> &mut Common,
+) -> Result<T, LoadError> {
+    let node = node.map(str::to_owned).or_else(|| std::env::var(NODE_VARIABLE).ok());
+    config::load(path, |root| {
+        if node.is_none() && !root.contains("node") {
+            root.error("missing key \"node\"", "set node = \"eu-west/core/1\", or HEARTH_NODE");
+        }
+        let mut config: T = root.read()?;
+        let identity = &mut common(&mut config).who;
+        identity.node = node.or_else(|| identity.node_in_file.clone())?;
+        Some(config)
+    })
 }
 
 section! {
     /// Connections to other nodes, and the certificates that authenticate them.
     #[derive(Clone, Debug)]
     pub(crate) struct MeshSection {
-        /// UDP listen address. Defaults to all interfaces and this node's port in nodes.toml.
+        /// UDP listen address. Defaults to all interfaces and this node's port in nodes.toml,
+        /// or 7400.
         bind: Option<SocketAddr> = optional(r#""0.0.0.0:7400""#),
+        /// The address that this node announces to the others: host:port, or an IP address with the
+        /// listening port. Defaults to its entry in nodes.toml or, for an edge that joins by
+        /// pattern, to `bind`. `--advertise` and `HEARTH_ADVERTISE` override it.
+        advertise: Option<String> = optional(r#""10.0.0.1""#),
         /// Certificate of the mesh CA (PEM). During a CA rotation, the file holds both the old and
         /// the new one.
         ca: PathBuf = default(r#""ca.pem""#),
@@ -41,10 +72,11 @@ section! {
         /// Private key for `cert` (PEM). The file must be readable only by its owner.
         key: PathBuf = default(r#""node.key.pem""#),
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
-        /// written by `hearth admin ca revoke`. A reload closes the links that use them.
+        /// written by `hearth admin ca revoke`. Links that use them are closed.
         revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
         /// Protocol features, such as "moves", that this node neither advertises nor uses. While
         /// all nodes withhold the features of a new version, you can roll back to the previous one.
+        /// The upgrade guide lists all features.
         withhold_features: Vec<Feature> = default("[]"),
     }
 }
@@ -95,9 +127,9 @@ section! {
     /// detected automatically.
     #[derive(Clone, Debug)]
     pub(crate) struct StoreSection {
-        /// Initial servers as host or host:port, preferably in this region. The others are
-        /// discovered.
-        contact_points: Vec<String> = required(r#"["10.0.0.21:9042", "10.0.0.22:9042"]"#),
+        /// Initial servers as host or host:port. The others are discovered. List servers of every
+        /// datacenter, so that the node can start while its own is down.
+        contact_points: Vec<String> = required(r#"["10.1.0.21:9042", "10.2.0.21:9042", "10.3.0.21:9042"]"#),
         /// The cluster's datacenter name for each region.
         datacenters: BTreeMap<String, String> = required(r#"{ eu-west = "dc1", us-east = "dc2", ap-south = "dc3" }"#),
         /// Replication factor per datacenter. With 3, a region tolerates the loss of one server.
@@ -177,6 +209,9 @@ section! {
         /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With
         /// "proxy-v2", a proxy connection without a PROXY protocol version 2 header is closed.
         proxies_tell: ProxyProtocol = default(r#""proxy-v2""#),
+        /// After SIGTERM, the edge reports not ready but serves normally for this long before it
+        /// drains, so that load balancers stop sending it new connections first.
+        shutdown_delay_seconds: u64 = default("5"),
         /// When the edge drains, it spreads the disconnection of its sessions over this time. Must
         /// be less than `drain_seconds`.
         spread_seconds: u64 = default("10"),
@@ -259,6 +294,7 @@ section! {
         mesh: MeshSection = nested(),
         admin: AdminSection = nested(),
         log: LogSection = nested(),
+        telemetry: crate::traces::Config = nested(),
         shutdown: ShutdownSection = nested(),
     }
     internal {
@@ -271,10 +307,11 @@ impl Common {
     /// Resolves its own paths and `others` relative to the configuration file.
     fn resolve_paths<'a>(&'a mut self, file: &Path, others: impl Iterator<Item = &'a mut PathBuf>) {
         file.clone_into(&mut self.file);
-        let Self { who: identity, mesh, admin, .. } = self;
+        let Self { who: identity, mesh, admin, telemetry, .. } = self;
         let own =
             [&mut identity.world, &mut identity.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
         let optional = admin.token_file.iter_mut().chain(&mut mesh.revoked);
+        let optional = optional.chain(&mut telemetry.headers_file);
         for path in own.into_iter().chain(optional).chain(others) {
             *path = config::resolve_path(file, path);
         }
@@ -294,7 +331,12 @@ section! {
 
 impl CoreConfig {
     pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
-        let mut config: Self = config::load(path, |root| root.read())?;
+        Self::read_as(path, None)
+    }
+
+    /// Like `read`, but `node` overrides the identity.
+    pub(crate) fn read_as(path: &Path, node: Option<&str>) -> Result<Self, LoadError> {
+        let mut config = load::<Self>(path, node, |config| &mut config.common)?;
         let Self { common, store, services, .. } = &mut config;
         let StoreSection { password_file, tls_ca, tls_cert, tls_key, kms_file, .. } = store;
         let files = [password_file, tls_ca, tls_cert, tls_key, &mut services.file];
@@ -317,8 +359,9 @@ section! {
 }
 
 impl EdgeConfig {
-    pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
-        let mut config: Self = config::load(path, |root| root.read())?;
+    /// Reads the file. `node` overrides the identity in it.
+    pub(crate) fn read_as(path: &Path, node: Option<&str>) -> Result<Self, LoadError> {
+        let mut config = load::<Self>(path, node, |config| &mut config.common)?;
         let Self { common, edge, auth, redis, .. } = &mut config;
         let RedisSection { password_file, tls_ca, tls_cert, tls_key, .. } = redis;
         let files = [&mut edge.tls_cert, &mut edge.tls_key, &mut edge.tls_tickets];
@@ -355,6 +398,13 @@ impl Role {
         }
     }
 
+    pub(super) fn common_mut(&mut self) -> &mut Common {
+        match self {
+            Self::Core(config) | Self::Worker(config) => &mut config.common,
+            Self::Edge(config) => &mut config.common,
+        }
+    }
+
     pub(crate) fn node_role(&self) -> NodeRole {
         match self {
             Self::Core(_) => NodeRole::Core,
@@ -377,7 +427,7 @@ impl Role {
 pub fn core_example() -> String {
     let intro = "Configuration of a core node, which orders, stores and distributes messages.\n\
                  Usage: hearth core --config core.toml";
-    config::example(intro, CoreConfig::FIELDS)
+    node_example(intro, "core", CoreConfig::FIELDS)
 }
 
 /// Returns an example `worker.toml`.
@@ -386,8 +436,7 @@ pub fn worker_example() -> String {
     let intro = "Configuration of a worker node, which runs services outside the cores.\n\
                  Usage: hearth worker --config worker.toml";
     let without_limits = &CoreConfig::FIELDS[..CoreConfig::FIELDS.len() - 1];
-    config::example(intro, without_limits)
-        .replace("eu-west/core/1", "eu-west/worker/1")
+    node_example(intro, "worker", without_limits)
         .replace("#file = \"services.toml\"  # optional", "file = \"services.toml\"")
 }
 
@@ -396,7 +445,28 @@ pub fn worker_example() -> String {
 pub fn edge_example() -> String {
     let intro = "Configuration of an edge node, which accepts client connections.\n\
                  Usage: hearth edge --config edge.toml";
-    config::example(intro, EdgeConfig::FIELDS).replace("eu-west/core/1", "eu-west/edge/1")
+    node_example(intro, "edge", EdgeConfig::FIELDS)
+}
+
+fn node_example(intro: &str, role: &str, fields: &'static [config::Field]) -> String {
+    let node = format!("node = \"eu-west/{role}/1\"");
+    config::example(intro, fields).replace("#node = \"eu-west/core/1\"  # optional", &node)
+}
+
+/// Returns an example `services.toml`. Subsections are commented out, because they need
+/// credentials or names.
+#[must_use]
+pub fn services_example() -> String {
+    let intro = "The services of a core or worker. Remove a section to disable its service.";
+    let (mut text, mut is_subsection) = (String::new(), false);
+    for line in config::example(intro, crate::services::Services::FIELDS).lines() {
+        if line.starts_with('[') {
+            is_subsection = line.contains('.');
+        }
+        let is_disabled = is_subsection && !line.is_empty() && !line.starts_with('#');
+        text.extend([if is_disabled { "#" } else { "" }, line, "\n"]);
+    }
+    text
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
-//! The console of a deployed node. It shows all nodes in `nodes.toml`, and accepts only the admin
-//! commands that this node can execute itself.
+//! The console of a deployed node. It shows the nodes in `nodes.toml` and the live edges of its
+//! pools, and accepts only the admin commands that this node can execute itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admin::AdminCommand;
@@ -38,13 +39,17 @@ impl Process {
         tasks.spawn_until_stop("reports", reports::serve(node.mesh.clone(), tasks.clone(), report));
         tasks.spawn_until_stop("recorder", async move {
             let health = || (this.shared.lifecycle.state(), this.readiness());
-            observation::record(&node, &this.shared.recorder, health, || this.replicas()).await;
+            let is_core = node.id.role == NodeRole::Core;
+            let replicas = || if is_core { this.store_replicas() } else { Vec::new() };
+            observation::record(&node, &this.shared.recorder, health, replicas).await;
         });
     }
 
-    /// Returns the state of each region's datacenter, as seen by a core's connections.
-    fn replicas(&self) -> Vec<Replicas> {
-        let (Role::Core(config), Some(store)) = (&self.shared.role, self.shared.store.get()) else {
+    /// Returns the state of each region's datacenter, as seen by this node's connections.
+    pub(super) fn store_replicas(&self) -> Vec<Replicas> {
+        let (Role::Core(config) | Role::Worker(config), Some(store)) =
+            (&self.shared.role, self.shared.store.get())
+        else {
             return Vec::new();
         };
         let total = u8::try_from(config.store.copies.get()).unwrap_or(u8::MAX);
@@ -76,7 +81,14 @@ impl Process {
 #[async_trait]
 impl Deployment for Process {
     fn nodes(&self) -> Vec<NodeId> {
-        self.shared.addresses.borrow().iter().map(|(node, _)| node.clone()).collect()
+        let mut nodes = BTreeSet::from([self.shared.context.node.clone()]);
+        let addresses = self.shared.addresses.borrow().clone();
+        nodes.extend(addresses.iter().map(|(node, _)| node.clone()));
+        if let Some(node) = self.shared.node.get() {
+            let members = node.mesh.membership().borrow().clone();
+            nodes.extend(members.nodes.keys().filter(|id| addresses.url_of(id).is_some()).cloned());
+        }
+        nodes.into_iter().collect()
     }
 
     async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {

@@ -3,18 +3,21 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use mesh::{Admission, Identity, InvalidSerial};
 use topology::World;
-use topology::{Address, Addresses};
+use topology::{Address, Addresses, HostPort};
 use wire::{NodeId, NodeRole};
 
 use super::config::{Common, MeshSection};
 use crate::authority;
+
+/// The mesh port of an edge that joins by pattern and has no `[mesh] bind`.
+const DEFAULT_PORT: u16 = 7400;
 
 /// The node's settings, read at startup. [`super::reload`] rereads the parts that can change.
 pub(crate) struct NodeContext {
@@ -26,8 +29,10 @@ pub(crate) struct NodeContext {
     pub(crate) name: String,
     /// The name of the node's region.
     pub(crate) region: String,
-    /// The node's own entry in `nodes.toml`.
+    /// The node's own entry in `nodes.toml`, or its equivalent for an edge that joins by pattern.
     pub(crate) address: Address,
+    /// The address that the node announces to its peers.
+    pub(crate) advertised: HostPort,
 }
 
 impl NodeContext {
@@ -51,16 +56,12 @@ impl NodeContext {
             );
         }
         let addresses = Addresses::read(&common.who.nodes, &world)?;
-        let nodes = common.who.nodes.display();
-        let address = addresses.get(&node).cloned();
-        let address = address.with_context(|| {
-            format!(
-                "{nodes} has no address for {name}: add [[node]] id = \"{name}\" and mesh = \
-             \"host:port\""
-            )
-        })?;
+        let address = own_address(common, &node, &addresses)?;
+        let advertised =
+            advertised(&common.mesh, address.mesh.port)?.unwrap_or_else(|| address.mesh.clone());
         let region = world.region_name(node.region);
-        let context = Self { common: common.clone(), world, node, name, region, address };
+        let context =
+            Self { common: common.clone(), world, node, name, region, address, advertised };
         // Check that the certificate belongs to this node before anything is started.
         context.check_certificate()?;
         Ok(context)
@@ -106,19 +107,19 @@ impl NodeContext {
     /// # Errors
     /// Fails if the revocation list is unreadable or invalid.
     pub(crate) fn admission(&self, addresses: &Addresses) -> anyhow::Result<Admission> {
-        let named = addresses.iter().map(|(node, _)| node.clone()).collect();
         let revoked = match &self.common.mesh.revoked {
             Some(file) => read_revoked(file)?,
             None => BTreeSet::new(),
         };
-        Ok(Admission { allowlist: Some(named), revoked })
+        Ok(admission_of(addresses, revoked))
     }
 
     fn check_certificate(&self) -> anyhow::Result<()> {
         let cert = self.common.mesh.cert.display();
-        let certified = self.identity()?.node().with_context(|| format!("[mesh] cert: {cert}"))?;
-        if certified != self.node {
-            let (certified, name) = (self.world.name_of(&certified), &self.name);
+        let certified =
+            self.identity()?.subject().with_context(|| format!("[mesh] cert: {cert}"))?;
+        if !certified.matches(&self.node) {
+            let (certified, name) = (self.world.name_of_pattern(&certified), &self.name);
             bail!(
                 "[mesh] cert: {cert} belongs to {certified}, not to {name}: issue one with \
                  `hearth admin ca issue --node {name}`"
@@ -134,8 +135,57 @@ impl NodeContext {
 
     /// Returns the listen address of the mesh endpoint.
     pub(crate) fn mesh_bind(&self, mesh: &MeshSection) -> SocketAddr {
-        mesh.bind.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.address.mesh.port)))
+        let any = if self.advertised.host.contains(':') {
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED)
+        } else {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED)
+        };
+        mesh.bind.unwrap_or(SocketAddr::new(any, self.address.mesh.port))
     }
+}
+
+pub(super) fn admission_of(addresses: &Addresses, revoked: BTreeSet<String>) -> Admission {
+    let listed = addresses.iter().map(|(node, _)| node.clone()).collect();
+    Admission { allowlist: Some(listed), edge_pools: addresses.pools().collect(), revoked }
+}
+
+/// Returns the node's entry in `addresses`, or builds one if it is an edge that joins by pattern.
+pub(super) fn own_address(
+    common: &Common,
+    node: &NodeId,
+    addresses: &Addresses,
+) -> anyhow::Result<Address> {
+    if let Some(address) = addresses.get(node) {
+        return Ok(address.clone());
+    }
+    let (name, nodes) = (&common.who.node, common.who.nodes.display());
+    let Some(url) = addresses.url_of(node) else {
+        bail!(
+            "{nodes} has no address for {name}: add [[node]] id = \"{name}\" and mesh = \
+             \"host:port\""
+        );
+    };
+    let bound = common.mesh.bind.filter(|bind| !bind.ip().is_unspecified());
+    let bound = bound.map(|bind| HostPort { host: bind.ip().to_string(), port: bind.port() });
+    let Some(mesh) = advertised(&common.mesh, DEFAULT_PORT)?.or(bound) else {
+        bail!("{name} joins by pattern and must announce its address: pass --advertise IP");
+    };
+    Ok(Address { mesh, url: Some(url.to_owned()) })
+}
+
+/// Parses `[mesh] advertise`. `default_port` applies if neither it nor `bind` has a port.
+fn advertised(mesh: &MeshSection, default_port: u16) -> anyhow::Result<Option<HostPort>> {
+    let Some(text) = &mesh.advertise else { return Ok(None) };
+    let address = if text.parse::<IpAddr>().is_ok() {
+        HostPort { host: text.clone(), port: mesh.bind.map_or(default_port, |bind| bind.port()) }
+    } else {
+        text.parse::<HostPort>()
+            .with_context(|| format!("advertise: {text:?} is not an IP address"))?
+    };
+    if address.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+        bail!("advertise: other nodes cannot connect to {text}; use this machine's address");
+    }
+    Ok(Some(address))
 }
 
 /// Reads the file that the configuration key `key` names.
@@ -155,7 +205,7 @@ pub fn read_world(path: &Path) -> anyhow::Result<World> {
 }
 
 /// Reads the serial numbers from a certificate revocation list.
-fn read_revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
+pub(super) fn read_revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
     let file = path.display();
     let text = read_text(path, "[mesh] revoked")?;
     Admission::parse_revoked(&text).map_err(|InvalidSerial { line, text }| {

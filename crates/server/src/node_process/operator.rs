@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::Process;
+use super::region_change::Rollout;
 use crate::assembly::Node;
 use crate::residency::Report;
 
@@ -103,6 +104,10 @@ impl Process {
             | AdminCommand::EndSessions { .. } => {
                 return node.execute(&self.shared.context.world, command).await;
             }
+            AdminCommand::Rollout => {
+                return Ok(json!(Rollout::observe(node, &self.shared.addresses.borrow())));
+            }
+            AdminCommand::CopyFiles(zone) => return self.shared.file_copies.poll(node, *zone),
             AdminCommand::Residency => return Box::pin(self.residency(node)).await,
             AdminCommand::Kill(_)
             | AdminCommand::Restore(_)

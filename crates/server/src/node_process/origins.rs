@@ -52,7 +52,7 @@ impl Origin {
 /// of an edge's URL.
 pub(super) fn allows(configured: &[Origin], addresses: &Addresses, origin: &str) -> bool {
     configured.iter().any(|allowed| allowed.matches(origin))
-        || addresses.edges().any(|(_, _, url)| origin_of(url).is_some_and(|own| own == origin))
+        || addresses.urls().any(|url| origin_of(url).is_some_and(|own| own == origin))
 }
 
 /// Returns the origin of an HTTP or HTTPS URL.

@@ -22,6 +22,14 @@ pub(super) fn region_cache(
     world: &World,
     region: RegionId,
 ) -> anyhow::Result<RegionCache> {
+    RegionCache::in_process().with_redis(region, servers(config, world, region)?).context("[redis]")
+}
+
+pub(super) fn servers(
+    config: &RedisSection,
+    world: &World,
+    region: RegionId,
+) -> anyhow::Result<BTreeMap<ZoneId, RedisOptions>> {
     let options = options(config).context("[redis]")?;
     let mut servers = BTreeMap::new();
     for (zone, addresses) in &config.zones {
@@ -36,7 +44,7 @@ pub(super) fn region_cache(
         let (name, addresses) = (zone.clone(), addresses.clone());
         servers.insert(id, RedisOptions { name, servers: addresses, ..options.clone() });
     }
-    RegionCache::in_process().with_redis(region, servers).context("[redis]")
+    Ok(servers)
 }
 
 /// Validates one entry of `[redis] zones` and returns the zone's ID.

@@ -6,46 +6,124 @@
 //! disagree about shard ownership. A change to it is rejected, and the previous world stays in
 //! effect.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::ReloadOutcome;
 use anyhow::{Context as _, bail};
+use mesh::Admission;
 use tokio::runtime::Handle;
-use topology::World;
+use topology::{Jwks, World};
 
-use super::config::Role;
+use super::config::{Common, EdgeConfig, Role};
+use super::context::{admission_of, own_address, read_revoked, read_world};
 use super::{Process, store_credentials, tls};
 use crate::assembly::Component;
+
+/// A group of files that are applied together.
+#[derive(Clone, Copy)]
+pub(super) enum Part {
+    Mesh,
+    EdgeTls,
+    Store,
+    World,
+    Addresses,
+    Revocations,
+}
+
+impl Part {
+    pub(super) const ALL: [Self; 6] =
+        [Self::Mesh, Self::EdgeTls, Self::Store, Self::World, Self::Addresses, Self::Revocations];
+
+    /// Returns the files that a reload of this part reads.
+    pub(super) fn files(self, role: &Role) -> Vec<PathBuf> {
+        let Common { who, mesh, .. } = role.common();
+        let configured = |files: &[&Option<PathBuf>]| -> Vec<PathBuf> {
+            files.iter().copied().flatten().cloned().collect()
+        };
+        match (self, role) {
+            (Self::Mesh, _) => vec![mesh.cert.clone(), mesh.key.clone(), mesh.ca.clone()],
+            (Self::EdgeTls, Role::Edge(EdgeConfig { edge, .. })) => {
+                configured(&[&edge.tls_cert, &edge.tls_key, &edge.tls_tickets])
+            }
+            (Self::Store, Role::Core(config) | Role::Worker(config)) => {
+                let store = &config.store;
+                configured(&[&store.password_file, &store.tls_ca, &store.tls_cert, &store.tls_key])
+            }
+            (Self::EdgeTls, Role::Core(_) | Role::Worker(_)) | (Self::Store, Role::Edge(_)) => {
+                Vec::new()
+            }
+            (Self::World, _) => world_files(&who.world),
+            (Self::Addresses, _) => vec![who.nodes.clone()],
+            (Self::Revocations, _) => configured(&[&mesh.revoked]),
+        }
+    }
+}
+
+/// Returns the world file and the key files of its identity providers.
+fn world_files(path: &Path) -> Vec<PathBuf> {
+    let mut files = vec![path.to_owned()];
+    let Ok(world) = read_world(path) else { return files };
+    for provider in world.tenants.iter().flat_map(|tenant| &tenant.providers) {
+        if let Some(Jwks::File(file)) = &provider.jwks {
+            files.push(config::resolve_path(path, file));
+        }
+    }
+    files
+}
+
+/// Logs and counts the outcome of reloading one part.
+pub(super) fn report(outcome: &Result<Vec<String>, String>) {
+    match outcome {
+        Ok(applied) => {
+            metrics::counter!("hearth_config_reloads_total", "outcome" => "applied").increment(1);
+            applied.iter().for_each(|what| tracing::info!(what, "reloaded"));
+        }
+        Err(why) => {
+            metrics::counter!("hearth_config_reloads_total", "outcome" => "rejected").increment(1);
+            tracing::error!(why, "reload failed, keeping the previous configuration");
+        }
+    }
+}
 
 impl Process {
     /// Reloads all parts independently, so that an error in one does not block the others.
     pub(super) fn reload_all(&self) -> ReloadOutcome {
         let mut reloaded = ReloadOutcome::default();
-        let mut record = |what: anyhow::Result<Vec<String>>| match what {
-            Ok(applied) => reloaded.taken.extend(applied),
-            Err(why) => reloaded.refused.push(format!("{why:#}").replace('\n', " ")),
-        };
-        record(self.renew());
-        record(self.renew_edge());
-        record(self.renew_store());
-        record(self.reload_world());
-        record(self.reload_addresses());
-        for what in &reloaded.taken {
-            tracing::info!(what, "reloaded");
-        }
-        for why in &reloaded.refused {
-            tracing::error!(why, "reload failed, keeping the previous configuration");
+        for part in Part::ALL {
+            let outcome = self.reload_part(part);
+            report(&outcome);
+            match outcome {
+                Ok(applied) => reloaded.taken.extend(applied),
+                Err(why) => reloaded.refused.push(why),
+            }
         }
         reloaded
+    }
+
+    /// Returns what was applied, or why nothing was. Blocks.
+    pub(super) fn reload_part(&self, part: Part) -> Result<Vec<String>, String> {
+        let _reloading = self.shared.reloading[part as usize].lock();
+        let outcome = match part {
+            Part::Mesh => self.renew(),
+            Part::EdgeTls => self.renew_edge(),
+            Part::Store => self.renew_store(),
+            Part::World => self.reload_world(),
+            Part::Addresses => self.reload_addresses(&mut self.shared.admission.lock()),
+            Part::Revocations => self.reload_revocations(&mut self.shared.admission.lock()),
+        };
+        outcome.map_err(|why| format!("{why:#}").replace('\n', " "))
     }
 
     fn renew(&self) -> anyhow::Result<Vec<String>> {
         let context = &self.shared.context;
         let cert = &context.common.mesh.cert;
         let identity = context.identity()?;
-        self.node()?.mesh.renew(identity).with_context(|| format!("[mesh] {}", cert.display()))?;
-        self.publish_mesh_metrics();
+        let mesh = &self.node()?.mesh;
+        // A certificate and a CA file that do not belong together would close every link.
+        let renewed = identity.verify().and_then(|()| mesh.renew(identity));
+        renewed.with_context(|| format!("[mesh] {}", cert.display()))?;
+        self.shared.expiries.set_mesh(mesh.certificate_expiry());
         Ok(vec![format!("{}: new mesh connections use this certificate", cert.display())])
     }
 
@@ -55,6 +133,7 @@ impl Process {
             return Ok(Vec::new());
         };
         if let Component::Edge(edge) = &self.node()?.component {
+            self.shared.expiries.set_edge(&tls);
             edge.renew_tls(tls);
         }
         let cert = config.edge.tls_cert.as_deref().unwrap_or(Path::new("")).display();
@@ -92,7 +171,6 @@ impl Process {
         context.world.reload_tenants(&world).with_context(|| file.to_string())?;
         let node = self.node()?;
         node.mesh.set_world(world.digests());
-        self.publish_mesh_metrics();
         let mut applied = vec![format!("{file}: {} tenants", world.tenants.len())];
         if let (Component::Edge(edge), Some(verifier)) = (&node.component, verifier) {
             edge.set_tenant_limits(&world);
@@ -103,15 +181,19 @@ impl Process {
         Ok(applied)
     }
 
-    fn reload_addresses(&self) -> anyhow::Result<Vec<String>> {
-        let context = &self.shared.context;
+    fn reload_addresses(&self, admission: &mut Admission) -> anyhow::Result<Vec<String>> {
+        let (context, mesh) = (&self.shared.context, &self.node()?.mesh);
         let file = context.common.who.nodes.display();
         let addresses = context.addresses()?;
-        if addresses.get(&context.node) != Some(&context.address) {
+        if !own_address(&context.common, &context.node, &addresses)
+            .is_ok_and(|own| own == context.address)
+        {
             bail!("{file}: this node's own entry has changed: restart it to apply the file");
         }
         let old = self.shared.addresses.borrow().clone();
-        let removed = old.iter().filter(|(node, _)| addresses.get(node).is_none());
+        let removed = old
+            .iter()
+            .filter(|(node, _)| addresses.get(node).is_none() && addresses.url_of(node).is_none());
         let removed = removed.map(|(node, _)| {
             format!(
                 "{file}: {} is no longer listed: its link is closed",
@@ -120,13 +202,19 @@ impl Process {
         });
         let mut applied: Vec<_> = removed.collect();
         applied.insert(0, format!("{file}: the addresses of {} nodes", addresses.iter().count()));
-        let admission = context.admission(&addresses)?;
-        if !admission.revoked.is_empty() {
-            applied.push(format!("{} revoked certificates", admission.revoked.len()));
-        }
+        *admission = admission_of(&addresses, admission.revoked.clone());
+        // Admit new nodes before they are dialed.
+        mesh.set_admission(admission.clone());
         self.shared.addresses.send_replace(Arc::new(addresses));
-        self.node()?.mesh.set_admission(admission);
         Ok(applied)
+    }
+
+    fn reload_revocations(&self, admission: &mut Admission) -> anyhow::Result<Vec<String>> {
+        let Some(file) = &self.shared.context.common.mesh.revoked else { return Ok(Vec::new()) };
+        let mesh = &self.node()?.mesh;
+        admission.revoked = read_revoked(file)?;
+        mesh.set_admission(admission.clone());
+        Ok(vec![format!("{} revoked certificates", admission.revoked.len())])
     }
 }
 

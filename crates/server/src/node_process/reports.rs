@@ -46,9 +46,9 @@ pub(super) async fn serve<F>(mesh: Mesh, tasks: Tasks, report: F)
 where
     F: Fn(Cursor) -> Report + Clone + Send + 'static,
 {
-    // This map is bounded, because only the nodes in `nodes.toml` can connect.
     let mut permits = HashMap::<NodeId, Arc<Semaphore>>::new();
     while let Some(channel) = mesh.accept_report().await {
+        permits.retain(|_, semaphore| semaphore.available_permits() < RESPONSES_PER_WINDOW);
         let semaphore = permits.entry(channel.peer().clone());
         let semaphore = semaphore.or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_PER_WINDOW)));
         let Ok(permit) = Arc::clone(semaphore).try_acquire_owned() else { continue };

@@ -1,16 +1,14 @@
 //! The `/readyz` and `/status` responses of a deployed node.
 
+use std::sync::atomic::Ordering;
+
 use admin::Readiness;
-use tasks::clock;
 use wire::{NodeId, NodeRole};
 
 use super::Process;
 use super::lifecycle::State;
 use crate::assembly::{Component, Node, panic_problem};
 use crate::status::Status;
-
-/// `/readyz` warns if the certificate expires in fewer days than this.
-const CERTIFICATE_DAYS_MIN: u64 = 14;
 
 impl Process {
     /// Returns whether this node should receive work. A missing peer is a warning and does not make
@@ -28,6 +26,10 @@ impl Process {
         if shared.context.node.role != NodeRole::Edge {
             reasons.extend(shared.health.problems());
         }
+        if shared.is_resolving.load(Ordering::Relaxed) {
+            reasons.push(format!("mesh: waiting for {} to resolve", shared.context.advertised));
+        }
+        reasons.extend(shared.expiries.problems());
         let panicked = shared.tasks.panicked();
         reasons.extend(panicked.into_iter().map(panic_problem));
         let Some(node) = shared.node.get() else { return Readiness::from_reasons(reasons) };
@@ -42,7 +44,7 @@ impl Process {
             let name = shared.context.world.name_of(id);
             format!("mesh: {name} uses a different world file than this node")
         }));
-        reasons.extend(expiry_warning(node));
+        reasons.extend(shared.expiries.warnings());
         Readiness { ready, reasons }
     }
 
@@ -58,8 +60,9 @@ impl Process {
         }
     }
 
-    /// Returns a reason if the node is isolated. An edge or worker needs a live core. A core needs
-    /// another live core, if any is configured, because otherwise it may itself be partitioned.
+    /// Returns a reason if the node is isolated. An edge or worker needs a live core. A core that
+    /// sees no other is ready once it serves their shards. If they still hold their leases, it is
+    /// the one that is partitioned.
     fn isolation(&self, node: &Node) -> Option<String> {
         let membership = node.mesh.membership();
         let members = membership.borrow();
@@ -71,8 +74,15 @@ impl Process {
             Component::Edge(_) | Component::Worker(_) => {
                 none_up.then(|| "mesh: no core is up".to_owned())
             }
-            Component::Core(_) => (configured > 0 && none_up)
-                .then(|| format!("mesh: none of {configured} other cores is up")),
+            Component::Core(own) => {
+                let serves_alone = || {
+                    let status = own.status();
+                    let mut owners = status.shards.iter().filter_map(|shard| shard.owner.as_ref());
+                    status.serving().next().is_some() && owners.all(|owner| *owner == node.id)
+                };
+                (configured > 0 && none_up && !serves_alone())
+                    .then(|| format!("mesh: none of {configured} other cores is up"))
+            }
         }
     }
 
@@ -93,16 +103,4 @@ impl Process {
             (shared.context.node.role != NodeRole::Edge).then(|| shared.health.problems());
         serde_json::json!(status)
     }
-}
-
-/// Returns a warning if the node's certificate expires soon.
-fn expiry_warning(node: &Node) -> Option<String> {
-    let left = node.mesh.certificate_expiry().saturating_sub(clock::unix_time().as_secs());
-    let days = left / (24 * 60 * 60);
-    (days < CERTIFICATE_DAYS_MIN).then(|| {
-        format!(
-            "mesh: this node's certificate expires in {days} days: run `hearth admin ca renew`, \
-         then reload"
-        )
-    })
 }

@@ -83,6 +83,9 @@ pub(crate) fn options(
     let (store, file) = (&config.store, config.common.file.display());
     let mut datacenters = Vec::new();
     for (name, datacenter) in &store.datacenters {
+        if world.retired.iter().any(|region| region.name == *name) {
+            continue;
+        }
         let Some(region) = world.region_by_name(name) else {
             bail!(
                 "{file}: [store] datacenters: the world has no region {name:?}: remove it, \
@@ -103,6 +106,8 @@ pub(crate) fn options(
     }
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     Ok(ScyllaOptions {
+        standby: world.zones.iter().find_map(|zone| zone.standby),
+        retired: world.retired.iter().map(|region| region.id).collect(),
         founding_params: world.zones.iter().map(|zone| (zone.id, zone.founding_line())).collect(),
         log_retention: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
         copies: store.copies.get(),
@@ -190,6 +195,10 @@ async fn try_to_open(
                 .context(format!("hearth admin schema apply --config {file}")),
         )
     })?;
+    for zone in world.zones_of(options.region) {
+        // A node that waits here starts as soon as the restore has finished.
+        backup::status::ensure_restored(&*store, zone).await.map_err(OpenFailure::Unavailable)?;
+    }
     let store = unlock(store, world, options.region, kms).await.map_err(|error| match error {
         KeyError::Store { .. } => OpenFailure::Unavailable(error.into()),
         KeyError::Rejected { .. } => OpenFailure::Permanent(error.into()),
@@ -247,7 +256,7 @@ pub(crate) async fn connect_once(
 }
 
 /// Formats all schema issues and their fixes as one line.
-fn format_issues(issues: &[SchemaIssue], file: &str) -> String {
+pub(super) fn format_issues(issues: &[SchemaIssue], file: &str) -> String {
     // Most issues of a new cluster have the same fix, so they are summarized as a count.
     let missing = issues.iter().filter(|issues| issues.hint == "apply the schema").count();
     let mut all: Vec<_> = issues

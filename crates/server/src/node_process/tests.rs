@@ -1,4 +1,6 @@
 mod console;
+mod scrape;
+mod watching;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +31,7 @@ impl ConfigDir {
         dir.write("world.toml", &world(""));
         dir.write("nodes.toml", &format!("{CORE}{EDGE}"));
         let edge = "node = \"eu-west/edge/1\"\n[mesh]\nbind = \"127.0.0.1:0\"\n[edge]\nbind = \"127.0.0.1:0\"\n\
-                    spread_seconds = 0\n[shutdown]\ndrain_seconds = 20\n[admin]\nbind = \"127.0.0.1:0\"\n";
+                    spread_seconds = 0\nshutdown_delay_seconds = 0\n[shutdown]\ndrain_seconds = 20\n[admin]\nbind = \"127.0.0.1:0\"\n";
         dir.write("edge.toml", edge);
         dir.issue("r1/edge/1");
         StreamKey::load_or_create(&dir.path("keys")).unwrap();
@@ -52,7 +54,7 @@ impl ConfigDir {
     }
 
     fn process(&self) -> anyhow::Result<Process> {
-        Process::new(Role::Edge(EdgeConfig::read(&self.path("edge.toml"))?))
+        Process::new(Role::Edge(EdgeConfig::read_as(&self.path("edge.toml"), None)?))
     }
 
     async fn started(&self) -> Process {
@@ -293,4 +295,62 @@ fn an_edge_never_creates_keys_and_trusts_the_development_key_only_if_configured(
         error()
     );
     assert!(!Path::new(&dir.path("keys")).exists());
+}
+
+#[tokio::test]
+async fn an_edge_that_joins_by_pattern_announces_its_own_address() {
+    let dir = ConfigDir::new();
+    dir.write("nodes.toml", &format!("{CORE}[[node]]\nid = 'eu-west/edge/*'\nurl = 'http://pool'"));
+    dir.issue("r1/edge/*");
+    let process = dir.started().await;
+    assert_ne!(process.node().unwrap().mesh.local_addr().port(), 0);
+    assert!(process.node().unwrap().mesh.has_edge_pool() && process.reload().refused.is_empty());
+    process.shutdown().await;
+    for (mesh, expected) in [
+        ("", "pass --advertise"),
+        ("advertise = '0.0.0.0'", "cannot connect to"),
+        ("advertise = 'fd00::7'", "[fd00::7]:7400 on [::]:7400"),
+        ("advertise = 'pod:9'", "pod:9 on 0.0.0.0:9"),
+    ] {
+        dir.write("edge.toml", &format!("node = 'eu-west/edge/a'\n[mesh]\n{mesh}"));
+        let outcome = dir.process().map(|process| {
+            let context = &process.shared.context;
+            format!("{} on {}", context.advertised, context.mesh_bind(&context.common.mesh))
+        });
+        let outcome = outcome.unwrap_or_else(|error| error.to_string());
+        assert!(outcome.contains(expected), "{outcome}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_waits_for_its_own_name_to_resolve() {
+    let dir = ConfigDir::new();
+    // This host has no address in the family of `bind`, and its lookup needs no DNS server.
+    dir.write("nodes.toml", &EDGE.replace("127.0.0.1", "[::1]"));
+    let process = dir.process().unwrap();
+    assert!(tokio::time::timeout(TIMEOUT, Box::pin(process.start())).await.is_err());
+    assert_eq!(process.readiness().reasons[1], "mesh: waiting for [::1]:7400 to resolve");
+}
+
+#[tokio::test]
+async fn an_edge_serves_during_its_shutdown_delay() {
+    let dir = ConfigDir::new();
+    let edge = fs::read_to_string(dir.path("edge.toml")).unwrap();
+    dir.write("edge.toml", &edge.replace("delay_seconds = 0", "delay_seconds = 3600"));
+    let process = dir.started().await;
+    let Component::Edge(edge) = &process.node().unwrap().component else { panic!("not an edge") };
+    let (http, url) =
+        (client::http::Plain::new(Arc::new(OsNet)), format!("http://{}", edge.local_addr()));
+    let request = http::Request::get(format!("{url}/v1/config")).body(bytes::Bytes::new()).unwrap();
+    tokio::select! {
+        biased;
+        () = process.shutdown() => panic!("the edge did not wait"),
+        response = http.send(request) => {
+            let response = response.unwrap();
+            assert_eq!(response.status(), http::StatusCode::OK);
+            assert_eq!(response.headers()["connection"], "close");
+        }
+    }
+    assert_eq!(process.readiness().reasons[0], "the node is shutting down");
+    assert!(!edge.status().draining);
 }

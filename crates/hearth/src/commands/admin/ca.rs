@@ -10,7 +10,7 @@ use cli_io::out;
 use mesh::{Admission, MeshCa};
 use server::authority;
 use server::node_process::read_world;
-use wire::NodeId;
+use wire::NodePattern;
 
 const CERT: &str = "node.pem";
 const KEY: &str = "node.key.pem";
@@ -45,7 +45,8 @@ pub(crate) enum Command {
         /// Directory containing the CA
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Node to issue the certificate for, as REGION/ROLE/NAME
+        /// Node to issue the certificate for, as REGION/ROLE/NAME. With `*` as the name, all nodes
+        /// of that region and role can share it
         #[arg(long, value_name = "NODE")]
         node: String,
         /// World file that defines the node's region
@@ -64,11 +65,8 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Replace a node's certificate and key with new ones. The node uses them after a reload
-    #[command(
-        after_help = "Example:\n  hearth admin ca renew --dir ca --out eu-west-core-1 && curl -X POST -H \"authorization: \
-                            Bearer $ADMIN_TOKEN\" http://127.0.0.1:9400/reload"
-    )]
+    /// Replace a node's certificate and key with new ones. A running node uses them within seconds
+    #[command(after_help = "Example:\n  hearth admin ca renew --dir ca --out eu-west-core-1")]
     Renew {
         /// Directory containing the CA
         #[arg(long, value_name = "DIR")]
@@ -83,7 +81,7 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Add a certificate to a revocation list. Nodes that reload the list close the links
+    /// Add a certificate to a revocation list. Nodes that have the list close the links
     /// authenticated with that certificate
     #[command(
         after_help = "Example:\n  hearth admin ca revoke --cert eu-west-core-1/node.pem --list revoked.txt"
@@ -149,7 +147,7 @@ fn issue(
     force: bool,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let world = read_world(world)?;
-    let node = world.parse_node_name(node).context("--node")?;
+    let node = world.parse_node_pattern(node).context("--node")?;
     let ca = authority::load(dir)?;
     let existing = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
     if let Some(existing) = existing.iter().find(|path| path.exists())
@@ -163,10 +161,13 @@ fn issue(
     write(&ca, &node, out, days)
 }
 
-fn write(ca: &MeshCa, node: &NodeId, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
+fn write(ca: &MeshCa, node: &NodePattern, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
     let issued = ca.issue_pem(node, days)?;
-    let files =
-        [(CERT, issued.cert.as_str()), (KEY, &issued.key), (authority::CERT_FILE, ca.cert_pem())];
+    // During a CA rotation the file holds both CAs, and a running node must keep trusting both.
+    let trusted = fs::read_to_string(out.join(authority::CERT_FILE)).unwrap_or_default();
+    let trusted =
+        if trusted.contains(ca.cert_pem().trim()) { trusted.as_str() } else { ca.cert_pem() };
+    let files = [(CERT, issued.cert.as_str()), (KEY, &issued.key), (authority::CERT_FILE, trusted)];
     let files = files.map(|(name, pem)| (out.join(name), pem));
     for (path, pem) in &files {
         authority::write(path, pem)?;
@@ -183,14 +184,14 @@ fn renew(dir: &Path, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
             cert.display()
         )
     })?;
-    let node = mesh::node_of_pem(&pem).with_context(|| cert.display().to_string())?;
+    let node = mesh::subject_of_pem(&pem).with_context(|| cert.display().to_string())?;
     write(&ca, &node, out, days)
 }
 
 fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let pem = fs::read_to_string(cert)
         .with_context(|| format!("cannot read the certificate {}", cert.display()))?;
-    let node = mesh::node_of_pem(&pem).with_context(|| cert.display().to_string())?;
+    let node = mesh::subject_of_pem(&pem).with_context(|| cert.display().to_string())?;
     let serial = mesh::serial_of_pem(&pem).with_context(|| cert.display().to_string())?;
     let before = match fs::read_to_string(list) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -230,7 +231,7 @@ mod tests {
         let pem = |name: &str| fs::read_to_string(out.join(name)).unwrap();
         let identity =
             Identity::from_pem(&pem("node.pem"), &pem("node.key.pem"), &pem("ca.pem")).unwrap();
-        assert_eq!(identity.node().unwrap().to_string(), "r2/edge/7");
+        assert_eq!(identity.subject().unwrap().to_string(), "r2/edge/7");
         for path in written.iter().chain(&authority::files(&ca)) {
             assert_eq!(
                 fs::metadata(path).unwrap().permissions().mode() & 0o777,
@@ -258,7 +259,7 @@ mod tests {
             }
             fs::read_to_string(out.join(CERT)).unwrap()
         });
-        assert_eq!(mesh::node_of_pem(&first).unwrap(), mesh::node_of_pem(&second).unwrap());
+        assert_eq!(mesh::subject_of_pem(&first).unwrap(), mesh::subject_of_pem(&second).unwrap());
         let serials = [&first, &second].map(|pem| mesh::serial_of_pem(pem).unwrap());
         assert_ne!(serials[0], serials[1]);
         fs::write(&list, "# stolen in May").unwrap();
@@ -266,6 +267,20 @@ mod tests {
         let listed = fs::read_to_string(&list).unwrap();
         assert_eq!(listed, format!("# stolen in May\n{} # r2/edge/7\n", serials[1]));
         assert!(revoke(&out.join(CERT), &list).unwrap_err().to_string().contains("already"));
+    }
+
+    #[test]
+    fn renewal_during_a_ca_rotation_keeps_both_cas_and_the_wildcard() {
+        let dir = tempfile::tempdir().unwrap();
+        let [old, new, out] = ["old", "new", "out"].map(|name| dir.path().join(name));
+        let both =
+            [&old, &new].map(|ca| authority::create(ca).unwrap().cert_pem().to_owned()).concat();
+        issue(&old, "eu-west/edge/*", &world(dir.path()), (&out, DAYS), false).unwrap();
+        fs::write(out.join("ca.pem"), &both).unwrap();
+        renew(&new, &out, DAYS).unwrap();
+        let pem = |name: &str| fs::read_to_string(out.join(name)).unwrap();
+        assert_eq!(pem("ca.pem"), both);
+        assert_eq!(mesh::subject_of_pem(&pem(CERT)).unwrap().to_string(), "r1/edge/*");
     }
 
     #[test]

@@ -13,7 +13,7 @@ const INTRO: &str = "\
 <!-- Generated from the `section!` declarations. To update, run the tests with HEARTH_BLESS=1. -->
 
 All configuration files are TOML. Unknown keys are errors. Hearth reports all errors in a file at
-once, each with its line number and a hint. `hearth admin config core|edge|worker|nodes` prints a
+once, each with its line number and a hint. `hearth admin config core|edge|worker|nodes|world|services` prints a
 commented example file, and `hearth topology check FILE` validates a world file.
 
 | File | Read by |
@@ -92,4 +92,13 @@ fn the_example_files_are_current() {
     assert_current("deploy/core.example.toml", &core_example());
     assert_current("deploy/edge.example.toml", &edge_example());
     assert_current("deploy/nodes.example.toml", &topology::addresses::example());
+}
+
+#[test]
+fn the_upgrade_guide_lists_every_feature() {
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/upgrade.md");
+    let guide = fs::read_to_string(guide).unwrap();
+    for feature in Feature::ALL {
+        assert!(guide.contains(&format!("\n| `{feature}` |")), "{feature} has no row");
+    }
 }

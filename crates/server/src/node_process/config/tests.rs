@@ -16,7 +16,7 @@ fn core(text: &str) -> Result<CoreConfig, String> {
 }
 
 fn edge(text: &str) -> Result<EdgeConfig, String> {
-    read(text, EdgeConfig::read)
+    read(text, |path| EdgeConfig::read_as(path, None))
 }
 
 #[test]
@@ -130,4 +130,18 @@ fn the_examples_are_valid_as_printed_and_with_all_keys_uncommented() {
         edge(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     }
     assert!(uncommented(&core_example()).contains("\ntoken_file = "));
+}
+
+#[test]
+fn the_services_example_is_valid_as_printed() {
+    let read = config::parse(&services_example(), |root| root.read::<crate::services::Services>());
+    assert!(read.unwrap().push.is_some());
+}
+
+#[test]
+fn the_identity_can_come_from_the_command_line() {
+    for text in ["", "node = 'eu-west/edge/1'"] {
+        let config = read(text, |path| EdgeConfig::read_as(path, Some("eu-west/edge/pod")));
+        assert_eq!(config.unwrap().common.who.node, "eu-west/edge/pod");
+    }
 }

@@ -1,0 +1,82 @@
+//! Checks of the connections between nodes, and of their clocks.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use mesh::{ProbeReport, Prober};
+use topology::World;
+use wire::NodeId;
+
+use super::{Check, Checks};
+
+const SKEW_MS_MAX: u64 = 2_000;
+const HINT: &str = "check that both nodes are running, that nodes.toml has their addresses, that \
+                    firewalls pass UDP both ways, and that their certificates have the same CA";
+
+/// Checks that the prober's node and a peer can each connect to the other, and compares their clocks.
+pub(crate) fn check_peer<'a>(
+    checks: &mut Checks<'a>,
+    world: &World,
+    (node, prober): (&NodeId, &Arc<Prober>),
+    peer: NodeId,
+    address: impl Future<Output = Result<SocketAddr, String>> + 'a,
+) {
+    let (from, to, prober) = (world.name_of(node), world.name_of(&peer), Arc::clone(prober));
+    checks.add_many("reachability", format!("{from} cannot reach {to}"), HINT, async move {
+        let not_reached = |error: String, hint: &str| {
+            let detail = format!("{from} cannot reach {to}: {error}");
+            let clocks = Check::passed("clocks", "unreachable peers were not checked");
+            vec![Check::failed("reachability", detail, hint), clocks]
+        };
+        let address = match address.await {
+            Ok(address) => address,
+            Err(error) => return Ok(not_reached(error, "check DNS and the names in nodes.toml")),
+        };
+        let mut result = prober.probe(&peer, address).await;
+        // One lost handshake is not a fault.
+        if !result.as_ref().is_ok_and(|report| report.iter().all(|it| it.inbound.is_ok())) {
+            result = prober.probe(&peer, address).await;
+        }
+        Ok(match result {
+            Ok(report) => assess(&from, &to, report),
+            Err(error) => not_reached(format!("{address}: {error}"), HINT),
+        })
+    });
+}
+
+fn assess(from: &str, to: &str, report: Option<ProbeReport>) -> Vec<Check> {
+    let Some(ProbeReport { clock_ahead_ms, inbound }) = report else {
+        return vec![
+            Check::passed("reachability", format!("{to} is reachable, but too old to dial back")),
+            Check::passed("clocks", format!("{to} is too old to report its clock")),
+        ];
+    };
+    let reachability = match inbound {
+        Ok(()) => Check::passed("reachability", format!("{from} and its peers reach each other")),
+        Err(error) => {
+            Check::failed("reachability", format!("{to} cannot reach {from}: {error}"), HINT)
+        }
+    };
+    let clocks = if clock_ahead_ms.unsigned_abs() <= SKEW_MS_MAX {
+        Check::passed("clocks", format!("the peers' clocks are within {SKEW_MS_MAX} ms"))
+    } else {
+        let detail = format!("the clock of {to} differs from {from} by {clock_ahead_ms:+} ms");
+        Check::failed("clocks", detail, "synchronize all machines with NTP")
+    };
+    vec![reachability, clocks]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_skewed_clock_and_a_one_way_connection_fail_separately() {
+        let failed = |clock_ahead_ms, inbound| -> Vec<String> {
+            let checks = assess("a", "b", Some(ProbeReport { clock_ahead_ms, inbound }));
+            checks.into_iter().filter(|it| !it.ok).map(|it| it.detail).collect()
+        };
+        assert_eq!(failed(-2_001, Ok(())), ["the clock of b differs from a by -2001 ms"]);
+        assert_eq!(failed(2_000, Err("no response".into())), ["b cannot reach a: no response"]);
+    }
+}

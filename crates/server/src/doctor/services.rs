@@ -1,0 +1,122 @@
+//! Checks of the buckets, search engines, push providers and directories in `services.toml`.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use service::Egress;
+use topology::World;
+use wire::RegionId;
+
+use super::{Check, Checks};
+use crate::services::{BUCKET_HINT, Services};
+
+const DISK_HINT: &str = "free or add disk space, and check the directory's owner and mount options";
+
+/// Checks the services of a node in `region`.
+pub(crate) fn check_services<'a>(
+    checks: &mut Checks<'a>,
+    world: &World,
+    region: RegionId,
+    services: &'a Services,
+    egress: &'a Egress,
+) {
+    let is_locked = services.compliance.as_ref().is_some_and(|it| it.object_lock);
+    for (service, zone, config) in services.buckets(world, region) {
+        checks.add("bucket", format!("{service} bucket {}", config.url), BUCKET_HINT, async move {
+            let bucket = objects::open_bucket(config, egress, zone).map_err(anyhow::Error::msg)?;
+            bucket.probe_read().await.map_err(anyhow::Error::msg)?;
+            // Object Lock could make a test object permanent.
+            if is_locked && service == "compliance" {
+                return Ok("readable");
+            }
+            bucket.probe_write().await.map_err(anyhow::Error::msg)?;
+            Ok("readable and writable")
+        });
+    }
+    let mut uses_disk = false;
+    for zone in world.zones_of(region) {
+        let buckets = services.buckets(world, region).into_iter().filter(|it| it.1 == zone.id);
+        let needed =
+            usize::from(services.media.is_some()) + usize::from(services.compliance.is_some());
+        uses_disk |= buckets.count() < needed;
+        let Some(config) = &services.search else { continue };
+        let Some(cluster) = config.opensearch.get(&zone.name) else {
+            uses_disk = true;
+            let test = write_test(services.data_dir().join("search"));
+            checks.add("search", "embedded index".into(), DISK_HINT, async {
+                test.await.map(|_| "its directory can be written or created")
+            });
+            continue;
+        };
+        let hint = "check url and credentials_file in [search.opensearch], [egress.zones], and the \
+                    cluster's health";
+        let test = search::probe(egress, &services.config_dir, zone.id, cluster);
+        checks.add("search", format!("OpenSearch of zone {}", zone.name), hint, async {
+            Box::pin(test).await?;
+            Ok("all shards respond")
+        });
+    }
+    check_push(checks, world, region, services, egress);
+    if uses_disk {
+        check_disk(checks, services);
+    }
+}
+
+fn check_push<'a>(
+    checks: &mut Checks<'a>,
+    world: &World,
+    region: RegionId,
+    services: &'a Services,
+    egress: &'a Egress,
+) {
+    let Some(config) = &services.push else { return };
+    let hint = "check the credentials and address in that section of services.toml, \
+                [egress.zones], the firewall and the CA certificates";
+    if config.webpush.key_file.is_none() {
+        checks.record(Check::passed("push", "Web Push needs no credentials"));
+    }
+    for (tenant, provider) in config.providers() {
+        let own_zone = tenant.and_then(|tenant| world.zone_of(tenant)).map(|zone| zone.id);
+        let zones = world.zones_of(region).map(|zone| zone.id);
+        let zones: Vec<_> = zones.filter(|zone| own_zone.is_none_or(|own| own == *zone)).collect();
+        if zones.is_empty() {
+            continue;
+        }
+        let parent = tenant.map(|tenant| format!(".tenants.{tenant}")).unwrap_or_default();
+        checks.add("push", format!("[push{parent}.{}]", provider.name()), hint, async move {
+            provider
+                .probe(egress, &services.config_dir, &zones)
+                .await
+                .map_err(anyhow::Error::msg)?;
+            Ok("the credentials were not rejected")
+        });
+    }
+}
+
+fn check_disk(checks: &mut Checks<'_>, services: &Services) {
+    let media = services.media.as_ref().map_or(0, |it| it.reserve_bytes);
+    let reserve_bytes = media.max(services.compliance.as_ref().map_or(0, |it| it.reserve_bytes));
+    let dir = services.data_dir();
+    checks.add("disk", dir.display().to_string(), DISK_HINT, async move {
+        let tested = write_test(dir.clone()).await?;
+        let note = if tested == dir { "" } else { " (not created yet, so a parent was tested)" };
+        let disk = objects::Disk::new(tested, reserve_bytes);
+        let usable_mib = tokio::task::spawn_blocking(move || disk.usable_bytes()).await?? >> 20;
+        ensure!(usable_mib > 0, "no space is left above reserve_bytes");
+        Ok(format!("{usable_mib} MiB usable{note}"))
+    });
+}
+
+/// Writes and syncs a temporary file in the directory, or in the one in which a service would create
+/// it. Returns the directory that was used.
+async fn write_test(dir: PathBuf) -> anyhow::Result<PathBuf> {
+    let write = move || -> anyhow::Result<PathBuf> {
+        let dir = dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new("."));
+        let written = tempfile::tempfile_in(dir)
+            .and_then(|mut file| file.write_all(&[0; 4096]).and_then(|()| file.sync_all()));
+        written.with_context(|| format!("cannot write in {}", dir.display()))?;
+        Ok(dir.to_owned())
+    };
+    tokio::task::spawn_blocking(write).await?
+}

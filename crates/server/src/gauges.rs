@@ -1,0 +1,91 @@
+//! The gauges that a deployed node and `hearth up` derive from their state when they are scraped.
+
+use std::path::Path;
+
+use admin::console::Replicas;
+use core_region::Stage;
+use parking_lot::Mutex;
+use topology::World;
+use topology::world::Zone;
+use wire::{Durability, NodeId, NodeRole};
+
+use crate::assembly::{Component, Node};
+
+/// Registers the series of a process that runs `nodes`. Must be called before they start.
+pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
+    admin::telemetry::metrics();
+    admin::telemetry::declare(world, nodes);
+    metrics::gauge!("hearth_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
+    set_world(world.digests().digest);
+    if nodes.iter().any(|node| node.role == NodeRole::Edge) {
+        // A zone without Redis has an in-memory cache, which cannot fail.
+        for zone in &world.zones {
+            metrics::gauge!("hearth_regional_up", "zone" => zone.name.clone()).set(1);
+        }
+    }
+}
+
+/// Marks `digest` as the current world, in place of the previous one.
+pub(crate) fn set_world(digest: u64) {
+    static CURRENT: Mutex<Option<metrics::Gauge>> = Mutex::new(None);
+    let gauge = metrics::gauge!("hearth_world_info", "digest" => format!("{digest:016x}"));
+    if let Some(previous) = CURRENT.lock().replace(gauge.clone()) {
+        previous.set(0);
+    }
+    gauge.set(1);
+}
+
+pub(crate) fn set_peers(is_started: bool, up: usize, missing: usize) {
+    metrics::gauge!("hearth_started").set(u8::from(is_started));
+    metrics::gauge!("hearth_peers").set(up as f64);
+    metrics::gauge!("hearth_peers_missing").set(missing as f64);
+}
+
+/// Returns how many more replicas the zone can lose, or `None` if it has no quorum.
+pub(crate) fn spare_replicas(zone: &Zone, replicas: &[Replicas]) -> Option<u32> {
+    let own = || replicas.iter().filter(|it| zone.regions.contains(&it.region));
+    let total: u32 = own().map(|it| u32::from(it.total)).sum();
+    own().map(|it| u32::from(it.up)).sum::<u32>().checked_sub(total / 2 + 1)
+}
+
+pub(crate) fn set_quorum(zone: &Zone, has_quorum: bool) {
+    metrics::gauge!("hearth_zone_quorum", "zone" => zone.name.clone()).set(u8::from(has_quorum));
+}
+
+/// Registers the series of one kind of store probe, and returns the gauge of its result.
+pub(crate) fn store_answers(kind: String) -> metrics::Gauge {
+    drop(metrics::histogram!("hearth_store_quorum_read_seconds", "kind" => kind.clone()));
+    metrics::gauge!("hearth_store_answers", "kind" => kind)
+}
+
+pub(crate) fn store_redundant(zone: &Zone, durability: Durability) -> metrics::Gauge {
+    let (zone, durability) = (zone.name.clone(), durability.to_string());
+    metrics::gauge!("hearth_store_redundant", "zone" => zone, "durability" => durability)
+}
+
+/// Counts the zone's shards on the cores among `nodes`.
+pub(crate) fn set_shards(world: &World, zone: &Zone, nodes: &[Node]) {
+    let (mut served, mut claiming) = (0_u32, 0_u32);
+    for node in nodes {
+        let Component::Core(core) = &node.component else { continue };
+        for shard in core.status().shards.iter().filter(|it| it.shard.zone == zone.id) {
+            match shard.stage {
+                Stage::Serving | Stage::HandingOver => served += 1,
+                Stage::Claiming => claiming += 1,
+                Stage::Starting | Stage::Elsewhere => {}
+            }
+        }
+    }
+    let configured = world.all_shards().iter().filter(|shard| shard.zone == zone.id).count();
+    metrics::gauge!("hearth_shards_served", "zone" => zone.name.clone()).set(served);
+    metrics::gauge!("hearth_shards_claiming", "zone" => zone.name.clone()).set(claiming);
+    metrics::gauge!("hearth_shards_configured", "zone" => zone.name.clone()).set(configured as f64);
+}
+
+/// Measures the file system of `dir`, if the directory exists.
+pub(crate) fn set_disk(dir: &Path) {
+    let Ok(disk) = nix::sys::statvfs::statvfs(dir) else { return };
+    let unit = disk.fragment_size() as f64;
+    metrics::gauge!("hearth_disk_free_bytes").set(disk.blocks_available() as f64 * unit);
+    metrics::gauge!("hearth_disk_size_bytes").set(disk.blocks() as f64 * unit);
+}

@@ -1,0 +1,209 @@
+//! Backs up and restores the data directory of a local mesh.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use backup::{Backup, Settings, Summary, ZoneAccess};
+use control_api::discovery::LocalMesh;
+use kms::Kms;
+use store::embedded::Embedded;
+use tokio_util::sync::CancellationToken;
+use topology::World;
+
+use super::data::{Data, RESTORE_MARKER, create_private_dir};
+use super::replica;
+use super::resources::{Resources, store_options};
+use crate::backup_zone::{self, BackupRequest, Folders};
+use crate::services::Services;
+
+const WORLD: &str = "world.toml";
+/// The files with which a restored mesh keeps its addresses and accepts the same tokens.
+const SETTINGS: &[&str] = &[
+    WORLD,
+    "ports.json",
+    "kms.toml",
+    "keys/dev.pem",
+    "keys/stream.pem",
+    "keys/ca.pem",
+    "keys/ca.key.pem",
+    "keys/edge-ca.pem",
+    "keys/edge-ca.key.pem",
+];
+/// Entries without user data that the target of a restore may have, besides `REGION/ledger`.
+const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", "kms.toml", "lost+found"];
+
+/// The open store and the files of a data directory.
+pub(crate) struct LocalData {
+    dir: PathBuf,
+    world: Arc<World>,
+    store: Arc<Embedded>,
+    services: Services,
+    /// The lock of the directory, unless a mesh in this process holds it.
+    _lock: Option<Data>,
+}
+
+/// Runs a backup for the control API, on its own thread so that the admin listeners stay
+/// responsive. Dropping the future cancels it.
+pub(super) async fn serve(
+    resources: &Resources,
+    request: BackupRequest,
+) -> anyhow::Result<Summary> {
+    let data = LocalData {
+        dir: resources.data_dir.clone(),
+        world: resources.world.clone(),
+        store: resources.store.clone(),
+        services: resources.services.clone().with_defaults(),
+        _lock: None,
+    };
+    let (runtime, cancel) = (tokio::runtime::Handle::current(), CancellationToken::new());
+    let _guard = cancel.clone().drop_guard();
+    let work =
+        move || runtime.block_on(cancel.run_until_cancelled(Box::pin(data.back_up(request))));
+    tokio::task::spawn_blocking(work).await?.context("the backup was cancelled")?
+}
+
+impl LocalData {
+    /// Opens a data directory. Returns `None` if a mesh is running there.
+    pub(crate) fn open_stopped(dir: &Path, services: Services) -> anyhow::Result<Option<Self>> {
+        let Some(data) = Data::try_open(dir)? else { return Ok(None) };
+        let world = data.world(None)?;
+        Self::open(data, world, services).map(Some)
+    }
+
+    fn open(data: Data, world: World, mut services: Services) -> anyhow::Result<Self> {
+        let (store, _) = Embedded::open(store_options(&data, &world))?;
+        services.egress.is_local_mesh = true;
+        let (dir, services) = (std::path::absolute(data.dir())?, services.with_defaults());
+        Ok(Self { dir, world: Arc::new(world), store, services, _lock: Some(data) })
+    }
+
+    async fn zone(&self, name: &str) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
+        let Self { dir, world, store, services, .. } = self;
+        let zone = world.zone_by_name(name).with_context(|| format!("no zone {name:?}"))?;
+        let region = zone.regions.iter().copied().find(|it| replica::is_open(store, *it));
+        let region = region.context("no region of the zone is up")?;
+        let (egress, generated_keys) = (services.egress_client(world)?, Some(LocalMesh::keys(dir)));
+        let mut access = ZoneAccess {
+            world: world.clone(),
+            zone: zone.clone(),
+            region,
+            raw: store.store(region),
+            bulk: store.bulk(region, zone.id),
+            kms: Kms { file: dir.join("kms.toml"), generated_keys, egress },
+            places: Vec::new(),
+            ledgers: Vec::new(),
+        };
+        let folders = |region| {
+            let home = dir.join(world.region_name(region));
+            // Without the replica's files, the region's disk is lost or not mounted.
+            let (is_present, services) = (home.join("format").exists(), home.join("services"));
+            is_present.then_some(Folders { services, ledger_parent: home, creates: true })
+        };
+        let warnings = Box::pin(backup_zone::add_files(&mut access, services, folders)).await?;
+        Ok((access, warnings))
+    }
+
+    pub(crate) async fn back_up(&self, request: BackupRequest) -> anyhow::Result<Summary> {
+        if let Some(folder) = request.to.url.strip_prefix("file://") {
+            let existing = Path::new(folder).ancestors().find_map(|it| it.canonicalize().ok());
+            let (existing, dir) = (existing.unwrap_or_default(), self.dir.canonicalize()?);
+            ensure!(
+                self.world.regions.iter().all(|it| !existing.starts_with(dir.join(&it.name))),
+                "{folder} is inside a region's data: choose another destination"
+            );
+        }
+        let (zone, mut warnings) = self.zone(&request.zone).await?;
+        let mut settings = Settings::new();
+        for name in setting_names(&request.zone) {
+            match fs::read(self.dir.join(&name)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                content => _ = settings.insert(name.clone(), content.context(name)?.into()),
+            }
+        }
+        if settings.contains_key(&generated_key(&request.zone)) {
+            let warning = "the backup includes the generated KMS key, so anyone who can read it \
+                           can decrypt it; use a key in kms.toml to prevent that";
+            warnings.push(warning.to_owned());
+        }
+        request.execute(&zone, warnings, &settings).await
+    }
+}
+
+fn generated_key(zone: &str) -> String {
+    format!("keys/zone-{zone}.key")
+}
+
+fn setting_names(zone: &str) -> Vec<String> {
+    SETTINGS.iter().map(ToString::to_string).chain([generated_key(zone)]).collect()
+}
+
+/// Restores verified backups into an empty data directory, or completes an interrupted restore.
+pub(crate) async fn restore(
+    dir: &Path,
+    services: Services,
+    backups: &[Backup],
+    era: Option<u8>,
+) -> anyhow::Result<()> {
+    let mut backups: Vec<&Backup> = backups.iter().collect();
+    backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
+    let (mut settings, mut marker) = (Settings::new(), String::new());
+    for backup in &backups {
+        let (manifest, mut files) = (backup.manifest(), backup.settings().await?);
+        // A backup must not be able to write to arbitrary paths.
+        files.retain(|name, _| setting_names(&manifest.zone).contains(name));
+        settings.append(&mut files);
+        marker += &format!("{} {}\n", manifest.zone, manifest.id);
+    }
+    let world = settings.get(WORLD).context("the backup is of a deployment: use --config")?;
+    let world = World::parse(&String::from_utf8_lossy(world));
+    let world = world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?;
+    for (name, content) in settings.iter().filter(|(name, _)| name.starts_with("keys/")) {
+        let is_other = fs::read(dir.join(name)).is_ok_and(|found| found[..] != content[..]);
+        ensure!(!is_other, "{} is not empty: its {name} differs from the backup's", dir.display());
+    }
+    // The first check leaves a rejected target untouched, and the second one holds the lock.
+    check_empty(dir, &marker)?;
+    let data = Data::open(dir)?;
+    check_empty(dir, &marker)?;
+    auth::private::replace(&dir.join(RESTORE_MARKER), marker.as_bytes())?;
+    create_private_dir(&LocalMesh::keys(dir))?;
+    for (name, content) in &settings {
+        auth::private::create(&dir.join(name), content).with_context(|| name.clone())?;
+    }
+    let target = LocalData::open(data, world, services)?;
+    let mut zones = Vec::new();
+    for backup in backups {
+        zones.push((target.zone(&backup.manifest().zone).await?.0, backup));
+    }
+    Box::pin(backup::restore(&zones, era)).await?;
+    target.store.close();
+    fs::remove_file(dir.join(RESTORE_MARKER))?;
+    Ok(fs::File::open(dir)?.sync_all()?)
+}
+
+fn check_empty(dir: &Path, marker: &str) -> anyhow::Result<()> {
+    if let Ok(found) = fs::read_to_string(dir.join(RESTORE_MARKER)) {
+        let dir = dir.display();
+        ensure!(found == marker, "{dir} is not empty: it has a partial restore of another backup");
+        return Ok(());
+    }
+    let names = |dir: &Path| -> std::io::Result<Vec<String>> {
+        let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
+        fs::read_dir(dir)?.map(|entry| entry.map(name)).collect()
+    };
+    let entries = match names(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries.with_context(|| dir.display().to_string())?,
+    };
+    for name in entries.iter().filter(|name| !ALLOWED_IN_TARGET.contains(&name.as_str())) {
+        let inner = names(&dir.join(name));
+        if !inner.is_ok_and(|inner| inner.iter().all(|it| it == "ledger" || it == "lost+found")) {
+            let dir = dir.display();
+            bail!("{dir} is not empty: it contains {name}, and a restore never overwrites data");
+        }
+    }
+    Ok(())
+}

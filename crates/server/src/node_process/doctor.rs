@@ -1,0 +1,148 @@
+//! The checks of `hearth doctor` for a deployed node. They run in their own process with the node's
+//! files, so most of them also work if the node does not start.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow, ensure};
+use client::http::Plain;
+use http::Method;
+use mesh::Prober;
+use net::OsNet;
+use serde::Deserialize;
+use wire::NodeRole;
+
+use super::config::{CoreConfig, EdgeConfig, Role};
+use super::context::{NodeContext, read_secret, read_world};
+use super::trust::TrustAnchors;
+use super::{peers, redis, store, tls};
+use crate::doctor::{self, Check, Checks};
+use crate::services::Services;
+
+/// Runs all checks.
+///
+/// # Errors
+/// Fails if one of the node's files is unreadable or invalid.
+pub(crate) async fn run(
+    file: &Path,
+    node: Option<&str>,
+    advertise: Option<String>,
+) -> anyhow::Result<Vec<Check>> {
+    let mut role = read_role(file, node)?;
+    if advertise.is_some() {
+        role.common_mut().mesh.advertise = advertise;
+    }
+    let context = NodeContext::read(role.common(), role.node_role())?;
+    let (world, region) = (&*context.world, context.node.region);
+    context.common.admin.token_file.as_deref().map(read_secret).transpose()?;
+    let (services, egress);
+    let mut checks = Checks::default();
+    checks.record(Check::passed("config", format!("the files of {} are valid", context.name)));
+    let hint = "start the node or read its log, and run this command on its machine";
+    checks.add("node", context.name.clone(), hint, check_readiness(context.common.admin.bind));
+    check_mesh(&mut checks, &context)?;
+    match &role {
+        Role::Core(config) | Role::Worker(config) => {
+            let hint = "check that the cluster is running, and the settings in [store]";
+            let test = Box::pin(check_store(config, &context));
+            checks.add_many("store", "the cluster".into(), hint, test);
+            services = Services::read(config.services.file.as_deref())?;
+            egress = services.egress_client(world)?;
+            doctor::check_services(&mut checks, world, region, &services, &egress);
+        }
+        Role::Edge(config) => {
+            if let Some(tls) = tls::read(&config.edge, &context)? {
+                checks.record(doctor::check_expiry("the edge certificate", tls.expires_at()));
+            }
+            TrustAnchors::load(&config.auth, &context)?;
+            doctor::check_issuers(&mut checks, world);
+            doctor::check_redis(&mut checks, region, redis::servers(&config.redis, world, region)?);
+        }
+    }
+    Ok(checks.run().await)
+}
+
+fn read_role(file: &Path, node: Option<&str>) -> anyhow::Result<Role> {
+    let core = match (CoreConfig::read_as(file, node), EdgeConfig::read_as(file, node)) {
+        (Ok(core), _) => core,
+        (Err(_), Ok(edge)) => return Ok(Role::Edge(edge)),
+        (Err(core), Err(edge)) => {
+            let has_store = std::fs::read_to_string(file).is_ok_and(|it| it.contains("[store]"));
+            return Err(if has_store { core.into() } else { edge.into() });
+        }
+    };
+    let identity = &core.common.who;
+    let id = read_world(&identity.world)?.parse_node_name(&identity.node).context("node")?;
+    Ok(if id.role == NodeRole::Worker { Role::Worker(core) } else { Role::Core(core) })
+}
+
+async fn check_readiness(mut admin: SocketAddr) -> anyhow::Result<String> {
+    #[derive(Deserialize)]
+    struct Readiness {
+        ready: bool,
+        reasons: Vec<String>,
+    }
+    if admin.ip().is_unspecified() {
+        let (v4, v6) = (IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST));
+        admin.set_ip(if admin.is_ipv4() { v4 } else { v6 });
+    }
+    let url = format!("http://{admin}");
+    let response = Plain::new(Arc::new(OsNet)).call(Method::GET, &url, "/readyz", "none").await;
+    let (_, body) = response.map_err(|error| anyhow!("not responding at {url}: {error}"))?;
+    let Readiness { ready, reasons } =
+        serde_json::from_slice(&body).with_context(|| format!("{url} is not a Hearth node"))?;
+    let reasons = reasons.join(", ");
+    ensure!(ready, "not ready: {reasons}");
+    Ok(if reasons.is_empty() { "ready".to_owned() } else { format!("ready, but {reasons}") })
+}
+
+fn check_mesh(checks: &mut Checks<'_>, context: &NodeContext) -> anyhow::Result<()> {
+    let (identity, addresses) = (context.identity()?, context.addresses()?);
+    context.admission(&addresses)?;
+    if let Err(error) = identity.verify() {
+        let hint = "issue a new certificate and key from the CA in [mesh] ca, or correct the clock";
+        checks.record(Check::failed("certificates", format!("[mesh] cert: {error}"), hint));
+        checks.record(Check::failed("reachability", "peers would reject the certificate", hint));
+        return Ok(());
+    }
+    checks.record(doctor::check_expiry("the mesh certificate", identity.expires_at()));
+    let (node, bind) = (&context.node, context.mesh_bind(&context.common.mesh));
+    let prober = Arc::new(Prober::new(node.clone(), identity, Arc::new(OsNet), bind.ip())?);
+    for (peer, address) in addresses.iter().filter(|(peer, _)| *peer != node) {
+        let host = address.mesh.clone();
+        let address = async move { peers::look_up(&OsNet, &host, bind).await };
+        doctor::check_peer(checks, &context.world, (node, &prober), peer.clone(), address);
+    }
+    Ok(())
+}
+
+async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Result<Vec<Check>> {
+    let options = store::options(config, &context.world, context.node.region)?;
+    let connection = Box::pin(store::connect_once(&options, config)).await?;
+    let mut results = vec![Check::passed("store", "servers, settings and schema are in order")];
+    for (name, servers) in connection.datacenters() {
+        if servers.up < servers.total && config.store.datacenters.values().any(|it| *it == name) {
+            let detail = format!("{} of {} servers in {name} respond", servers.up, servers.total);
+            results.push(Check::failed("store", detail, "see `nodetool status` and the firewall"));
+        }
+    }
+    let schema = connection.schema();
+    match Box::pin(schema.check()).await {
+        Ok(issues) if issues.is_empty() => {}
+        Ok(issues) => {
+            let detail = store::format_issues(&issues, &config.common.file.display().to_string());
+            let hint = "make the changes that `hearth admin schema check` prints";
+            results.push(Check::failed("store", detail, hint));
+        }
+        Err(error) => {
+            let hint = "check that a majority of the servers is up, and the role's permissions";
+            results.push(Check::failed("store", anyhow::Error::from(error), hint));
+        }
+    }
+    if results.iter().all(|it| it.ok) && !Box::pin(schema.plan()).await?.is_empty() {
+        let hint = "run `hearth admin schema apply`";
+        results.push(Check::failed("store", "a schema migration is pending", hint));
+    }
+    Ok(results)
+}

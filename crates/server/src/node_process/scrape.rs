@@ -1,0 +1,63 @@
+//! The metrics that depend on the configuration and state of a deployed node.
+
+use wire::{NodeId, NodeRole, RegionId};
+
+use super::config::Role;
+use super::{Process, store};
+use crate::assembly::Node;
+use crate::gauges;
+
+impl Process {
+    /// Registers every series, without waiting for the store or the mesh.
+    pub(super) fn declare_metrics(&self) {
+        let (world, id) = (&self.shared.context.world, &self.shared.context.node);
+        gauges::declare(world, std::slice::from_ref(id));
+        let addresses = self.shared.addresses.borrow().clone();
+        for (node, _) in addresses.iter() {
+            let name = world.region_name(node.region);
+            drop(metrics::gauge!("hearth_region_reachable", "region" => name));
+        }
+        let (Role::Core(config) | Role::Worker(config)) = &self.shared.role else { return };
+        for kind in store::probe_shards(world, id.region).into_keys() {
+            drop(gauges::store_answers(kind));
+        }
+        for name in config.store.datacenters.values() {
+            drop(
+                metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => name.clone()),
+            );
+        }
+        // Invalid options are reported when the store is opened.
+        let Ok(options) = store::options(config, world, id.region) else { return };
+        for (zone, durability) in options.redundant_classes() {
+            drop(world.zone(zone).map(|zone| gauges::store_redundant(zone, durability)));
+        }
+    }
+
+    pub(super) fn refresh_metrics(&self) {
+        let (world, id) = (&self.shared.context.world, &self.shared.context.node);
+        let node = self.shared.node.get();
+        let members = node.map(|node| node.mesh.membership().borrow().clone()).unwrap_or_default();
+        let addresses = self.shared.addresses.borrow().clone();
+        let missing = addresses.iter().filter(|(peer, _)| *peer != id && !members.is_alive(peer));
+        gauges::set_peers(node.is_some(), node.map_or(0, Node::peers_up), missing.count());
+        let has_core = |region: &&RegionId| {
+            let is_core = |peer: &NodeId| peer.role == NodeRole::Core && peer.region == **region;
+            members.nodes.keys().any(is_core)
+        };
+        let replicas = self.store_replicas();
+        for zone in world.zones_of(id.region) {
+            if id.role == NodeRole::Edge {
+                let regions = zone.regions.iter().filter(has_core).count();
+                gauges::set_quorum(zone, regions >= zone.majority());
+            } else {
+                gauges::set_quorum(zone, gauges::spare_replicas(zone, &replicas).is_some());
+                gauges::set_shards(world, zone, node.cloned().as_slice());
+            }
+        }
+        let Some(node) = node else { return };
+        gauges::set_world(node.mesh.world().digest);
+        if let Some(services) = &node.services {
+            gauges::set_disk(&services.dir);
+        }
+    }
+}
