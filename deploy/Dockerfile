@@ -1,13 +1,23 @@
-# Builds an image that contains only the hearth binary.
+# Builds a non-root image with the hearth binary, its libraries and CA certificates. It has no shell.
 # Usage: docker build -f deploy/Dockerfile -t hearth .
 FROM rust:1.92-bookworm AS build
+# The image takes these packages' files from this stage, so get their current versions.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates libc6 libgcc-s1
 WORKDIR /hearth
 COPY . .
-RUN cargo build --profile dist --features full --locked
+RUN cargo build --profile dist --features full --locked && deploy/rootfs.sh target/dist/hearth /rootfs
 
-FROM debian:bookworm-slim
-COPY --from=build /hearth/target/dist/hearth /usr/local/bin/hearth
-RUN useradd --system --create-home --home-dir /var/lib/hearth hearth
-USER hearth
+# A variant with a shell, for setup scripts: --target shell
+FROM debian:bookworm-slim AS shell
+COPY --from=build /rootfs/usr/local/bin/hearth /usr/local/bin/
+COPY --from=build /rootfs/etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+USER 65532:65532
+
+FROM scratch
+COPY --from=build /rootfs/ /
+ENV PATH=/usr/local/bin
+# Kubernetes can verify runAsNonRoot only for a numeric user.
+USER 65532:65532
 WORKDIR /var/lib/hearth
+EXPOSE 7400/udp 8080 9400
 ENTRYPOINT ["hearth"]

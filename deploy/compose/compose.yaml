@@ -3,9 +3,15 @@
 #   docker compose -f deploy/compose/compose.yaml up --build
 #   docker compose -f deploy/compose/compose.yaml run --rm admin token --user ann
 #
-# The edges listen on 127.0.0.1:8081, 8082 and 8083. To see that no acknowledged message is lost, kill a region:
+# For Cassandra, add -f deploy/compose/compose.cassandra.yaml. These ports are published on 127.0.0.1:
 #
-#   docker compose -f deploy/compose/compose.yaml kill eu-west-store eu-west-core-1 eu-west-core-2 eu-west-edge
+#   8081-8083  each region's edge, with the web client
+#   9401-9403  the admin port of each region's first core, with the console at /console/
+#   9090       Prometheus; Alertmanager is at 9093 and Grafana at 3000
+#
+# To see that no acknowledged message is lost, kill a region:
+#
+#   docker compose -f deploy/compose/compose.yaml kill eu-west-store eu-west-core-1 eu-west-core-2 eu-west-edge eu-west-worker
 #
 # Do not use this in production: each datacenter has one server, all share one disk, and dev.pem can impersonate any user.
 # See docs/guides/deploy.md.
@@ -15,8 +21,13 @@ x-node: &node
   image: hearth
   volumes: [config:/config:ro]
   restart: unless-stopped
-  # drain_seconds + stop_seconds + 3
-  stop_grace_period: 40s
+  pull_policy: never
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  # More than shutdown_delay_seconds + drain_seconds + stop_seconds + 3
+  stop_grace_period: 50s
 
 x-core: &core
   <<: *node
@@ -43,12 +54,12 @@ x-redis: &redis
   command: ["redis-server", "--save", "", "--appendonly", "no", "--maxmemory", "128mb", "--maxmemory-policy", "volatile-ttl"]
 
 services:
-  # Creates the CA, certificates, keys and configuration files on the first run.
+  # Creates the CA, certificates, keys and configuration files on the first run, and renews the
+  # certificates on later runs.
   prepare:
-    image: hearth
-    build: { context: ../.., dockerfile: deploy/Dockerfile }
+    build: { context: ../.., dockerfile: deploy/Dockerfile, target: shell }
     user: root
-    entrypoint: ["/bin/sh", "-c", "/prepare.sh /config /world.toml && chown -R hearth /config"]
+    entrypoint: ["/bin/sh", "-c", "/prepare.sh /config /world.toml && chown -R 65532:65532 /config"]
     volumes:
       - config:/config
       - ./prepare.sh:/prepare.sh:ro
@@ -57,6 +68,7 @@ services:
   # Creates keyspaces and tables. Run it again after changing the world file.
   schema:
     image: hearth
+    build: { context: ../.., dockerfile: deploy/Dockerfile }
     command: ["admin", "schema", "apply", "--config", "/config/eu-west-core-1/config.toml"]
     volumes: [config:/config:ro]
     # A server accepts CQL connections a little after it has joined.
@@ -73,6 +85,28 @@ services:
     profiles: [by-hand]
     environment: { HEARTH_DATA: /config }
     volumes: [config:/config:ro]
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - ../prometheus/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/rules.yml:/etc/prometheus/rules.yml:ro
+      - ./targets:/etc/prometheus/targets:ro
+      - prometheus:/prometheus
+
+  alertmanager:
+    image: prom/alertmanager:v0.28.1
+    ports: ["127.0.0.1:9093:9093"]
+    volumes: [../prometheus/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro]
+
+  grafana:
+    image: grafana/grafana:12.1.0
+    ports: ["127.0.0.1:3000:3000"]
+    environment: { GF_AUTH_ANONYMOUS_ENABLED: "true" }
+    volumes:
+      - ../grafana/provisioning:/etc/grafana/provisioning:ro
+      - ../grafana/dashboards:/var/lib/grafana/dashboards:ro
 
   eu-west-store:
     <<: *store
@@ -94,10 +128,16 @@ services:
   eu-west-core-1:
     <<: *core
     command: ["core", "--config", "/config/eu-west-core-1/config.toml"]
+    ports: ["127.0.0.1:9401:9400"]
 
   eu-west-core-2:
     <<: *core
     command: ["core", "--config", "/config/eu-west-core-2/config.toml"]
+
+  eu-west-worker:
+    <<: *core
+    command: ["worker", "--config", "/config/eu-west-worker-1/config.toml"]
+    volumes: [config:/config:ro, eu-west-services:/var/lib/hearth]
 
   eu-west-edge:
     <<: *edge
@@ -127,10 +167,16 @@ services:
   us-east-core-1:
     <<: *core
     command: ["core", "--config", "/config/us-east-core-1/config.toml"]
+    ports: ["127.0.0.1:9402:9400"]
 
   us-east-core-2:
     <<: *core
     command: ["core", "--config", "/config/us-east-core-2/config.toml"]
+
+  us-east-worker:
+    <<: *core
+    command: ["worker", "--config", "/config/us-east-worker-1/config.toml"]
+    volumes: [config:/config:ro, us-east-services:/var/lib/hearth]
 
   us-east-edge:
     <<: *edge
@@ -160,10 +206,16 @@ services:
   ap-south-core-1:
     <<: *core
     command: ["core", "--config", "/config/ap-south-core-1/config.toml"]
+    ports: ["127.0.0.1:9403:9400"]
 
   ap-south-core-2:
     <<: *core
     command: ["core", "--config", "/config/ap-south-core-2/config.toml"]
+
+  ap-south-worker:
+    <<: *core
+    command: ["worker", "--config", "/config/ap-south-worker-1/config.toml"]
+    volumes: [config:/config:ro, ap-south-services:/var/lib/hearth]
 
   ap-south-edge:
     <<: *edge
@@ -172,6 +224,10 @@ services:
 
 volumes:
   config:
+  prometheus:
   eu-west-data:
+  eu-west-services:
   us-east-data:
+  us-east-services:
   ap-south-data:
+  ap-south-services:

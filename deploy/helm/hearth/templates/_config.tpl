@@ -1,0 +1,109 @@
+{{/* Renders a map as TOML. Helm's toToml writes the integers of a values file as floats. */}}
+{{- define "hearth.toml" -}}
+{{- $sections := "" }}
+{{- range $key, $value := . }}
+  {{- if kindIs "map" $value }}
+    {{- $sections = printf "%s[%s]\n%s" $sections $key (include "hearth.tomlPairs" $value) }}
+  {{- else }}
+    {{- include "hearth.tomlPairs" (dict $key $value) }}
+  {{- end }}
+{{- end }}
+{{- $sections }}
+{{- end }}
+
+{{- define "hearth.tomlPairs" -}}
+{{- range $key, $value := . }}
+  {{- if not (kindIs "invalid" $value) }}
+    {{- $key = regexMatch "^[A-Za-z0-9_-]+$" $key | ternary $key (toJson $key) }}
+    {{- println $key "=" (include "hearth.tomlValue" $value) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "hearth.tomlValue" -}}
+{{- if kindIs "map" . }}
+  {{- print "{ " (include "hearth.tomlPairs" . | trim | replace "\n" ", ") " }" }}
+{{- else if kindIs "slice" . }}
+  {{- $items := list }}
+  {{- range . }}{{ $items = append $items (include "hearth.tomlValue" .) }}{{ end }}
+  {{- print "[" (join ", " $items) "]" }}
+{{- else }}
+  {{- toRawJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The configuration that follows from the pod's ports and volumes. Takes (list ROOT ROLE). */}}
+{{- define "hearth.baseConfig" -}}
+{{- $values := (first .).Values -}}
+mesh:
+  ca: /etc/hearth/mesh/ca.crt
+  cert: /etc/hearth/mesh/tls.crt
+  key: /etc/hearth/mesh/tls.key
+  revoked: /etc/hearth/config/revoked.txt
+admin:
+  bind: 0.0.0.0:9400
+  {{- if $values.secrets.admin }}
+  token_file: /etc/hearth/admin/token
+  {{- end }}
+shutdown: { drain_seconds: 30, stop_seconds: 5 }
+{{- if eq (last .) "edge" }}
+auth: { keys: /etc/hearth/keys }
+edge:
+  shutdown_delay_seconds: 10
+  {{- if $values.edge.tlsSecret }}
+  tls_cert: /etc/hearth/tls/tls.crt
+  tls_key: /etc/hearth/tls/tls.key
+  {{- end }}
+  {{- if $values.edge.ingress.enabled }}
+  proxies_tell: x-forwarded-for
+  {{- end }}
+{{- else }}
+  {{- $datacenters := dict }}
+  {{- range (fromToml $values.world).region }}{{ $_ := set $datacenters .name .name }}{{ end }}
+store: {{ mergeOverwrite (dict "datacenters" $datacenters) (deepCopy $values.store) | toJson }}
+{{- end }}
+{{- if eq (last .) "worker" }}
+services: { file: services.toml }
+{{- end }}
+{{- end }}
+
+{{/* Returns a role's configuration file. Takes (list ROOT ROLE). */}}
+{{- define "hearth.config" -}}
+{{- $values := (first .).Values }}
+{{- $base := include "hearth.baseConfig" . | fromYaml }}
+{{- $own := (get $values (last .)).config }}
+{{- include "hearth.toml" (mergeOverwrite $base (deepCopy $values.config) (deepCopy $own)) }}
+{{- end }}
+
+{{- define "hearth.nodes" -}}
+{{- range $name, $region := include "hearth.regions" . | fromJson }}
+{{- range $role, $count := $region.replicas }}
+{{- range until (int $count) }}
+[[node]]
+id = "{{ $name }}/{{ $role }}/{{ add1 . }}"
+mesh = "{{ $.Values.namePrefix }}-{{ $name }}-{{ $role }}-{{ add1 . }}.{{ $region.domain }}:7400"
+{{- end }}
+{{- end }}
+[[node]]
+id = "{{ $name }}/edge/*"
+url = {{ toJson $region.url }}
+{{- end }}
+{{- end }}
+
+{{/* The contents of /etc/hearth/config. */}}
+{{- define "hearth.files" -}}
+{{- $services := set (deepCopy .Values.services) "dir" "/var/lib/hearth/services" }}
+{{- $files := dict
+  "world.toml" .Values.world
+  "nodes.toml" (include "hearth.nodes" . | trim)
+  "services.toml" (include "hearth.toml" $services)
+  "revoked.txt" (join "\n" .Values.mesh.revoked) }}
+{{- range list "core" "edge" "worker" }}
+  {{- $_ := set $files (print . ".toml") (include "hearth.config" (list $ .)) }}
+{{- end }}
+{{- range $name, $text := .Values.files }}
+  {{- if hasKey $files $name }}{{ fail (print "files: the chart generates " $name) }}{{ end }}
+  {{- $_ := set $files $name $text }}
+{{- end }}
+{{- toYaml $files }}
+{{- end }}

@@ -1,0 +1,75 @@
+{{- define "hearth.regionName" -}}
+{{- $world := fromToml .Values.world }}
+{{- with $world.Error }}{{ fail (print "world is not valid TOML: " .) }}{{ end }}
+{{- if and (not .Values.region) (ne (len $world.region) 1) }}
+  {{- fail "the world has several regions; pass --set region=NAME" }}
+{{- end }}
+{{- .Values.region | default (first $world.region).name }}
+{{- end }}
+
+{{/* Names do not depend on the release, because every region must know the other regions' names. */}}
+{{- define "hearth.name" -}}
+{{ .Values.namePrefix }}-{{ include "hearth.regionName" . }}
+{{- end }}
+
+{{- define "hearth.selector" -}}
+app.kubernetes.io/name: hearth
+app.kubernetes.io/instance: {{ include "hearth.name" . }}
+{{- end }}
+
+{{/* Takes (list ROOT ROLE). */}}
+{{- define "hearth.roleSelector" -}}
+{{ include "hearth.selector" (first .) }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* Takes (list ROOT NAME_SUFFIX). Ends with the labels, so that the caller can add more. */}}
+{{- define "hearth.metadata" -}}
+{{- $root := first . -}}
+name: {{ include "hearth.name" $root }}-{{ last . }}
+namespace: {{ $root.Release.Namespace | quote }}
+labels:
+  {{- include "hearth.selector" $root | nindent 2 }}
+  app.kubernetes.io/managed-by: {{ $root.Release.Service }}
+  app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
+{{- end }}
+
+{{- define "hearth.edgePort" -}}
+{{ .Values.edge.service.port | default (empty .Values.edge.tlsSecret | ternary 80 443) }}
+{{- end }}
+
+{{/* Returns a JSON map of the regions that have nodes, from the world file and `regions`. */}}
+{{- define "hearth.regions" -}}
+{{- $world := fromToml .Values.world }}
+{{- $regions := dict }}
+{{- $suffix := print .Release.Namespace ".svc." .Values.clusterDomain }}
+{{- $scheme := empty .Values.edge.tlsSecret | ternary "http" "https" }}
+{{- range $world.region }}
+  {{- if ne (get . "state") "retired" }}
+    {{- $given := get $.Values.regions .name | default dict }}
+    {{- $name := print $.Values.namePrefix "-" .name }}
+    {{- $url := printf "%s://%s-edge.%s:%s" $scheme $name $suffix (include "hearth.edgePort" $) }}
+    {{- $_ := set $regions .name (dict
+      "id" .id
+      "replicas" (dict "core" (dig "cores" 2 .) "worker" (dig "workers" 1 $given))
+      "domain" ($given.domain | default (print $name "-mesh." $suffix))
+      "url" ($given.url | default $url)) }}
+  {{- end }}
+{{- end }}
+{{- range append (keys .Values.regions) (include "hearth.regionName" .) }}
+  {{- if not (hasKey $regions .) }}
+    {{- fail (printf "region %s is retired or not in the world; pass --set-file world=FILE" .) }}
+  {{- end }}
+{{- end }}
+{{- toJson $regions }}
+{{- end }}
+
+{{/* Returns this release's entry in "hearth.regions". */}}
+{{- define "hearth.region" -}}
+{{ get (include "hearth.regions" . | fromJson) (include "hearth.regionName" .) | toJson }}
+{{- end }}
+
+{{/* Returns a JSON list of the roles that have pods in this region. */}}
+{{- define "hearth.roles" -}}
+["core", "edge"{{ if (include "hearth.region" . | fromJson).replicas.worker }}, "worker"{{ end }}]
+{{- end }}

@@ -1,0 +1,163 @@
+{{/*
+The pod template of every workload. Takes a dict:
+  root       the chart's context
+  component  core, edge, worker, schema or backup
+  role       the role whose configuration file it uses
+  pod        its pod settings from the values
+  args       the arguments of hearth
+*/}}
+{{- define "hearth.pod" -}}
+{{- $values := .root.Values }}
+{{- $name := include "hearth.name" .root }}
+{{- $isNode := eq .component .role }}
+{{- $selector := include "hearth.roleSelector" (list .root .component) | fromYaml }}
+{{- $config := include "hearth.config" (list .root .role) | fromToml }}
+{{- $file := printf "/etc/hearth/config/%s.toml" .role }}
+{{- $secrets := include "hearth.secrets" . | fromYaml }}
+{{- /* Nodes apply changes to tenants, issuers, addresses and certificates without a restart. */}}
+{{- $readAtStart := list $config (omit (fromToml $values.world) "tenant" "issuer") }}
+{{- $region := include "hearth.region" .root | fromJson }}
+{{- $readAtStart = append $readAtStart (eq .role "edge" | ternary $region.url $region.domain) }}
+{{- if $config.services }}{{ $readAtStart = append $readAtStart $values.services }}{{ end -}}
+metadata:
+  labels:
+    {{- merge (dict) $selector (.pod.podLabels | default dict) | toYaml | nindent 4 }}
+  annotations:
+    checksum/config: {{ toJson $readAtStart | sha256sum | quote }}
+    {{- with .pod.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  automountServiceAccountToken: false
+  # Service links would add variables that start with HEARTH_.
+  enableServiceLinks: false
+  securityContext: {{- toYaml $values.podSecurityContext | nindent 4 }}
+  {{- with $values.image.pullSecrets }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ quote . }}
+    {{- end }}
+  {{- end }}
+  {{- with pick .pod "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+  {{- if $isNode }}
+  {{- $delay := dig "edge" "shutdown_delay_seconds" 0 $config }}
+  terminationGracePeriodSeconds: {{ add $delay $config.shutdown.drain_seconds $config.shutdown.stop_seconds 10 }}
+  {{- if not (hasKey .pod "topologySpreadConstraints") }}
+  topologySpreadConstraints:
+    {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+    - topologyKey: {{ . }}
+      maxSkew: 1
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels: {{- toYaml $selector | nindent 10 }}
+    {{- end }}
+  {{- if not (hasKey .pod "affinity") }}
+  # The scheduler ignores both constraints on nodes that have no zone label.
+  affinity:
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels: {{- toYaml $selector | nindent 16 }}
+  {{- end }}
+  {{- end }}
+  {{- else }}
+  restartPolicy: Never
+  {{- end }}
+  containers:
+    - name: hearth
+      {{- with $values.image }}
+      image: "{{ .repository }}:{{ .tag | default $.root.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
+      imagePullPolicy: {{ .pullPolicy }}
+      {{- end }}
+      args: {{ concat .args (list "--config" $file) | toJson }}
+      terminationMessagePolicy: FallbackToLogsOnError
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: { drop: [ALL] }
+      {{- with pick .pod "resources" "envFrom" }}{{ toYaml . | nindent 6 }}{{ end }}
+      env:
+        {{- if $isNode }}
+        # For `kubectl exec POD -- hearth doctor`.
+        - { name: HEARTH_CONFIG, value: {{ $file }} }
+        - name: HEARTH_ADVERTISE
+          valueFrom: { fieldRef: { fieldPath: status.podIP } }
+        - name: POD_ID
+          valueFrom:
+            fieldRef:
+              fieldPath: {{ eq .role "edge" | ternary "metadata.name" "metadata.labels['apps.kubernetes.io/pod-index']" }}
+        {{- end }}
+        - name: HEARTH_NODE
+          value: {{ include "hearth.regionName" .root }}/{{ .role }}/{{ $isNode | ternary "$(POD_ID)" "1" }}
+        {{- with .pod.env }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- if $isNode }}{{ include "hearth.listeners" .role | nindent 6 }}{{ end }}
+      # A mount with subPath would not receive renewed files.
+      volumeMounts:
+        - { name: config, mountPath: /etc/hearth/config, readOnly: true }
+        - { name: tmp, mountPath: /tmp }
+        - { name: data, mountPath: /var/lib/hearth }
+        {{- range $index, $path := keys $secrets | sortAlpha }}
+        - { name: secret-{{ $index }}, mountPath: /etc/hearth/{{ $path }}, readOnly: true }
+        {{- end }}
+        {{- with .pod.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+  volumes:
+    - name: config
+      configMap: { name: {{ $name }}-{{ eq .component "schema" | ternary "schema" "config" }} }
+    - { name: tmp, emptyDir: {} }
+    {{- if ne .component "worker" }}
+    - { name: data, emptyDir: {} }
+    {{- end }}
+    {{- range $index, $path := keys $secrets | sortAlpha }}
+    - name: secret-{{ $index }}
+      secret: { secretName: {{ get $secrets $path | quote }}, defaultMode: 288 } # 0440
+    {{- end }}
+    {{- with .pod.volumes }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end }}
+
+{{/* Maps directories in /etc/hearth to the Secrets of a pod. Takes the dict of "hearth.pod". */}}
+{{- define "hearth.secrets" -}}
+{{- $values := .root.Values }}
+{{- if eq .component .role }}
+mesh: {{ include "hearth.name" .root }}-{{ .role }}-tls
+{{ with $values.secrets.admin }}admin: {{ quote . }}{{ end }}
+{{- end }}
+{{- if eq .role "edge" }}
+keys: {{ quote $values.secrets.keys }}
+{{ with $values.edge.tlsSecret }}tls: {{ quote . }}{{ end }}
+{{- else }}
+{{ with $values.secrets.store }}store: {{ quote . }}{{ end }}
+{{- end }}
+{{- range .pod.secrets }}
+secrets/{{ . }}: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{/* The ports and probes of a node. Takes its role. */}}
+{{- define "hearth.listeners" -}}
+ports:
+  - { name: mesh, containerPort: 7400, protocol: UDP }
+  - { name: admin, containerPort: 9400, protocol: TCP }
+  {{- if eq . "edge" }}
+  - { name: clients, containerPort: 8080, protocol: TCP }
+  {{- end }}
+# /healthz does not depend on peers or the database, so their failure restarts no pod.
+startupProbe:
+  httpGet: { path: /healthz, port: admin }
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 60
+livenessProbe:
+  httpGet: { path: /healthz, port: admin }
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: { path: /readyz, port: admin }
+  periodSeconds: 3
+  timeoutSeconds: 3
+  # Gives a new node time to connect to its peers before a rollout stops the next one.
+  successThreshold: 3
+{{- end }}

@@ -1,0 +1,138 @@
+rule_files: [../rules.yml]
+tests:
+  - name: a lost region is reported, and the view of an isolated node is ignored
+    interval: 1m
+    input_series:
+      - series: hearth_peers{instance="a"}
+        values: 5x20
+      - series: hearth_peers{instance="isolated"}
+        values: 0x20
+      - series: hearth_region_reachable{instance="a",region="eu"}
+        values: 1x20
+      - series: hearth_region_reachable{instance="a",region="us"}
+        values: 1x4 0x15
+      - series: hearth_region_reachable{instance="isolated",region="eu"}
+        values: 0x20
+    alert_rule_test:
+      - {alertname: HearthRegionUnreachable, eval_time: 7m, exp_alerts: []}
+      - alertname: HearthRegionUnreachable
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: us}
+            exp_annotations:
+              summary: Region us is unreachable
+              runbook_url: docs/runbooks/region-unreachable.md
+
+  - name: a partition is attributed to the smaller side
+    interval: 1m
+    input_series:
+      - series: hearth_peers{instance="a"}
+        values: 2x9
+      - series: hearth_peers{instance="b"}
+        values: 2x9
+      - series: hearth_peers{instance="c"}
+        values: 2x9
+      - series: hearth_region_reachable{instance="a",region="eu"}
+        values: 1x9
+      - series: hearth_region_reachable{instance="b",region="eu"}
+        values: 0x9
+      - series: hearth_region_reachable{instance="c",region="eu"}
+        values: 0x9
+      - series: hearth_region_reachable{instance="a",region="us"}
+        values: 0x9
+      - series: hearth_region_reachable{instance="b",region="us"}
+        values: 1x9
+      - series: hearth_region_reachable{instance="c",region="us"}
+        values: 1x9
+    alert_rule_test:
+      - alertname: HearthRegionUnreachable
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: eu}
+            exp_annotations:
+              summary: Region eu is unreachable
+              runbook_url: docs/runbooks/region-unreachable.md
+
+  - name: one ready node is enough, and a target that has disappeared is not ready
+    interval: 1m
+    input_series:
+      - series: up{job="hearth",region="eu",role="edge",instance="a"}
+        values: 1x9 stale
+      - series: hearth_ready{region="eu",role="edge",instance="a"}
+        values: 1x9 stale
+      - series: up{job="hearth",region="eu",role="core",instance="b"}
+        values: 0x30
+      - series: hearth_ready{region="eu",role="core",instance="c"}
+        values: 1x30
+    alert_rule_test:
+      - {alertname: HearthNoReadyNodes, eval_time: 14m, exp_alerts: []}
+      - alertname: HearthNoReadyNodes
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: eu, role: edge}
+            exp_annotations:
+              summary: No edge node in eu is ready
+              runbook_url: docs/runbooks/no-ready-nodes.md
+
+  - name: shards without an owner are reported after a takeover has had time
+    interval: 1m
+    input_series:
+      - series: up{job="hearth",region="eu"}
+        values: 1x20
+      - series: hearth_region_reachable{region="eu"}
+        values: 1x20
+      - series: hearth_shards_configured{zone="global"}
+        values: 8x20
+      - series: hearth_shards_configured{zone="global",instance="with-new-region"}
+        values: 12x20
+      - series: hearth_shards_served{zone="global",instance="a"}
+        values: 4x20
+      - series: hearth_shards_served{zone="global",instance="b"}
+        values: 4x9 3x10
+    alert_rule_test:
+      - {alertname: HearthShardsUnavailable, eval_time: 14m, exp_alerts: []}
+      - alertname: HearthShardsUnavailable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, zone: global}
+            exp_annotations:
+              summary: Some shards of zone global have no owner
+              runbook_url: docs/runbooks/shards-unavailable.md
+
+  - name: a Prometheus for one region reports only stuck claims
+    interval: 1m
+    input_series:
+      - series: up{job="hearth",region="eu"}
+        values: 1x20
+      - series: hearth_region_reachable{region="us"}
+        values: 1x20
+      - series: hearth_shards_configured{zone="global"}
+        values: 8x20
+      - series: hearth_shards_served{zone="global"}
+        values: 4x20
+      - series: hearth_shards_claiming{zone="global"}
+        values: 0x9 1x10
+    alert_rule_test:
+      - {alertname: HearthShardsUnavailable, eval_time: 14m, exp_alerts: []}
+      - alertname: HearthShardsUnavailable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, zone: global}
+            exp_annotations:
+              summary: Some shards of zone global have no owner
+              runbook_url: docs/runbooks/shards-unavailable.md
+
+  - name: the loss of all metrics pages
+    interval: 1m
+    input_series:
+      - series: hearth_ready
+        values: 1x9 stale
+    alert_rule_test:
+      - {alertname: HearthMetricsAbsent, eval_time: 14m, exp_alerts: []}
+      - alertname: HearthMetricsAbsent
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus receives no metrics from any Hearth node
+              runbook_url: docs/runbooks/metrics-absent.md
