@@ -130,10 +130,39 @@ install_seaweedfs() {
         ln -sf ../seaweedfs/bin/weed "$tools/bin/"
 }
 
+install_prometheus() {
+    debian_packages prometheus=prometheus amtool=prometheus-alertmanager
+}
+
+# Installs Kubernetes, Helm and Docker Compose into target/tools.
+install_kubernetes() {
+    local prefix=$tools/kubernetes
+    debian_packages catatonit=catatonit jq=jq systemd-analyze=systemd || return
+    PATH=$PATH:$prefix/bin
+    [ -x "$prefix/bin/coredns" ] || ! has micromamba ||
+        micromamba create --quiet --yes --prefix "$prefix" -c conda-forge coredns=1.8 docker-compose=5.5 \
+            etcd=3.4 kubernetes-client=1.34 kubernetes-helm=4.2 kubernetes-server=1.34
+}
+
+# Runs a command beside a temporary cluster. See tests/kubernetes/cluster.
+with_kubernetes() { # api|node COMMAND...
+    install_kubernetes || return
+    if [ "$(id -u)" != 0 ] || ! has kube-apiserver; then
+        skip "tests of the Helm chart need root, and Kubernetes or micromamba"
+        return
+    fi
+    tests/kubernetes/cluster "$@"
+}
+
+suite_packaging() {
+    with_kubernetes api tests/kubernetes/lint
+}
+
 # Installs the servers and clients that the ignored tests start. The tests fetch Cassandra, Kafka,
 # OpenSearch and S3Proxy from Maven Central themselves.
 install_servers() {
     install_seaweedfs || return
+    install_prometheus || return
     debian_packages clamd=clamav-daemon curl=curl firefox-esr=firefox-esr ip=iproute2 \
         javac=default-jdk-headless mkfs.ext4=e2fsprogs mvn=maven nats-server=nats-server \
         nginx=nginx-light npm=nodejs,npm openssl=openssl python3=python3-venv \

@@ -5,6 +5,8 @@
 // One test runs the SDK's example, which imports the crate under this name.
 extern crate client as hearth_client;
 
+#[path = "services/backup.rs"]
+mod backup;
 #[path = "services/clients.rs"]
 mod clients;
 #[path = "services/compliance.rs"]

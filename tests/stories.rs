@@ -31,6 +31,8 @@ mod direct;
 mod direct_privacy;
 #[path = "stories/disk.rs"]
 mod disk;
+#[path = "stories/doctor.rs"]
+mod doctor;
 #[path = "stories/drills.rs"]
 mod drills;
 #[path = "stories/fair_shares.rs"]
@@ -47,6 +49,8 @@ mod http_clients;
 mod identity;
 #[path = "stories/life.rs"]
 mod life;
+#[path = "stories/metrics.rs"]
+mod metrics;
 #[path = "stories/moves.rs"]
 mod moves;
 #[path = "stories/near.rs"]
@@ -73,6 +77,8 @@ mod redis;
 mod relays;
 #[path = "stories/residency.rs"]
 mod residency;
+#[path = "stories/restore.rs"]
+mod restore;
 #[path = "stories/resume.rs"]
 mod resume;
 #[path = "stories/rights.rs"]
@@ -89,6 +95,8 @@ mod storm;
 mod tls;
 #[path = "stories/tokens.rs"]
 mod tokens;
+#[path = "stories/traces.rs"]
+mod traces;
 #[path = "stories/user.rs"]
 mod user;
 

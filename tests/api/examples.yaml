@@ -230,6 +230,8 @@ ReportView:
   - {report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: []}
 ResolveReport:
   - {action: suspend_user, reason: threats, duration_s: 86400}
+Restore:
+  - {era: 1, shared_until_ms: null}
 ResumePayload:
   - {ticket: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, after: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40}}
 Retention:

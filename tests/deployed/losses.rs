@@ -1,6 +1,8 @@
 //! Checks that the surviving nodes report the loss of a region, of a store datacenter, and of
 //! redundancy.
 
+use std::collections::BTreeMap;
+
 use hearth_stories::deployment::{Deployment, Node, NodeRole};
 use hearth_stories::{eventually, http};
 use serde_json::Value;
@@ -47,20 +49,31 @@ const STORE: [&str; 2] = [
 pub(crate) struct Survivors<'a> {
     nodes: Vec<&'a Node>,
     marks: Vec<u64>,
+    /// The metrics of each node before the loss.
+    series: Vec<BTreeMap<String, f64>>,
 }
 
 impl<'a> Survivors<'a> {
     /// Captures the initial state. Must be called while the deployment is healthy.
     pub(crate) async fn capture(deployment: &'a Deployment) -> Self {
         let nodes: Vec<&Node> = deployment.nodes.iter().filter(|node| node.region != 1).collect();
-        let survivors = Self { marks: nodes.iter().map(|node| node.log_mark()).collect(), nodes };
+        let mut series = Vec::new();
+        for node in &nodes {
+            series.push(http::series(&node.admin()).await);
+        }
+        let survivors =
+            Self { series, marks: nodes.iter().map(|node| node.log_mark()).collect(), nodes };
         survivors.until_gauges(1).await;
         survivors
     }
 
     async fn until_gauges(&self, value: u8) {
-        for node in &self.nodes {
+        for (node, before) in self.nodes.iter().zip(&self.series) {
             wait_for_gauges(node, &REGION, value).await;
+            wait_for_gauges(node, &["hearth_zone_quorum{zone=\"global\"}"], 1).await;
+            let mut added = http::series(&node.admin()).await;
+            added.retain(|name, _| !before.contains_key(name));
+            assert!(added.is_empty(), "{} has new series: {added:?}", node.name);
         }
         for core in self.cores() {
             wait_for_gauges(core, &STORE, value).await;

@@ -20,7 +20,7 @@ use crate::losses::Survivors;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn ids<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
-    nodes.into_iter().map(Node::id).collect()
+    nodes.into_iter().map(|node| node.name.clone()).collect()
 }
 
 /// Prints how long the writers of each group were stalled, and the takeover of the group's shard if
@@ -86,7 +86,7 @@ async fn killing_the_owner_of_a_shard_loses_no_messages() {
     owner.kill();
     let killed = Instant::now();
     until_all_acked(&load, killed).await;
-    print_pauses("an owner was killed", &deployment, &load, killed, &trace, &[owner.id()]);
+    print_pauses("an owner was killed", &deployment, &load, killed, &trace, &ids([owner]));
     let next = deployment.owner(&load.groups[0].shard()).await;
     assert_eq!(next.region, owner.region, "the shard stays in its region while the region is up");
     owner.start();
@@ -327,7 +327,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
         &load,
         since,
         &trace,
-        &[killed.id()],
+        &ids([killed]),
     );
     killed.start();
     deployment.until_healthy().await;
@@ -342,7 +342,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
         &load,
         since,
         &trace,
-        &[paused.id()],
+        &ids([paused]),
     );
     paused.resume();
     eventually("the former owner to log that it was fenced", || async {
@@ -365,7 +365,7 @@ async fn a_paused_owner_is_fenced_when_it_resumes_and_acknowledges_nothing() {
     owner.pause();
     let paused = Instant::now();
     until_all_acked(&load, paused).await;
-    print_pauses("an owner was paused", &deployment, &load, paused, &trace, &[owner.id()]);
+    print_pauses("an owner was paused", &deployment, &load, paused, &trace, &ids([owner]));
     owner.resume();
     eventually("the former owner to log that it was fenced", || async {
         deployment.has_logged_fencing(&trace, owner, &shard).then_some(())
@@ -509,6 +509,7 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     let conversation = load.groups[0].conversation.to_string();
     let to = REGIONS[core.region % REGIONS.len()];
     let mut longest = Duration::ZERO;
+    let marks: Vec<_> = deployment.nodes.iter().map(Node::log_mark).collect();
     for node in &deployment.nodes {
         let (response, is_done) = deployment
             .admin_command(core, &["conversation", "move", &conversation, "--to", to])
@@ -532,6 +533,12 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
             .unwrap_or_default();
         println!("{} was upgraded: the longest pause of a writer was {pause:.2?}", node.name);
         longest = longest.max(pause);
+    }
+    for line in deployment.nodes.iter().zip(marks).flat_map(|(node, mark)| node.logged_since(mark))
+    {
+        let text = line.to_string();
+        assert!(!(line["level"] == "WARN" && text.contains("refused")), "{text}");
+        assert!(!text.contains("r1/core/"), "logs name nodes by their region: {text}");
     }
     println!("all nodes were upgraded: the longest pause of a writer was {longest:.2?}");
     let (response, is_done) =

@@ -6,6 +6,7 @@
 //! [`Deployment::healthy`] restores it before each test. After a test fails, the next test gets a
 //! new deployment.
 
+mod growth;
 mod node;
 mod servers;
 mod trace;
@@ -34,6 +35,8 @@ use crate::{eventually, eventually_within};
 
 /// The names of the regions in [`world`], in order.
 pub const REGIONS: [&str; 3] = ["eu-west", "us-east", "ap-south"];
+/// The region that [`Deployment::enroll_fourth_region`] adds.
+pub const FOURTH_REGION: &str = "eu-north";
 const CORES: u8 = 2;
 /// Name of the file that contains the admin token.
 const ADMIN_TOKEN: &str = "admin.token";
@@ -211,8 +214,7 @@ impl Deployment {
                 CORES + 1,
             ));
         }
-        let entries: String = self.nodes.iter().map(Node::entry).collect();
-        fs::write(self.file("nodes.toml"), entries).expect("the directory is writable");
+        self.list_nodes();
         for node in &self.nodes {
             self.enroll(node);
         }

@@ -32,6 +32,14 @@ pub async fn counter(admin: &str, name: &str) -> u64 {
     counted.map(|count| count.parse::<u64>().expect("a number")).next().unwrap_or_default()
 }
 
+/// Returns the value of every series that an admin listener exports.
+pub async fn series(admin: &str) -> std::collections::BTreeMap<String, f64> {
+    let metrics = request("GET", admin, "/metrics", None, "").await.unwrap();
+    let lines = metrics.body.as_str().expect("metrics are text").lines();
+    let samples = lines.filter(|line| !line.starts_with('#')).filter_map(|it| it.rsplit_once(' '));
+    samples.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect()
+}
+
 /// Sends a request to `base` (such as `http://127.0.0.1:4000`) and reads the whole response.
 ///
 /// # Errors

@@ -26,6 +26,7 @@
 mod chat_logs;
 pub mod cut;
 pub mod deployment;
+pub mod doctor;
 pub mod erasure;
 pub mod events;
 pub mod http;

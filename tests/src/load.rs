@@ -8,6 +8,7 @@
 mod ledger;
 
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,7 +30,6 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to wait for the last acknowledgements once the deployment has recovered.
 const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 const TENANT: &str = "demo";
-const WATCHER: &str = "watcher";
 const TOKEN_TTL_S: u64 = 3_600;
 
 /// A group and its home region.
@@ -113,6 +113,8 @@ pub struct Outcome {
     /// if none of them had been acknowledged.
     pub missing_since_ms: Option<u64>,
     pub reconnects: u64,
+    /// The errors that clients reported to their application, other than failed sends.
+    pub client_errors: Vec<String>,
 }
 
 impl Load {
@@ -121,7 +123,18 @@ impl Load {
     /// # Panics
     /// Panics if the deployment rejects the setup.
     pub async fn start(deployment: &Deployment, pace: Pace) -> Self {
-        let clients = ClientFactory::new(deployment);
+        let edges = (1..=REGIONS.len()).map(|region| deployment.edges_from(region)).collect();
+        Self::start_at(&deployment.dir().join("keys"), edges, pace).await
+    }
+
+    /// Starts the load on any mesh that accepts the development key in the directory `keys`. For
+    /// each region, `edges` lists the URLs that its clients use, in order of preference.
+    ///
+    /// # Panics
+    /// Panics if the mesh rejects the setup.
+    pub async fn start_at(keys: &Path, edges: Vec<Vec<String>>, pace: Pace) -> Self {
+        let issuer = DevIssuer::load(keys).expect("the development key exists");
+        let clients = ClientFactory { issuer, edges };
         let ledger = Arc::new(Ledger::default());
         let mut load = Self {
             groups: Vec::new(),
@@ -133,7 +146,7 @@ impl Load {
             histories: Vec::new(),
         };
         load.create_groups(&clients, pace).await;
-        load.watch(&clients).await;
+        load.watch(&clients, pace).await;
         for group in &load.groups {
             for from in 1..=REGIONS.len() {
                 for n in 0..pace.writers {
@@ -181,7 +194,7 @@ impl Load {
                 home_region: Some(REGIONS[home - 1].to_owned()),
                 durability: Some(pace.durability),
             };
-            let http = Http::new(&clients.options(WATCHER, home));
+            let http = Http::new(&clients.options(&watcher(pace), home));
             let created = http.create_group(&request).await.expect("a group");
             if pace.durability == Durability::Region {
                 self.ledger.lock().checker.may_fork(created.conversation_id);
@@ -190,11 +203,11 @@ impl Load {
         }
     }
 
-    async fn watch(&mut self, clients: &ClientFactory) {
+    async fn watch(&mut self, clients: &ClientFactory, pace: Pace) {
         for (n, region) in REGIONS.iter().enumerate() {
             let options = client::Options {
                 device: DeviceId::new(format!("watch-{n}")).ok(),
-                ..clients.options(WATCHER, n + 1)
+                ..clients.options(&watcher(pace), n + 1)
             };
             self.histories.push((
                 (*region).to_owned(),
@@ -245,6 +258,12 @@ impl Load {
     #[must_use]
     pub fn acked_since(&self, home: usize, since: Instant) -> usize {
         self.ledger.lock().acks.iter().filter(|ack| ack.home == home && ack.sent > since).count()
+    }
+
+    /// Reads the final history of a region's watcher at another edge, because its own is gone.
+    pub fn read_history_at(&mut self, region: usize, edge: String) {
+        let (_, http) = &mut self.histories[region - 1];
+        *http = http.at(client::fixed(vec![edge]));
     }
 
     /// Stops the writers, waits for all acknowledgements and live deliveries, and reads the history
@@ -301,6 +320,7 @@ impl Load {
                 .min()
                 .copied(),
             reconnects: ledger.reconnects,
+            client_errors: std::mem::take(&mut ledger.client_errors),
         }
     }
 }
@@ -331,6 +351,11 @@ fn writer(home: usize, from: usize, n: usize) -> UserId {
     UserId::new(format!("writer-{home}-{from}-{n}")).expect("a short name")
 }
 
+/// Each durability class has its own user, so that two loads can run at once.
+fn watcher(pace: Pace) -> String {
+    format!("watcher-{}", pace.durability)
+}
+
 fn watcher_in(region: &str) -> String {
     format!("the watcher in {region}")
 }
@@ -343,13 +368,6 @@ struct ClientFactory {
 }
 
 impl ClientFactory {
-    fn new(deployment: &Deployment) -> Self {
-        let issuer =
-            DevIssuer::load(&deployment.dir().join("keys")).expect("the development key exists");
-        let edges = (1..=REGIONS.len()).map(|region| deployment.edges_from(region)).collect();
-        Self { issuer, edges }
-    }
-
     fn edges(&self, region: usize) -> &[String] {
         &self.edges[region - 1]
     }

@@ -196,9 +196,22 @@ impl Mesh {
 
     /// Starts the mesh on its existing data directory.
     pub fn start(&mut self) {
+        self.start_program(hearth());
+    }
+
+    /// Starts the default world with another version of the binary.
+    #[must_use]
+    pub fn up_with_program(program: &Path) -> Self {
+        let mut mesh = Self::stopped(tempfile::tempdir().expect("a directory"), Vec::new(), None);
+        mesh.start_program(program);
+        mesh
+    }
+
+    /// Like [`Mesh::start`], with another version of the binary.
+    pub fn start_program(&mut self, program: &Path) {
         assert!(self.process.is_none(), "the mesh is already running");
         let log = self.log.as_ref().map(|path| std::fs::File::create(path).expect("a log file"));
-        let mut process = Command::new(hearth())
+        let mut process = Command::new(program)
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
             .args(&self.args)

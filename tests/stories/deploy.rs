@@ -40,6 +40,7 @@ fn every_node_in_the_compose_file_has_a_config_a_certificate_and_an_address() {
     let services = compose["services"].as_object().unwrap();
     let nodes: toml::Table =
         std::fs::read_to_string(config_dir.join("nodes.toml")).unwrap().parse().unwrap();
+    let targets = std::fs::read_to_string(deploy_dir().join("compose/targets/hearth.yml")).unwrap();
     let (mut configured, mut in_compose) = (BTreeSet::new(), BTreeSet::new());
     for node in nodes["node"].as_array().unwrap() {
         let (host, _) = node["mesh"].as_str().unwrap().split_once(':').unwrap();
@@ -53,10 +54,11 @@ fn every_node_in_the_compose_file_has_a_config_a_certificate_and_an_address() {
             let published = service["ports"][0].as_str().unwrap().rsplit_once(':').unwrap().0;
             assert_eq!(url.as_str().unwrap(), format!("http://{published}"));
         }
+        assert!(targets.contains(&format!("{host}:9400")), "Prometheus does not scrape {host}");
         configured.insert(host.to_owned());
     }
     for (name, service) in services {
-        if matches!(service["command"][0].as_str(), Some("core" | "edge")) {
+        if matches!(service["command"][0].as_str(), Some("core" | "edge" | "worker")) {
             in_compose.insert(name.clone());
         }
         for other in service["depends_on"].as_object().into_iter().flatten() {

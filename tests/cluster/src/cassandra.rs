@@ -32,10 +32,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(240);
 const CQL_PORT: u16 = 9042;
 /// TLS-only port of the servers started by this crate.
 const TLS_PORT: u16 = 9142;
-/// Initial tokens, spaced evenly around the ring.
-const TOKENS: [&str; 3] = ["-9223372036854775808", "-3074457345618258603", "3074457345618258602"];
+/// Initial tokens, one per region. The first three are spaced evenly around the ring.
+const TOKENS: [&str; 4] =
+    ["-9223372036854775808", "-3074457345618258603", "3074457345618258602", "0"];
 
-/// A running cluster of three datacenters.
+/// A running cluster of three or four datacenters.
 #[derive(Debug)]
 pub struct Cluster {
     /// One node per datacenter, in region order.
@@ -115,7 +116,7 @@ impl Cluster {
             Node { address, datacenter, managed: None }
         });
         let nodes: Vec<Node> = nodes.collect();
-        assert_eq!(nodes.len(), TOKENS.len(), "expected three hosts, one per datacenter");
+        assert_eq!(nodes.len(), 3, "expected three hosts, one per datacenter");
         Self { nodes, access }
     }
 
@@ -124,10 +125,11 @@ impl Cluster {
         let jars = crate::maven::jars(&template_dir().join("pom.xml"), &cache);
         let dir = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
         reaper.add_dir(&dir);
-        let addresses: Vec<IpAddr> = (1..=TOKENS.len()).map(|region| hosts.store(region)).collect();
+        let addresses: Vec<IpAddr> =
+            (1..=hosts.regions()).map(|region| hosts.store(region)).collect();
         let access = Access::generate(&dir.join("access"), &addresses);
         let seeds = addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
-        let nodes = TOKENS.iter().enumerate().map(|(n, token)| {
+        let nodes = TOKENS[..hosts.regions()].iter().enumerate().map(|(n, token)| {
             let home = dir.join(format!("node-{}", n + 1));
             let datacenter = format!("dc{}", n + 1);
             configure(
@@ -353,7 +355,7 @@ impl ManagedNode {
         // checks cheap.
         java.args([
             "-Dcassandra.superuser_setup_delay_ms=500",
-            "-Dcassandra.system_auth.default_rf=3",
+            &format!("-Dcassandra.system_auth.default_rf={}", self.hosts.regions()),
             "-Dcassandra.auth_bcrypt_gensalt_log2_rounds=4",
         ]);
         // A full disk crashes the JVM with SIGBUS, and the JVM then writes a crash report.

@@ -1,8 +1,9 @@
 //! Counts the CQL requests of an inbox page and of a sender's first message, and checks that
-//! deduplication survives the overflow of a sender's partitions.
+//! deduplication survives the overflow of a sender's partitions, and that rows survive an export.
 
 use conversation::log::LogFrame;
 use conversation::projection::project;
+use conversation::shard::{FenceMode, Lease, Nonce};
 use store::Store;
 use wire::change::{Change, Created, Event, Message, Role};
 use wire::command::Draft;
@@ -52,6 +53,49 @@ fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive<u64>) -> L
 
 async fn put(store: &dyn Store, id: ConversationId, vers: std::ops::RangeInclusive<u64>) {
     store.project(id.shard, project(&frame(id, vers))).await.unwrap();
+}
+
+#[test]
+#[ignore = "ci: cassandra"]
+fn exported_rows_are_imported_with_their_stamps_and_a_lease_is_replaced() {
+    on_cluster(|cluster| async {
+        let world = World::new(cluster).await;
+        let (store, id) = (&**world.handle(1), group(0xa7));
+        let bulk = world.connections[0].bulk(id.shard.zone).await.unwrap();
+        put(store, id, 2..=401).await;
+        // The rows are imported as another conversation, which avoids creating more keyspaces.
+        let (copy, mut cursor) = (group(0xa8), None);
+        loop {
+            let page = bulk.export(id.shard.durability, cursor).await.unwrap();
+            let mut rows = page.rows.to_vec();
+            for at in 0..rows.len() {
+                if rows[at..].starts_with(&id.unique) {
+                    rows[at..at + 16].copy_from_slice(&copy.unique);
+                }
+            }
+            if rows[..] != page.rows[..] {
+                bulk.import(rows.into()).await.unwrap();
+            }
+            let Some(next) = page.next else { break };
+            cursor = Some(next);
+        }
+        let far = world.handle(3).local();
+        assert_eq!(far.messages(copy, 1, 999).await.unwrap().len(), 400);
+        assert!(far.dedupe(copy, &user("ann"), &client_msg_id(7)).await.unwrap().is_some());
+        for (ver, head) in [(1, 401), (402, 402)] {
+            put(store, copy, ver..=ver).await;
+            assert_eq!(store.outline(copy).await.unwrap().head.unwrap().head_ver, head);
+        }
+
+        let (shard, node) = (shard(Durability::Region, 1, 977), "r1/core/1".parse().unwrap());
+        let lease = Lease::default().claimed(Epoch(0), &node, Nonce(5), FenceMode::Lease).unwrap();
+        let sealed = lease.sealed_at(shard.durability, Epoch(1), Nonce(5), Slot(3)).unwrap();
+        for lease in [sealed.released_at(Epoch(1), Nonce(5), Slot(9)).unwrap(), lease] {
+            bulk.put_lease(shard, &lease).await.unwrap();
+            assert_eq!(store.lease(shard).await, Ok(lease));
+        }
+        world.cleanup().await;
+    });
 }
 
 #[test]

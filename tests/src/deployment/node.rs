@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use test_cluster::{Hosts, Reaper};
 
-use super::REGIONS;
+use super::{FOURTH_REGION, REGIONS};
 use crate::http;
 use crate::mesh::hearth;
 
@@ -53,7 +53,7 @@ impl Node {
         n: u8,
     ) -> Self {
         let kind = kind(role);
-        let name = format!("{}/{kind}/{n}", REGIONS[region - 1]);
+        let name = format!("{}/{kind}/{n}", REGIONS.get(region - 1).unwrap_or(&FOURTH_REGION));
         Self {
             home: dir.join(name.replace('/', "-")),
             name,
@@ -65,13 +65,6 @@ impl Node {
             reaper: Arc::clone(reaper),
             process: Mutex::new(None),
         }
-    }
-
-    /// Returns the id used in logs and shard status, such as `r1/core/1`.
-    #[must_use]
-    pub fn id(&self) -> String {
-        let kind = kind(self.role);
-        format!("r{}/{kind}/{}", self.region, self.n)
     }
 
     pub(super) fn home(&self) -> &Path {
@@ -179,13 +172,18 @@ impl Node {
     /// # Panics
     /// Panics if the node is already running.
     pub fn start(&self) {
+        self.start_program(hearth());
+    }
+
+    /// Like [`Node::start`], with another version of the binary.
+    pub fn start_program(&self, program: &Path) {
         let kind = kind(self.role);
         let log = OpenOptions::new()
             .create(true)
             .append(true)
             .open(self.log_file())
             .expect("the directory is writable");
-        let mut command = self.hosts.command(self.region, hearth());
+        let mut command = self.hosts.command(self.region, program);
         command.arg(kind).arg("--config").arg(self.config());
         let process = command
             .stdin(Stdio::null())

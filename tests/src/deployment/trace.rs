@@ -37,8 +37,8 @@ impl Deployment {
         Trace { started: SystemTime::now(), marks: self.nodes.iter().map(Node::log_mark).collect() }
     }
 
-    /// Returns the first takeover of `shard` since the trace started. `dead` lists the ids of the
-    /// failed or paused nodes, such as `r1/core/1`.
+    /// Returns the first takeover of `shard` since the trace started. `dead` lists the names of the
+    /// failed or paused nodes, such as `eu-west/core/1`.
     #[must_use]
     pub fn takeover(&self, trace: &Trace, shard: &str, dead: &[String]) -> Option<Takeover> {
         let takeovers = self.nodes.iter().zip(&trace.marks).filter_map(|(node, &mark)| {

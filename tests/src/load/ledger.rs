@@ -35,6 +35,8 @@ pub(super) struct Inner {
     /// The timestamp in each message's first acknowledgement, from its shard's clock.
     pub(super) acked_ms: HashMap<String, u64>,
     pub(super) reconnects: u64,
+    pub(super) client_errors: Vec<String>,
+    /// Recent errors and disconnections, for failure messages.
     pub(super) errors: Vec<String>,
 }
 
@@ -118,7 +120,9 @@ impl Ledger {
                 self.record_error(format!("{client}: {reason}"));
             }
             Event::Error(error) => {
-                self.record_error(format!("{client}: {}: {}", error.code, error.message))
+                let error = format!("{client}: {}: {}", error.code, error.message);
+                self.lock().client_errors.push(error.clone());
+                self.record_error(error);
             }
             Event::Closed { why: reason } => {
                 self.record_error(format!("{client} was closed: {reason}"))

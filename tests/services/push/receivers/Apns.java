@@ -13,15 +13,17 @@ import java.util.*;
 /** Runs pushy's validating APNs server. Prints its port, then a line of JSON for each push. */
 public class Apns implements MockApnsServerListener {
     static final String TOPIC = "org.example.chat";
+    /** The topic of `hearth doctor`. pushy verifies credentials only for a device that it knows. */
+    static final String PROBE = "hearth.probe";
     static final String LIVE = "a".repeat(64), DEAD = "d".repeat(64), ONCE_DEAD = "e".repeat(64);
 
     public static void main(String[] args) throws Exception {
         var key = ApnsVerificationKey.loadFromPkcs8File(new File("apns.pub"), "TEAM", "KEY");
         var validators = new ValidatingPushNotificationHandlerFactory(
-            Map.of(TOPIC, Set.of(LIVE, "b".repeat(64), DEAD, ONCE_DEAD)),
+            Map.of(TOPIC, Set.of(LIVE, "b".repeat(64), DEAD, ONCE_DEAD), PROBE, Set.of("0".repeat(64))),
             Map.of(DEAD, Instant.now().plusSeconds(3600), ONCE_DEAD, Instant.now().minusSeconds(3600)),
             Map.of("KEY", key),
-            Map.of(key, Set.of(TOPIC)));
+            Map.of(key, Set.of(TOPIC, PROBE)));
         var server = new MockApnsServerBuilder()
             .setServerCredentials(new File("server.pem"), new File("server.key"), null)
             .setUseAlpn(true)

@@ -1,0 +1,199 @@
+//! Upgrades from the last release to this build, and rollbacks. `tests/soak upgrade` builds the
+//! release and sets `HEARTH_RELEASE_BIN`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::time::Instant;
+
+use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS};
+use hearth_stories::doctor::failed_checks;
+use hearth_stories::load::{Load, Pace};
+use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+fn release() -> Option<PathBuf> {
+    let program = std::env::var_os("HEARTH_RELEASE_BIN");
+    if program.is_none() {
+        test_cluster::skip("upgrades from the last release: run tests/soak upgrade");
+    }
+    program.map(PathBuf::from)
+}
+
+/// A single-region group in which each version writes, edits and searches.
+struct Diary {
+    token: String,
+    id: String,
+    entries: usize,
+}
+
+impl Diary {
+    async fn create(edge: &str, token: String) -> Self {
+        let group = json!({"name": "diary", "members": [], "durability": "region", "home_region": REGIONS[1]});
+        let created = http::post(edge, "/v1/groups", &token, group).await;
+        let id = created.body["conversation_id"].as_str().expect("a group").to_owned();
+        Self { token, id, entries: 0 }
+    }
+
+    /// Adds an entry, and checks all earlier ones.
+    async fn write(&mut self, edge: &str) {
+        self.entries += 1;
+        let (token, seq) = (&self.token, self.entries);
+        let path = format!("/v1/conversations/{}/messages", self.id);
+        // The first entry is sent again to check that deduplication works across versions.
+        for seq in [1, seq] {
+            let message = json!({"conversation_id": self.id, "client_msg_id": format!("m{seq}"), "body": "draft"});
+            let sent = http::post(edge, "/v1/messages", token, message).await;
+            assert_eq!(sent.body["seq"], seq, "{sent:?}");
+        }
+        let edit = json!({"client_msg_id": format!("e{seq}"), "body": format!("entry{seq}")});
+        let edited = http::call("PATCH", edge, &format!("{path}/{seq}"), token, edit).await;
+        assert_eq!(edited.status, 200, "{edited:?}");
+        let expected: Vec<_> = (1..=seq).map(|seq| json!(format!("entry{seq}"))).collect();
+        eventually("all entries in the history and the last in the index", || async {
+            let history = http::history(edge, &self.id, token).await;
+            let found = http::get(edge, &format!("/v1/search?q=entry{seq}"), token).await.body;
+            let is_complete = history.iter().map(|it| &it["body"]).eq(&expected);
+            (is_complete && found.to_string().contains(&self.id)).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn the_release_and_this_build_open_each_others_data_directory() {
+    let Some(release) = release() else { return };
+    let mut mesh = Mesh::up_with_program(&release);
+    let mut diary = Diary::create(&mesh.edge(REGIONS[0]), mesh.token("ann")).await;
+    diary.write(&mesh.edge(REGIONS[0])).await;
+    for stop in [Mesh::kill_9, Mesh::stop] {
+        for program in [hearth(), release.as_path()] {
+            stop(&mut mesh);
+            mesh.start_program(program);
+            for region in REGIONS {
+                diary.write(&mesh.edge(region)).await;
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn a_rolling_upgrade_from_the_release_and_its_rollback_lose_nothing() {
+    let Some(release) = release() else { return };
+    let Some(deployment) = tokio::task::spawn_blocking(Deployment::start).await.unwrap() else {
+        return;
+    };
+    deployment.nodes.iter().for_each(Node::kill);
+    create_schema_concurrently_after_a_crash(&deployment).await;
+    deploy(&deployment, &release).await;
+    let load = Load::start(&deployment, Pace::default()).await;
+    let issuer = auth::DevIssuer::load(&deployment.dir().join("keys")).unwrap();
+    let (tenant, user) = (wire::TenantId::new("demo").unwrap(), wire::UserId::new("ann").unwrap());
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
+    let token = issuer.issue(&tenant, &user, None, 3_600, now_ms);
+    let mut diary = Diary::create(&deployment.edges_from(1)[0], token).await;
+
+    assert_eq!(doctor(&deployment, &deployment.nodes[0]), "store", "a migration is pending");
+    apply_in_all_regions(&deployment);
+    for (name, program) in [("upgrade", hearth()), ("rollback", release.as_path())] {
+        let started = Instant::now();
+        for node in &deployment.nodes {
+            replace(&deployment, node, program).await;
+            let replaced = Instant::now();
+            for (group, edge) in load.groups.iter().zip(deployment.edges_from(1)) {
+                load.until_acked(group.home, replaced).await;
+                diary.write(&edge).await;
+            }
+        }
+        let pause = load.groups.iter().map(|it| load.longest_stall(it.home, started)).max();
+        println!("{name}: the longest pause of a writer was {:.2?}", pause.unwrap());
+        for node in deployment.nodes_of(1) {
+            assert_eq!(doctor(&deployment, node), "");
+        }
+    }
+    let outcome = load.finish().await;
+    outcome.assert_clean();
+    assert!(outcome.client_errors.is_empty(), "{:?}", outcome.client_errors);
+}
+
+/// Sets up new keyspaces and starts all nodes with `program`. One core per region runs services.
+async fn deploy(deployment: &Deployment, program: &Path) {
+    use_new_keyspaces(deployment);
+    for core in deployment.nodes_with(NodeRole::Core).filter(|core| core.n == 1) {
+        let services = "[push]\n[search]\n[media]\n[hooks]\n[moderation]\n[compliance]\n";
+        fs::write(core.config().with_file_name("services.toml"), services).unwrap();
+        let config = fs::read_to_string(core.config()).unwrap();
+        fs::write(core.config(), config + "[services]\nfile = 'services.toml'\n").unwrap();
+    }
+    assert!(schema(deployment, program, 1, "apply").wait().unwrap().success());
+    deployment.nodes.iter().for_each(|node| node.start_program(program));
+    deployment.until_healthy().await;
+}
+
+async fn replace(deployment: &Deployment, node: &Node, program: &Path) {
+    let status =
+        async || -> Value { eventually("a status", || async { node.status().await.ok() }).await };
+    let before = status().await;
+    node.stop();
+    node.start_program(program);
+    deployment.until_healthy().await;
+    let after = status().await;
+    assert_ne!(before["version"], after["version"]);
+    assert_eq!(before["world"], after["world"], "both versions must compute the same digest");
+    println!("{} runs {}", node.name, after["version"]);
+}
+
+async fn create_schema_concurrently_after_a_crash(deployment: &Deployment) {
+    use_new_keyspaces(deployment);
+    let session = crate::cql::session(&deployment.cluster).await;
+    let tables = async || {
+        let result = session.query_unpaged("SELECT id FROM system_schema.tables", ()).await;
+        result.unwrap().into_rows_result().unwrap().rows_num()
+    };
+    let before = tables().await;
+    let mut crashed = schema(deployment, hearth(), 1, "apply");
+    eventually("two new tables", || async { (tables().await >= before + 2).then_some(()) }).await;
+    crashed.kill().unwrap();
+    assert!(!crashed.wait().unwrap().success(), "it finished before the crash");
+    apply_in_all_regions(deployment);
+    // A table with conflicting IDs is unreadable on some server.
+    let names = "SELECT keyspace_name, table_name FROM system_schema.tables";
+    let names = session.query_unpaged(names, ()).await.unwrap().into_rows_result().unwrap();
+    for (keyspace, table) in names.rows::<(String, String)>().unwrap().flatten() {
+        if keyspace.starts_with('u') {
+            let mut read =
+                scylla::statement::Statement::new(format!("SELECT * FROM {keyspace}.{table}"));
+            read.set_consistency(scylla::statement::Consistency::All);
+            session.query_unpaged(read, ()).await.unwrap();
+        }
+    }
+}
+
+fn apply_in_all_regions(deployment: &Deployment) {
+    for verb in ["apply", "check"] {
+        for mut process in [1, 2, 3].map(|region| schema(deployment, hearth(), region, verb)) {
+            assert!(process.wait().unwrap().success(), "schema {verb} failed");
+        }
+    }
+}
+
+fn use_new_keyspaces(deployment: &Deployment) {
+    for node in &deployment.nodes {
+        let config = fs::read_to_string(node.config()).unwrap();
+        fs::write(node.config(), config.replace("prefix = \"", "prefix = \"u")).unwrap();
+    }
+}
+
+fn schema(deployment: &Deployment, program: &Path, region: usize, verb: &str) -> Child {
+    let config = deployment.nodes_of(region).next().unwrap().config();
+    let mut command = deployment.hosts.command(region, program);
+    command.args(["admin", "schema", verb, "--config"]).arg(config);
+    command.stdout(Stdio::null()).spawn().unwrap()
+}
+
+fn doctor(deployment: &Deployment, node: &Node) -> String {
+    failed_checks(deployment.command(node.region), &["--config", node.config().to_str().unwrap()])
+}

@@ -1,0 +1,25 @@
+# Shared by the scripts in this directory.
+
+fail() { # MESSAGE
+    echo "$1" >&2
+    exit 1
+}
+
+# Repeats a command until it succeeds, for at most three minutes.
+eventually() { # COMMAND...
+    local output deadline=$((SECONDS + 180))
+    until output=$("$@" 2>&1); do
+        [ $SECONDS -lt $deadline ] || fail "timed out: $*"$'\n'"$output"
+        sleep 0.5
+    done
+}
+
+# Builds an image and loads it into the node's container runtime.
+build_image() { # NAME BUILDAH_ARGUMENT...
+    local archive=$CLUSTER_DIR/image.tar
+    export STORAGE_DRIVER=vfs
+    rm -f "$archive"
+    buildah bud --quiet --pull-never --isolation chroot --tag "$@" >/dev/null
+    buildah push --quiet "$1" "docker-archive:$archive:$1"
+    ctr --namespace k8s.io images import "$archive" >/dev/null
+}
