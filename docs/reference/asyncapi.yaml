@@ -477,6 +477,7 @@ components:
         conversation_id: {"type": "string", "description": "The conversation id."}
         id: {"type": "string", "description": "Echoed as `re` in the response.", "maxLength": 64}
         payload: {"description": "The payload, which depends on `type`."}
+        traceparent: {"type": "string", "description": "The client's span, in the W3C Trace Context format. An invalid value is ignored."}
         type: {"type": "string", "description": "The frame type, which determines the payload."}
       examples:
         - {"type": "ping", "id": "7"}
@@ -575,6 +576,7 @@ components:
         heartbeat_ms: {"type": "integer", "description": "The heartbeat interval. A client or server that is silent for twice as long is considered disconnected.", "minimum": 0}
         limits: {"$ref": "#/components/schemas/HelloLimits", "description": "Size limits of the session."}
         region: {"type": "string", "description": "Name of the edge's region."}
+        restore: {"$ref": "#/components/schemas/Restore", "description": "The last restore of the tenant's zone. Absent if the edge has not reached the zone yet."}
         resume: {"type": "string", "description": "A single-use ticket for `resume`, valid for 24 hours at any edge."}
         server_time_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "minimum": 0}
         session_id: {"type": "string", "description": "The id of this session."}
@@ -732,6 +734,15 @@ components:
         token: {"type": "string", "description": "A new identity token for the same user."}
       examples:
         - {"token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"}
+    Restore:
+      type: "object"
+      description: "The last restore of a zone from a backup."
+      required: ["era", "shared_until_ms"]
+      properties:
+        era: {"type": "integer", "description": "0 if the zone was never restored. If it is higher than in the client's previous session, the client may have changes and conversations that no longer exist.", "maximum": 255, "minimum": 0}
+        shared_until_ms: {"type": ["integer", "null"], "description": "The time of the oldest other backup that was restored earlier, in Unix milliseconds. Clients of that restore lack the changes after this time.", "minimum": 0}
+      examples:
+        - {"era": 1, "shared_until_ms": null}
     ResumePayload:
       type: "object"
       description: "Payload of `resume`."
@@ -768,7 +779,7 @@ components:
       properties:
         first_seq: {"type": "integer", "description": "The messages before this `seq` have expired. Discard them with their reactions and pins.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
-        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired."}
+        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head or in a history that a restore has abandoned, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired."}
         ver: {"type": "integer", "description": "The `ver` of the latest change.", "minimum": 0}
       examples:
         - {"head_seq": 9042, "ver": 9977}

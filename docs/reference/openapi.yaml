@@ -2046,6 +2046,40 @@ paths:
         "401": *refused
         "403": *refused
         "409": *refused
+  /rollout:
+    servers: *admin
+    post:
+      operationId: inspectRollout
+      tags: [admin]
+      summary: Report which nodes run with this node's world
+      security: *operators
+      responses:
+        "200":
+          description: Input for `hearth region add` and `hearth region remove`.
+          content:
+            application/json:
+              schema: { type: object }
+        "401": *refused
+        "403": *refused
+        "409": *refused
+  /zones/{zone}/copy-files:
+    servers: *admin
+    post:
+      operationId: copyZoneFiles
+      tags: [admin]
+      summary: Copy a zone's files and legal holds for a region change
+      security: *operators
+      parameters:
+        - { name: zone, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: The result is `null` while the copy is running, and then `true`.
+          content:
+            application/json:
+              schema: { type: [boolean, "null"] }
+        "401": *refused
+        "403": *refused
+        "409": *refused
   /residency:
     servers: *admin
     post:
