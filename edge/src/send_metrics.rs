@@ -12,7 +12,7 @@ use topology::World;
 use wire::{MessageId, TenantId};
 
 const DEADLINE: Duration = Duration::from_secs(60);
-/// How long a failed message is remembered, so that its retries are not counted as new messages.
+/// Retention time of a failed message, so that its retries are not counted as new messages.
 const RETENTION: Duration = Duration::from_secs(600);
 /// The number of failed messages that are remembered. Further ones count as late at once.
 const FAILED_MAX: usize = 50_000;

@@ -44,7 +44,7 @@ pub struct Prober {
 /// The response of a peer that admitted the node.
 #[derive(Debug)]
 pub struct ProbeReport {
-    /// How far the peer's clock is at least ahead, or behind if negative.
+    /// The minimum offset of the peer's clock; positive if it is ahead.
     pub clock_ahead_ms: i64,
     /// The result of the peer's connection to the node.
     pub inbound: Result<(), String>,

@@ -1,4 +1,4 @@
-//! What a session's client knows about restores from backups.
+//! Tracks the restore eras known to a session's client.
 
 use std::collections::BTreeSet;
 
