@@ -161,8 +161,36 @@ fn malformed(error: &postcard::Error) -> CodecError {
 
 /// Appends `fields` to `out`.
 pub fn write<T: Serialize + ?Sized>(fields: &T, out: &mut Vec<u8>) {
-    let extended = postcard::to_extend(fields, std::mem::take(out));
-    *out = extended.expect("serializing to memory cannot fail");
+    postcard::serialize_with_flavor(fields, Append(out))
+        .expect("serializing to memory cannot fail");
+}
+
+/// Appends to a vector, leaving spare capacity whenever it grows. `Vec` alone would grow to fit a
+/// message body exactly, and copy it again for the next small field.
+struct Append<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Append<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        const SPARE_BYTES: usize = 32;
+        if self.0.capacity() - self.0.len() < bytes.len() {
+            self.0.reserve(bytes.len() + SPARE_BYTES);
+        }
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 /// Returns the number of bytes that [`write()`] appends for `fields`.
