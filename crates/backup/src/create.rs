@@ -151,6 +151,7 @@ impl Attempt<'_> {
             out.push(settings).await?;
             manifest.settings = out.finish().await?;
         }
+        manifest.required = Box::pin(fork::write_keys(repository, id)).await?;
         manifest.write(repository).await?;
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), Check::Sizes).await

@@ -5,7 +5,8 @@
 //! | `ZONE/eras/N` | marks an era as used, and holds the time of the backup that started it |
 //! | `ZONE/ledger/` | a mirror of the erasure ledger |
 //!
-//! Neither is part of a backup, and neither is ever pruned.
+//! Neither is ever pruned. A backup lists the keys that exist at its time, so that verification
+//! detects their loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ use wire::{Era, Restore};
 
 use crate::manifest::{self, Backup};
 use crate::repository::{Location, Repository};
-use crate::segment::checksum;
+use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
 
 const ERAS: &str = "eras";
@@ -42,13 +43,29 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
     Ok(())
 }
 
+/// Writes the keys of the era markers and mirrored erasures to a stream of a backup.
+pub(crate) async fn write_keys(repository: &Repository, id: &str) -> anyhow::Result<Vec<Segment>> {
+    let mut out = Writer::new(repository, id, "required");
+    for key in list_keys(repository).await? {
+        out.push(&key).await?;
+    }
+    out.finish().await
+}
+
+async fn list_keys(repository: &Repository) -> anyhow::Result<BTreeSet<String>> {
+    let mut keys = repository.list(ERAS).await?;
+    keys.retain(|key| era_of(key).is_some());
+    let entries = repository.list(LEDGER).await?;
+    Ok(entries.into_iter().filter(|key| is_entry_key(key)).chain(keys).collect())
+}
+
 /// Reads the mirrored ledger, and reserves an era of at least `era_min`. Writes nothing to the zone.
 pub(crate) async fn prepare(
     zone: &ZoneAccess,
     backup: &Backup,
     era_min: Option<u8>,
 ) -> anyhow::Result<Fork> {
-    let mut erasures = read_mirror(&backup.repository).await?;
+    let mut erasures = read_mirror(backup).await?;
     let original = Box::pin(original(zone, backup)).await;
     if let Some(original) = &original {
         read_missing(original, &mut erasures).await?;
@@ -82,8 +99,17 @@ pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> an
     Ok(retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?)
 }
 
-/// Returns the entries of the mirrored ledger by key. Fails if one is damaged.
-pub async fn read_mirror(repository: &Repository) -> anyhow::Result<BTreeMap<String, Bytes>> {
+/// Returns the entries of the mirrored ledger by key.
+///
+/// # Errors
+/// Fails if one is damaged, or if an entry or era marker that the backup lists is missing.
+pub async fn read_mirror(backup: &Backup) -> anyhow::Result<BTreeMap<String, Bytes>> {
+    let repository = &backup.repository;
+    let present = list_keys(repository).await?;
+    let mut required = Reader::new(repository, backup.manifest().required.iter().collect());
+    while let Some(key) = required.next::<String>().await? {
+        ensure!(present.contains(&key), "{} is missing", repository.describe(&key));
+    }
     let mut erasures = BTreeMap::new();
     read_missing(repository, &mut erasures).await.map(|()| erasures)
 }
@@ -96,14 +122,14 @@ async fn read_missing(
     keys.retain(|key| is_entry_key(key) && !erasures.contains_key(key));
     for key in keys {
         let entry = repository.get(&key).await?.unwrap_or_default();
-        ensure!(ledger_mirror::is_entry(&key, &entry), "{} is damaged", repository.describe(&key));
+        ensure!(ledger_mirror::is_intact(&key, &entry), "{} is damaged", repository.describe(&key));
         erasures.insert(key, entry);
     }
     Ok(())
 }
 
-/// Registers the repository as a mirror, and returns the entries that it lacks. In this order, no
-/// concurrent erasure is missed.
+/// Registers the repository as a mirror, and returns the entries that are missing or damaged there.
+/// In this order, no concurrent erasure is missed.
 async fn register_mirror(
     zone: &ZoneAccess,
     repository: &Repository,
@@ -113,17 +139,24 @@ async fn register_mirror(
     let registration = Path::from(format!("{registry}/{}", checksum(url.as_bytes())));
     let tenants = zone.world.current_tenants().into_iter().filter(|it| it.zone == zone.zone.id);
     let directories: BTreeSet<String> = tenants.map(|it| ledger_mirror::entries(&it.id)).collect();
-    let mut mirrored: BTreeSet<String> = repository.list(LEDGER).await?.into_iter().collect();
+    let mut handled = BTreeSet::<String>::new();
     for ledger in &zone.ledgers {
         ledger.objects.put(&registration, url.clone().into()).await?;
         for object in ledger.list(&LEDGER.into()).await? {
             let key = object.location.to_string();
             // The zones of a region may share one ledger.
             let is_own = key.rsplit_once('/').is_some_and(|(dir, _)| directories.contains(dir));
-            if is_own && is_entry_key(&key) && mirrored.insert(key.clone()) {
-                let entry = ledger.objects.get(&object.location).await?.bytes().await?;
-                missing.push((key, entry));
+            if !is_own || !is_entry_key(&key) || handled.contains(&key) {
+                continue;
             }
+            let mirrored = repository.get(&key).await?.unwrap_or_default();
+            if !ledger_mirror::is_intact(&key, &mirrored) {
+                let entry = ledger.objects.get(&object.location).await?.bytes().await?;
+                // If this region's entry is damaged, that of another region is used.
+                let Some(entry) = ledger_mirror::to_mirrored(&key, &entry) else { continue };
+                missing.push((key.clone(), entry));
+            }
+            handled.insert(key);
         }
     }
     Ok(missing)
@@ -157,8 +190,8 @@ async fn reserve_era(
         let epochs = manifest::all(repository).await?.into_iter().map(|it| it.highest_epoch);
         highest = epochs.fold(highest, Ord::max);
         for key in repository.list(ERAS).await? {
-            let Some(Ok(era)) = key.rsplit('/').next().map(str::parse::<u8>) else { continue };
-            last = last.max(Era(era));
+            let Some(era) = era_of(&key) else { continue };
+            last = last.max(era);
             let marker = repository.get(&key).await?.unwrap_or_default();
             let created_ms = String::from_utf8_lossy(&marker).parse::<u64>().ok();
             others_ms.extend(created_ms.filter(|ms| *ms != own.created_ms));
@@ -186,6 +219,10 @@ async fn reserve_era(
             return Ok(Restore { era: last, shared_until_ms: others_ms.first().copied() });
         }
     }
+}
+
+fn era_of(key: &str) -> Option<Era> {
+    key.rsplit('/').next()?.parse::<u8>().ok().map(Era)
 }
 
 fn era_key(era: Era) -> String {

@@ -50,6 +50,9 @@ pub struct Manifest {
     pub(crate) index: Vec<Segment>,
     pub(crate) state: Vec<Segment>,
     pub(crate) settings: Vec<Segment>,
+    /// The keys of the era markers and mirrored erasures at the time of the backup.
+    #[serde(default)]
+    pub(crate) required: Vec<Segment>,
 }
 
 /// The only record of the stream `state`.
@@ -99,8 +102,8 @@ impl Manifest {
     }
 
     fn segments(&self) -> impl Iterator<Item = &Segment> {
-        let Self { rows, logs, files, index, state, settings, .. } = self;
-        [rows, logs, files, index, state, settings].into_iter().flatten()
+        let Self { rows, logs, files, index, state, settings, required, .. } = self;
+        [rows, logs, files, index, state, settings, required].into_iter().flatten()
     }
 
     fn encode(&self) -> String {

@@ -11,6 +11,7 @@ use conversation::log::LogFrame;
 use conversation::projection::project;
 use conversation::shard::{FenceMode, Nonce};
 use futures_util::TryStreamExt as _;
+use object_store::ObjectStoreExt as _;
 use objects::Storage;
 use service::Egress;
 use store::embedded::{Embedded, EmbeddedOptions};
@@ -233,6 +234,33 @@ async fn every_damaged_or_missing_file_is_detected_and_the_next_backup_is_full()
     fs::write(path(keys.iter().find(|key| key.contains("rows")).unwrap()), "damaged").unwrap();
     assert!(!site.back_up().await.incremental);
     site.newest().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lost_or_damaged_erasure_is_detected_and_the_next_backup_repairs_it() {
+    let (mut site, target) = (Site::used().await, group(SHARD));
+    let id = format!("ers_{target}");
+    let key = format!("ledger/demo/{id}.json");
+    let entry = serde_json::json!({"erasure_id": id, "target": target, "requested_ms": 7});
+    for content in ["damaged in one region".to_owned(), entry.to_string()] {
+        let ledger = Storage::in_memory();
+        ledger.objects.put(&objects::Path::from(key.as_str()), content.into()).await.unwrap();
+        site.zone.ledgers.push(ledger);
+    }
+    site.repository.put("eras/1", "1".into()).await.unwrap();
+    site.back_up().await;
+    let backup = site.newest().await.unwrap();
+    let path = |key: &str| site.dir.path().join("repository/global").join(key);
+    for lost in [key.as_str(), "eras/1"] {
+        fs::rename(path(lost), path("aside")).unwrap();
+        assert!(read_mirror(&backup).await.unwrap_err().to_string().contains("is missing"));
+        fs::rename(path("aside"), path(lost)).unwrap();
+    }
+    let still_valid_json = fs::read_to_string(path(&key)).unwrap().replace(":7", ":6");
+    fs::write(path(&key), still_valid_json).unwrap();
+    assert!(read_mirror(&backup).await.unwrap_err().to_string().contains("is damaged"));
+    site.back_up().await;
+    assert_eq!(read_mirror(&backup).await.unwrap().len(), 1);
 }
 
 #[tokio::test]

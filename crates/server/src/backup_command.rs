@@ -283,8 +283,9 @@ impl Selection {
         for repository in self.source.open().await? {
             let id = repository.ids().await?.into_iter().find(|id| self.backup.contains(id));
             if id.is_some() || self.backup.is_empty() {
-                chosen.push(Backup::open(&repository, id.as_deref(), check).await?);
-                backup::read_mirror(&repository).await?;
+                let opened = Backup::open(&repository, id.as_deref(), check).await?;
+                Box::pin(backup::read_mirror(&opened)).await?;
+                chosen.push(opened);
             }
         }
         let manifests = || chosen.iter().map(Backup::manifest);

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use objects::Path;
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
@@ -33,11 +35,31 @@ pub fn registry(zone: ZoneId) -> String {
     format!("ledger/mirrors.z{}", zone.0)
 }
 
-/// Returns whether `bytes` is the entry that belongs at this key.
+/// Converts a ledger's entry for a mirror. Returns `None` if it does not belong at this key.
 #[must_use]
-pub fn is_entry(key: &str, bytes: &[u8]) -> bool {
-    let request = serde_json::from_slice::<Request>(bytes);
-    request.is_ok_and(|request| key.contains(&format!("/{}.", request.erasure_id)))
+pub fn to_mirrored(key: &str, bytes: &[u8]) -> Option<Bytes> {
+    let request = serde_json::from_slice::<Request>(bytes).ok()?;
+    key.contains(&format!("/{}.", request.erasure_id)).then(|| encode(&request))
+}
+
+/// Returns whether a mirror's entry belongs at this key and matches its checksum.
+#[must_use]
+pub fn is_intact(key: &str, bytes: &[u8]) -> bool {
+    to_mirrored(key, bytes).as_deref() == Some(bytes)
+}
+
+/// Adds a checksum to an entry. Ledgers ignore that field, so a mirror can be copied into one.
+fn encode(request: &Request) -> Bytes {
+    #[derive(Serialize)]
+    struct Entry<'a> {
+        #[serde(flatten)]
+        request: &'a Request,
+        sha256: String,
+    }
+    let Request { erasure_id, target, requested_ms } = request;
+    let sha256 = format!("{:x}", Sha256::digest(format!("{erasure_id} {target} {requested_ms}")));
+    let json = serde_json::to_vec(&Entry { request, sha256 });
+    json.expect("plain data in memory always serializes").into()
 }
 
 /// Copies an entry to the mirrors. An unreachable destination must not block an erasure, so a
@@ -47,10 +69,10 @@ pub(crate) async fn write(
     tenant: &TenantId,
     ledger: &Archive,
     key: &str,
-    entry: Bytes,
+    request: &Request,
 ) {
     let Some(zone) = shared.context.world.zone_of(tenant).map(|zone| zone.id) else { return };
-    let entry = &entry;
+    let entry = &encode(request);
     let copy = |registration: Path| async move {
         let url = ledger.get(registration.as_ref()).await?.unwrap_or_default();
         let url = String::from_utf8_lossy(&url).into_owned();

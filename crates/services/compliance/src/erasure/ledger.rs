@@ -88,7 +88,7 @@ pub(super) async fn write_local(
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
     }
-    Box::pin(ledger_mirror::write(shared, tenant, &archive, &key, to_json(request).into())).await;
+    Box::pin(ledger_mirror::write(shared, tenant, &archive, &key, request)).await;
     Ok(())
 }
 
