@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
-use wire::ConversationId;
 use wire::change::Role;
 use wire::client::event::{
     AddedPayload, DeletedPayload, EditedPayload, ErrorPayload, Hello, JoinedPayload,
@@ -19,6 +18,7 @@ use wire::client::event::{
     UpdatedPayload,
 };
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
+use wire::{ConversationId, Era};
 
 use crate::Position;
 use crate::handle::Shared;
@@ -187,6 +187,8 @@ struct Inner {
     events: VecDeque<Event>,
     /// Covers the messages that have left the queue.
     position: Position,
+    /// The former cursors of the conversations whose `Rewound` event has not been read.
+    unread_rewinds: BTreeMap<ConversationId, (u64, Era)>,
     messages: usize,
     overflowed: bool,
     reader_gone: bool,
@@ -251,7 +253,7 @@ impl Queue {
 
     /// Records the era in a `hello`, and returns whether it has risen. Unread messages are then
     /// dropped, and those that still exist are requested again.
-    pub(crate) fn enter(&self, era: wire::Era) -> bool {
+    pub(crate) fn enter(&self, era: Era) -> bool {
         let mut inner = self.inner.lock();
         let is_restored = inner.position.enter(era);
         if is_restored {
@@ -259,6 +261,25 @@ impl Queue {
             (inner.messages, inner.overflowed) = (0, false);
         }
         is_restored
+    }
+
+    /// Moves a cursor back after a restore, and adds `Rewound` if the reader was beyond `seq`.
+    pub(crate) fn rewind(&self, conversation: ConversationId, seq: u64) {
+        let mut inner = self.inner.lock();
+        let Some(former) = inner.position.rewind(conversation, seq) else { return };
+        inner.unread_rewinds.entry(conversation).or_insert(former);
+        drop(inner);
+        _ = self.push(Event::Rewound { conversation, seq });
+    }
+
+    /// Returns the position to store. A client that starts from it repeats unread `Rewound` events.
+    fn checkpoint(&self) -> Position {
+        let inner = self.inner.lock();
+        let mut position = inner.position.clone();
+        for (id, former) in &inner.unread_rewinds {
+            position.undo_rewind(*id, *former);
+        }
+        position
     }
 
     /// Marks the end of the event stream.
@@ -275,6 +296,9 @@ impl Queue {
     fn pop(&self) -> Option<Event> {
         let mut inner = self.inner.lock();
         let event = inner.events.pop_front();
+        if let Some(Event::Rewound { conversation, .. }) = &event {
+            inner.unread_rewinds.remove(conversation);
+        }
         if let Some(Event::Message { conversation, message }) = &event {
             inner.position.advance(*conversation, message.seq, message.epoch);
             inner.messages -= 1;
@@ -398,7 +422,7 @@ impl Events {
     /// once across restarts, store it after handling a message and after [`Event::Listed`].
     #[must_use]
     pub fn position(&self) -> Position {
-        self.queue.position().clone()
+        self.queue.checkpoint()
     }
 
     /// Returns the next event if one is available, without waiting.
@@ -449,6 +473,19 @@ mod tests {
         assert!(queue.pop().is_some());
         queue.wait_for_room().await;
         assert_eq!(queue.push(message(3)), Ok(()));
+    }
+
+    #[test]
+    fn a_stored_position_includes_a_rewind_only_after_its_event_is_read() {
+        let (queue, id) = (Queue::new(2), ConversationId::from_bytes(&[0x10; 23]).unwrap());
+        queue.enter(Era(0));
+        queue.position().limit(id, 8);
+        queue.enter(Era(1));
+        let stale = queue.checkpoint();
+        queue.rewind(id, 5);
+        assert_eq!(queue.checkpoint(), stale);
+        assert_eq!(queue.pop(), Some(Event::Rewound { conversation: id, seq: 5 }));
+        assert_eq!(queue.checkpoint().seq(id), Some(5));
     }
 
     fn updated(update: serde_json::Value) -> Event {

@@ -91,10 +91,18 @@ impl Position {
         true
     }
 
-    /// Moves a stale cursor back to the last message that the restore has kept.
-    pub(crate) fn rewind(&mut self, id: ConversationId, seq: u64) {
-        self.stale.remove(&id);
+    /// Moves a stale cursor back to the last message that the restore has kept. If it moved,
+    /// returns its former `seq` and era.
+    pub(crate) fn rewind(&mut self, id: ConversationId, seq: u64) -> Option<(u64, Era)> {
+        let former = self.seq(id).filter(|former| *former > seq).zip(self.stale.remove(&id));
         self.limit(id, seq);
+        former
+    }
+
+    /// Reverts [`Position::rewind`].
+    pub(crate) fn undo_rewind(&mut self, id: ConversationId, (seq, era): (u64, Era)) {
+        self.conversations.insert(id, Some(Cursor { seq, epoch: None }));
+        self.stale.insert(id, era);
     }
 
     /// Returns the `seq` and epoch of each last message that may have been replaced.

@@ -33,12 +33,8 @@ impl Service {
             return;
         };
         if is_stale {
-            let delivered = self.events.position().seq(conversation);
-            if delivered > start {
-                self.emit(Event::Rewound { conversation, seq });
-            }
+            self.events.rewind(conversation, seq);
             self.emit(Event::Outdated { conversation });
-            self.events.position().rewind(conversation, seq);
         }
         self.inputs.follows.add(conversation, seq);
     }
