@@ -180,6 +180,12 @@ impl Identity {
     pub fn expires_at(&self) -> u64 {
         proof::expires_at(&self.chain, &self.authorities)
     }
+
+    /// Returns the length of the leaf certificate's validity period in seconds.
+    #[must_use]
+    pub fn lifetime_s(&self) -> u64 {
+        proof::lifetime_s(&self.chain[0])
+    }
 }
 
 /// Parses all certificates in `pem`. Fails if there are none.

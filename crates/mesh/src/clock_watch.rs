@@ -48,7 +48,9 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
         let ahead = skew_ms(differences.filter_map(|link| link.clock_difference()));
         ctx.wall_clock.correct(ahead);
         if tick.is_multiple_of(TICKS_PER_EXPIRY_CHECK) {
-            review::close_expired_link(&ctx, ctx.wall_clock.unix_ms() / 1000);
+            let unix_s = ctx.wall_clock.unix_ms() / 1000;
+            review::replace_expiring_links(&ctx, unix_s);
+            review::close_expired_link(&ctx, unix_s);
         }
         #[expect(
             clippy::cast_precision_loss,

@@ -178,7 +178,7 @@ async fn wait_for_link(ctx: &NodeContext, peer: &NodeId, at_most: Duration) {
     let _ = timeout(at_most, linked).await;
 }
 
-async fn dial(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
+pub(crate) async fn dial(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError> {
     let limit = ctx.timings.dial;
     timeout(limit, connect(ctx, peer)).await.map_err(|_| DialError::Timeout(limit))?
 }
@@ -250,6 +250,7 @@ pub(crate) fn install(
     peer_hello: &Hello,
     lost: Option<u64>,
 ) {
+    review::schedule_replacement(ctx, &link);
     let link = Arc::new(link);
     let installed = ctx.peers.install(&link, lost);
     match installed {

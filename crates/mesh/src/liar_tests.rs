@@ -12,7 +12,7 @@ use foca::State;
 use quinn::{ClientConfig, ConnectionError, Endpoint, VarInt};
 use tasks::clock;
 use tokio::time::timeout;
-use wire::stream::WorldDigests;
+use wire::stream::{Purpose, WorldDigests};
 use wire::{NodeId, ZoneId};
 
 use crate::admission::Admission;
@@ -106,6 +106,31 @@ async fn links_with_expired_certificates_are_closed_one_at_a_time() {
         let closed = links.iter().filter(|link| link.connection.close_reason().is_some());
         assert_eq!(closed.count(), expected);
     }
+}
+
+#[tokio::test]
+async fn an_expiring_link_is_replaced_while_in_use_and_can_still_be_revoked() {
+    let ca = MeshCa::create().unwrap();
+    let [one, two] = ["r1/core/1", "r1/core/2"].map(|id| Mesh::start(options(&ca, id)).unwrap());
+    one.add_peer(two.node(), two.local_addr());
+    wait_for_liveness(&one, "r1/core/2", true).await;
+    let _opened = one.open(two.node(), Purpose::Control).await.unwrap();
+    let _accepted = timeout(DEADLINE, two.accept()).await.unwrap().unwrap();
+    let active = || one.ctx().peers.link(two.node()).unwrap();
+    let (old, mut changes) = (active(), one.ctx().peers.changes());
+
+    two.renew(ca.issue(two.node()).unwrap()).unwrap();
+    crate::review::replace_expiring_links(one.ctx(), two.certificate_expiry() - 60);
+    while active().id == old.id {
+        timeout(DEADLINE, changes.changed()).await.unwrap().unwrap();
+    }
+    assert!(old.connection.close_reason().is_none());
+
+    let chain = crate::review::peer_chain(&old.connection).unwrap();
+    let serial = crate::proof::serial_of(&chain[0]).unwrap();
+    one.set_admission(Admission { revoked: [serial].into(), ..Admission::default() });
+    assert!(old.connection.close_reason().is_some());
+    assert!(active().connection.close_reason().is_none());
 }
 
 #[tokio::test]

@@ -31,6 +31,9 @@ pub(crate) struct Link {
     pub(crate) incarnation: u64,
     /// The features that the peer supports.
     pub(crate) features: Features,
+    /// When this node dials a replacement because a certificate is about to expire, in Unix
+    /// seconds.
+    pub(crate) replace_at: Mutex<Option<u64>>,
     /// The world that the peer last reported.
     world: Mutex<WorldDigests>,
     /// The peer's wall clock minus ours, in milliseconds. `None` until the peer reports its time.
@@ -56,6 +59,7 @@ impl Link {
             dialled_by_smaller,
             incarnation: hello.incarnation,
             features: hello.features.clone(),
+            replace_at: Mutex::default(),
             world: Mutex::new(hello.world.clone()),
             clock_difference: Mutex::default(),
             healthy: AtomicBool::new(true),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ const NODES_MAX: usize = 4096;
 pub(crate) struct PeerTable {
     me: NodeId,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
+    /// Every link, including superseded ones, which stay open while a channel uses them.
+    installed: Mutex<Vec<Weak<Link>>>,
     /// A counter that is incremented on every link change, to wake waiting tasks.
     changes: watch::Sender<u64>,
 }
@@ -81,7 +83,12 @@ pub(crate) struct Routes {
 
 impl PeerTable {
     pub(crate) fn new(me: NodeId) -> Self {
-        Self { me, peers: Mutex::default(), changes: watch::Sender::new(0) }
+        Self {
+            me,
+            peers: Mutex::default(),
+            installed: Mutex::default(),
+            changes: watch::Sender::new(0),
+        }
     }
 
     /// Returns a watch that fires on every future link change.
@@ -208,6 +215,14 @@ impl PeerTable {
         self.peers.lock().values().filter_map(|peer| peer.link.clone()).collect()
     }
 
+    /// Returns all links that are open, whether active or superseded.
+    pub(crate) fn open_links(&self) -> Vec<Arc<Link>> {
+        let mut installed = self.installed.lock();
+        installed.retain(|link| link.strong_count() > 0);
+        let links = installed.iter().filter_map(Weak::upgrade);
+        links.filter(|link| link.connection.close_reason().is_none()).collect()
+    }
+
     /// Records a failed dial. Returns `true` for the first failure since the last link, which is
     /// the one to log.
     pub(crate) fn on_dial_failed(&self, node: &NodeId, error: String) -> bool {
@@ -223,6 +238,7 @@ impl PeerTable {
     /// Chooses between a new link and the active one. `lost` is the id of the link that the dialer
     /// reported as lost.
     pub(crate) fn install(&self, link: &Arc<Link>, lost: Option<u64>) -> Installed {
+        self.installed.lock().push(Arc::downgrade(link));
         let mut peers = self.peers.lock();
         let peer = peers.entry(link.peer.clone()).or_default();
         if let Some(active) = &peer.link

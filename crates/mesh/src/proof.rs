@@ -92,6 +92,12 @@ pub(crate) fn expires_at(chain: &[CertificateDer<'_>], authorities: &[Certificat
     earliest.and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or_default()
 }
 
+/// Returns the length of a certificate's validity period in seconds, or 0 if it is malformed.
+pub(crate) fn lifetime_s(cert: &CertificateDer<'_>) -> u64 {
+    let Ok((_, cert)) = X509Certificate::from_der(cert) else { return 0 };
+    cert.validity().not_after.timestamp().abs_diff(cert.validity().not_before.timestamp())
+}
+
 fn parse_all<'a>(certs: &'a [CertificateDer<'_>]) -> Vec<X509Certificate<'a>> {
     certs.iter().filter_map(|cert| Some(X509Certificate::from_der(cert).ok()?.1)).collect()
 }

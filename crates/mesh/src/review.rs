@@ -1,5 +1,7 @@
 //! Enforces the operator's [`Admission`](crate::Admission) on new connections, and on existing ones
-//! whenever it changes.
+//! whenever it changes. Also replaces and closes links whose certificates expire.
+
+use std::sync::Arc;
 
 use quinn::Connection;
 use rustls_pki_types::CertificateDer;
@@ -7,7 +9,11 @@ use wire::NodeId;
 
 use crate::admission::NotAdmitted;
 use crate::context::NodeContext;
-use crate::{codes, edge_pool, proof, tls};
+use crate::link::Link;
+use crate::{codes, dial, edge_pool, proof, tls};
+
+/// A link is replaced this long before its certificate expires, so that its calls can finish.
+const REPLACEMENT_LEAD_S: u64 = 600;
 
 /// Returns the peer's certificate chain, leaf first.
 pub(crate) fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
@@ -30,15 +36,43 @@ pub(crate) fn admit(
     checked.inspect_err(|error| refuse(connection, error))
 }
 
+/// Decides when to replace a new link. The node with the smaller id does this for both
+/// certificates, because only its dial always supersedes the active link.
+pub(crate) fn schedule_replacement(ctx: &NodeContext, link: &Link) {
+    if ctx.node > link.peer {
+        return;
+    }
+    let chain = peer_chain(&link.connection).unwrap_or_default();
+    let expires_at = proof::expires_at(&chain, &[]).min(ctx.tls().expires_at());
+    let due = expires_at.saturating_sub(REPLACEMENT_LEAD_S);
+    // A new link that is already due has a certificate that was not renewed.
+    *link.replace_at.lock() = (due > ctx.wall_clock.unix_ms() / 1000).then_some(due);
+}
+
+/// Dials a replacement for each link that is due. Existing channels stay on the old link.
+pub(crate) fn replace_expiring_links(ctx: &Arc<NodeContext>, unix_s: u64) {
+    for link in ctx.peers.links() {
+        if link.replace_at.lock().take_if(|due| *due <= unix_s).is_none() {
+            continue;
+        }
+        let (task, peer) = (ctx.clone(), link.peer.clone());
+        ctx.spawn("replace", async move {
+            if let Err(error) = Box::pin(dial::dial(&task, &peer)).await {
+                tracing::info!(node = %task.node, %peer, %error, "cannot replace an expiring link");
+            }
+        });
+    }
+}
+
 /// Closes one link that was authenticated with a certificate that has since expired. A peer that
 /// has renewed its certificate reconnects immediately. Certificates tend to expire together, and
 /// closing all links at once would look like a node failure.
 pub(crate) fn close_expired_link(ctx: &NodeContext, unix_s: u64) {
-    let expired = ctx.peers.links().into_iter().find(|link| {
+    let expired = ctx.peers.open_links().into_iter().find(|link| {
         peer_chain(&link.connection).is_some_and(|chain| proof::expires_at(&chain, &[]) < unix_s)
     });
     if let Some(link) = expired {
-        tracing::info!(node = %ctx.node, peer = %link.peer, "reauthenticating a link whose certificate has expired");
+        tracing::info!(node = %ctx.node, peer = %link.peer, "closing a link whose certificate has expired");
         link.connection.close(codes::SUPERSEDED, b"the certificate of this link has expired");
     }
 }
@@ -47,7 +81,7 @@ pub(crate) fn close_expired_link(ctx: &NodeContext, unix_s: u64) {
 /// so that they exit.
 pub(crate) fn recheck_links(ctx: &NodeContext) {
     let (admission, tls) = (ctx.admission(), ctx.tls());
-    for link in ctx.peers.links() {
+    for link in ctx.peers.open_links() {
         let chain = peer_chain(&link.connection);
         let chain = chain.as_deref().unwrap_or_default();
         let checked = admission.check(&link.peer, chain.first()).and_then(|()| {
