@@ -101,9 +101,14 @@ pub(crate) async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Option<St
 
 /// Frees the histogram samples and queue probes that would accumulate without scrapes.
 pub(crate) async fn upkeep() {
-    let _guard = SCRAPING.lock().await;
-    instruments::queue::sample();
-    metrics().run_upkeep();
+    let guard = SCRAPING.lock().await;
+    // Every message leaves several samples, so on a busy node this would stall a runtime thread.
+    let drain = move || {
+        let _guard = guard;
+        instruments::queue::sample();
+        metrics().run_upkeep();
+    };
+    _ = tokio::task::spawn_blocking(drain).await;
 }
 
 /// Returns the handle to this process's metrics. The first call installs the recorder; metrics

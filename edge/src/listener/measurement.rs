@@ -45,7 +45,7 @@ pub(super) fn operation<B>(request: &Request<B>) -> &'static str {
     let path = request.uri().path().strip_prefix("/v1/").unwrap_or_default();
     let is_page = || path.ends_with("/messages") || path.ends_with("/changes");
     match path.split('/').next().unwrap_or_default() {
-        "messages" if request.method() == Method::POST => "send",
+        "messages" if path == "messages" && request.method() == Method::POST => "send",
         "conversations" if is_page() => "history",
         "conversations" => "conversations",
         "groups" | "invites" => "groups",
@@ -58,5 +58,16 @@ pub(super) fn operation<B>(request: &Request<B>) -> &'static str {
         "blobs" | "takeout-files" => "files",
         "hooks" | "subscriptions" | "bots" => "hooks",
         _ => "other",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_send_route_counts_as_a_send() {
+        let post = |path: &str| operation(&Request::post(path).body(()).unwrap());
+        assert_eq!(["/v1/messages", "/v1/messages/1"].map(post), ["send", "other"]);
     }
 }
