@@ -62,7 +62,7 @@ async fn a_region_that_executed_a_move_can_be_killed_and_restored() {
 
     mesh.run_ok(&["node", "kill", "ap-south/core/2"]);
     assert_eq!(statuses(&mesh)[2]["killed_nodes"], json!(["r3/core/2"]));
-    assert!(mesh.run_ok(&["region", "status"]).contains("r3/core/2     killed"));
+    assert!(mesh.run_ok(&["region", "status"]).contains("ap-south/core/2       killed"));
 }
 
 /// Returns a random admin command, which may well be invalid in the mesh's current state.

@@ -136,17 +136,18 @@ fn join_distinct(mut texts: Vec<&str>) -> String {
     format!("{}; and {} more", texts[..SHOWN_MAX].join("; "), texts.len() - SHOWN_MAX)
 }
 
-/// Checks the expiry of a certificate chain, given in Unix seconds.
-pub(crate) fn check_expiry(subject: &str, expires_at: u64) -> Check {
+/// Checks the expiry of a certificate chain, given in Unix seconds. `lifetime_s` is that of its leaf.
+pub(crate) fn check_expiry(subject: &str, expires_at: u64, lifetime_s: u64) -> Check {
     /// Fewer days suggest that the renewal has failed.
     const DAYS_MIN: u64 = 14;
     let hint = "renew the certificate, or the intermediate or CA if that expires first";
     let Some(left) = expires_at.checked_sub(tasks::clock::unix_time().as_secs()) else {
         return Check::failed("certificates", format!("{subject} has expired"), hint);
     };
-    let days = left / 86_400;
-    let detail = format!("{subject} expires in {}", cli_io::out::pluralize(days, "day"));
-    if days < DAYS_MIN {
+    let (count, unit) = if left < 86_400 { (left / 3_600, "hour") } else { (left / 86_400, "day") };
+    let detail = format!("{subject} expires in {}", cli_io::out::pluralize(count, unit));
+    // Short-lived certificates are usually renewed when a third of their lifetime is left.
+    if left < (DAYS_MIN * 86_400).min(lifetime_s / 4) {
         Check::failed("certificates", detail, hint)
     } else {
         Check::passed("certificates", detail)
@@ -211,6 +212,13 @@ mod tests {
     fn a_certificate_fails_two_weeks_before_it_expires() {
         let now = tasks::clock::unix_time().as_secs();
         let times = [now - 1, now + 13 * 86_400, now + 15 * 86_400];
-        assert_eq!(times.map(|it| check_expiry("it", it).ok), [false, false, true]);
+        assert_eq!(times.map(|it| check_expiry("it", it, 90 * 86_400).ok), [false, false, true]);
+    }
+
+    #[test]
+    fn a_short_lived_certificate_fails_in_the_last_quarter_of_its_lifetime() {
+        let now = tasks::clock::unix_time().as_secs();
+        let passes = |hours: u64| check_expiry("it", now + hours * 3_600, 86_400).ok;
+        assert_eq!([5, 7].map(passes), [false, true]);
     }
 }

@@ -1,5 +1,6 @@
 //! TLS 1.3 and 1.2 termination for the client port.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ pub struct Tls {
     config: Arc<ServerConfig>,
     /// The earliest expiry in the certificate chain, in Unix seconds.
     expires_s: i64,
+    lifetime_s: u64,
 }
 
 /// An invalid TLS configuration.
@@ -71,8 +73,10 @@ impl Tls {
     pub fn from_pem(chain: &str, key: &str, tickets: Option<&str>) -> Result<Self, TlsError> {
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|_| TlsError::Certificate)?;
-        let expiries = chain.iter().map(expires_s).collect::<Result<Vec<_>, _>>()?;
-        let expires_s = expiries.into_iter().min().ok_or(TlsError::Certificate)?;
+        let periods = chain.iter().map(validity_s).collect::<Result<Vec<_>, _>>()?;
+        let leaf = periods.first().ok_or(TlsError::Certificate)?;
+        let lifetime_s = leaf.end.abs_diff(leaf.start);
+        let expires_s = periods.iter().map(|period| period.end).fold(leaf.end, i64::min);
         if expires_s <= i64::try_from(unix_time().as_secs()).unwrap_or(i64::MAX) {
             return Err(TlsError::Expired);
         }
@@ -85,7 +89,7 @@ impl Tls {
         config.alpn_protocols = vec![HTTP_2.to_vec(), b"http/1.1".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = Arc::new(Tickets::new(&secrets).ok_or(TlsError::Randomness)?);
-        Ok(Self { config: Arc::new(config), expires_s })
+        Ok(Self { config: Arc::new(config), expires_s, lifetime_s })
     }
 
     /// Returns the earliest expiry in the certificate chain, in Unix seconds.
@@ -94,17 +98,23 @@ impl Tls {
         u64::try_from(self.expires_s).unwrap_or_default()
     }
 
+    /// Returns the length of the leaf certificate's validity period in seconds.
+    #[must_use]
+    pub fn lifetime_s(&self) -> u64 {
+        self.lifetime_s
+    }
+
     fn report_expiry(&self) {
         #[expect(clippy::cast_precision_loss, reason = "exact for the next 285 million years")]
         metrics::gauge!("hearth_edge_tls_certificate_expires_seconds").set(self.expires_s as f64);
     }
 }
 
-/// Returns a certificate's expiry time in Unix seconds.
-fn expires_s(certificate: &CertificateDer<'_>) -> Result<i64, TlsError> {
+/// Returns a certificate's validity period in Unix seconds.
+fn validity_s(certificate: &CertificateDer<'_>) -> Result<Range<i64>, TlsError> {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     let (_, parsed) = parsed.map_err(|_| TlsError::Certificate)?;
-    Ok(parsed.validity().not_after.timestamp())
+    Ok(parsed.validity().not_before.timestamp()..parsed.validity().not_after.timestamp())
 }
 
 fn secrets(tickets: Option<&str>) -> Result<Vec<&str>, TlsError> {

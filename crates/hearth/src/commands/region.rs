@@ -107,13 +107,13 @@ pub(crate) struct Common {
 
 /// Simulate the failure of a node in the local mesh
 #[derive(Subcommand, Debug)]
-#[command(after_help = "Example:\n  hearth node kill r1/core/2")]
+#[command(after_help = "Example:\n  hearth node kill eu-west/core/2")]
 pub(crate) enum NodeCommand {
     /// Simulate a crash: stop a node immediately and close its sockets
-    #[command(after_help = "Example:\n  hearth node kill r1/core/2")]
+    #[command(after_help = "Example:\n  hearth node kill eu-west/core/2")]
     Kill(Node),
     /// Restart a killed node
-    #[command(after_help = "Example:\n  hearth node restore r1/core/2")]
+    #[command(after_help = "Example:\n  hearth node restore eu-west/core/2")]
     Restore(Node),
 }
 
@@ -328,8 +328,11 @@ async fn status(name: Option<&str>, common: &Common) -> anyhow::Result<()> {
 
 fn table(regions: &[RegionStatus]) -> Vec<String> {
     let mut lines =
-        vec![format!("{:<14}{:<10}{:<18}{:<14}shards owned", "region", "state", "zones", "node")];
+        vec![format!("{:<14}{:<10}{:<18}{:<22}shards owned", "region", "state", "zones", "node")];
     for region in regions {
+        let name_of = |id: &str| {
+            format!("{}/{}", region.name, id.split_once('/').map_or(id, |(_, rest)| rest))
+        };
         let columns =
             format!("{:<14}{:<10}{:<18}", region.name, state(region), region.zones.join(" "));
         if region.nodes.is_empty() {
@@ -352,9 +355,11 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
                 right += &format!("; forks to salvage: {forks}");
             }
             right += &format!("; {} up", out::pluralize(node.peers_up, "peer"));
-            lines.push(format!("{left:<42}{:<14}{right}", node.node));
+            lines.push(format!("{left:<42}{:<21} {right}", name_of(&node.node)));
         }
-        lines.extend(region.killed_nodes.iter().map(|node| format!("{:<42}{node:<14}killed", "")));
+        for node in &region.killed_nodes {
+            lines.push(format!("{:<42}{:<21} killed", "", name_of(node)));
+        }
         if let Some(problem) = region.store.as_ref().and_then(|replica| replica.trouble.as_ref()) {
             lines.push(format!("{:<14}store: {problem}", ""));
         }
@@ -434,7 +439,7 @@ mod tests {
             "{lines:?}"
         );
         assert!(
-            lines[2].contains("r1/core/1     2, highest epoch 7; forks to salvage: 1"),
+            lines[2].contains("eu-west/core/1        2, highest epoch 7; forks to salvage: 1"),
             "{lines:?}"
         );
         assert!(lines[3].contains("none; 8 peers up"), "{lines:?}");

@@ -51,7 +51,12 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
         }
     }
     if let Some(certificates) = &resources.certificates {
-        checks.record(doctor::check_expiry("the edge certificate", certificates.tls.expires_at()));
+        let tls = &certificates.tls;
+        checks.record(doctor::check_expiry(
+            "the edge certificate",
+            tls.expires_at(),
+            tls.lifetime_s(),
+        ));
     }
     doctor::check_issuers(&mut checks, world);
     let mut results = Vec::new();
@@ -106,7 +111,11 @@ fn check_peers(
     core: &NodeId,
 ) -> anyhow::Result<()> {
     let (identity, source) = (resources.identity(core), resources.ports.mesh(core).ip());
-    checks.record(doctor::check_expiry("the mesh certificate", identity.expires_at()));
+    checks.record(doctor::check_expiry(
+        "the mesh certificate",
+        identity.expires_at(),
+        identity.lifetime_s(),
+    ));
     let prober = Arc::new(Prober::new(core.clone(), identity, resources.net(core.region), source)?);
     // This covers every node and every pair of regions. All pairs of nodes could overload the one
     // machine that they share.

@@ -53,7 +53,11 @@ pub(crate) async fn run(
         }
         Role::Edge(config) => {
             if let Some(tls) = tls::read(&config.edge, &context)? {
-                checks.record(doctor::check_expiry("the edge certificate", tls.expires_at()));
+                checks.record(doctor::check_expiry(
+                    "the edge certificate",
+                    tls.expires_at(),
+                    tls.lifetime_s(),
+                ));
             }
             TrustAnchors::load(&config.auth, &context)?;
             doctor::check_issuers(&mut checks, world);
@@ -106,7 +110,11 @@ fn check_mesh(checks: &mut Checks<'_>, context: &NodeContext) -> anyhow::Result<
         checks.record(Check::failed("reachability", "peers would reject the certificate", hint));
         return Ok(());
     }
-    checks.record(doctor::check_expiry("the mesh certificate", identity.expires_at()));
+    checks.record(doctor::check_expiry(
+        "the mesh certificate",
+        identity.expires_at(),
+        identity.lifetime_s(),
+    ));
     let (node, bind) = (&context.node, context.mesh_bind(&context.common.mesh));
     let prober = Arc::new(Prober::new(node.clone(), identity, Arc::new(OsNet), bind.ip())?);
     for (peer, address) in addresses.iter().filter(|(peer, _)| *peer != node) {
