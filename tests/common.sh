@@ -138,7 +138,7 @@ install_prometheus() {
 install_kubernetes() {
     local prefix=$tools/kubernetes
     debian_packages catatonit=catatonit jq=jq systemd-analyze=systemd || return
-    PATH=$PATH:$prefix/bin
+    PATH=$prefix/bin:$PATH
     [ -x "$prefix/bin/coredns" ] || ! has micromamba ||
         micromamba create --quiet --yes --prefix "$prefix" -c conda-forge coredns=1.8 docker-compose=5.5 \
             etcd=3.4 kubernetes-client=1.34 kubernetes-helm=4.2 kubernetes-server=1.34

@@ -34,15 +34,17 @@ async fn scaling_renewing_and_upgrading_the_helm_releases_loses_nothing_and_fail
     let pace = Pace { pause: Duration::from_secs(3), ..Pace::default() };
     let load = Load::start_at(&dir.join("keys"), edges, pace).await;
     let started = Instant::now();
-    assert!(guide(&["operate"]).await);
+    let has_operated = guide(&["operate"]).await;
     for home in 1..=SERVICES.len() {
         load.until_acked(home, Instant::now()).await;
         println!("longest wait for region {home}: {:?}", load.longest_stall(home, started));
     }
     let outcome = load.finish().await;
+    // A run takes long, so every part runs even if an earlier one has failed.
+    let has_restored = guide(&["back_up"]).await;
     outcome.assert_clean();
+    assert!(has_operated, "scaling, renewing or upgrading failed");
     assert_eq!(outcome.client_errors, Vec::<String>::new());
     assert!(outcome.reconnects > 0, "every edge was replaced");
-
-    assert!(guide(&["back_up"]).await);
+    assert!(has_restored, "the backup or the restore failed");
 }

@@ -5,12 +5,13 @@ fail() { # MESSAGE
     exit 1
 }
 
-# Repeats a command until it succeeds, for at most three minutes.
+# Repeats a command until it succeeds, for at most five minutes. The pauses grow, because frequent
+# calls of kubectl take CPU time from the database and the pods.
 eventually() { # COMMAND...
-    local output deadline=$((SECONDS + 180))
+    local output pause=0 deadline=$((SECONDS + 300))
     until output=$("$@" 2>&1); do
         [ $SECONDS -lt $deadline ] || fail "timed out: $*"$'\n'"$output"
-        sleep 0.5
+        sleep $((pause < 4 ? ++pause : pause))
     done
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use hearth_stories::deployment::{Deployment, Node, REGIONS};
 use hearth_stories::load::{Load, Pace};
+use hearth_stories::{HANG_TIMEOUT, eventually_within};
 use serde_json::json;
 
 use super::monitor::{FAST, Monitor, target};
@@ -12,6 +13,11 @@ use super::monitor::{FAST, Monitor, target};
 /// A restart takes seconds here too, so it cannot be compressed as much as a lasting fault. At this
 /// speedup, the shortest alert fires after 10 s.
 const RESTART_SPEEDUP: u64 = 6;
+/// Recovery from an outage saturates a small machine. At this speedup, a scrape may take 3 s before
+/// its node counts as down.
+const OUTAGE_SPEEDUP: u64 = 20;
+/// Cassandra misses the latency objective until the JVM has warmed up.
+const WARM_UP_MESSAGES: usize = 500;
 
 async fn monitor(deployment: &Deployment, speedup: u64) -> Option<Monitor> {
     let targets = deployment.nodes.iter().map(|node| {
@@ -37,9 +43,16 @@ fn renew(deployment: &Deployment, node: &Node, days: &str) {
 async fn a_rolling_restart_under_load_fires_no_alert() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let load = light_load(&deployment).await;
+    let warmed_up = || std::future::ready((load.acked() >= WARM_UP_MESSAGES).then_some(()));
+    eventually_within(5 * HANG_TIMEOUT, "the warm-up", warmed_up).await;
     let Some(monitor) = monitor(&deployment, RESTART_SPEEDUP).await else { return };
-    // The burn rates need some history of normal operation.
-    monitor.until("count(count_over_time((hearth:deliveries:rate5m > 0)[1m:1s]) > 25) == 3").await;
+    // Without a history of normal operation, the long windows would contain only the restarts. It
+    // is awaited in steps, because each wait has a timeout.
+    let history = "count_over_time((hearth:deliveries:rate5m > 0)[10m:1s])";
+    for minutes in 1..=5 {
+        monitor.until(&format!("count({history} > {minutes} * 60) == 3")).await;
+        monitor.assert_only(&[]).await;
+    }
     monitor.assert_silent().await;
     for node in &deployment.nodes {
         node.stop();
@@ -117,7 +130,7 @@ async fn faults_of_single_nodes_fire_their_alerts() {
 #[ignore = "soak: alerts"]
 async fn losing_a_region_of_a_deployment_pages() {
     let Some(deployment) = Deployment::healthy().await else { return };
-    let Some(monitor) = monitor(&deployment, FAST).await else { return };
+    let Some(monitor) = monitor(&deployment, OUTAGE_SPEEDUP).await else { return };
     deployment.nodes_of(3).for_each(Node::kill);
     let alerts = ["HearthRegionUnreachable ap-south page", "HearthShardsUnavailable global page"];
     monitor.until_firing(&alerts).await;
@@ -134,8 +147,8 @@ async fn losing_store_datacenters_fires_the_store_and_send_alerts() {
     if !servers[0].is_managed() {
         return test_cluster::skip("cannot pause the servers in HEARTH_CQL");
     }
-    let _load = light_load(&deployment).await;
-    let Some(monitor) = monitor(&deployment, FAST).await else { return };
+    let load = light_load(&deployment).await;
+    let Some(monitor) = monitor(&deployment, OUTAGE_SPEEDUP).await else { return };
 
     servers[2].pause();
     let one_lost = [
@@ -152,5 +165,7 @@ async fn losing_store_datacenters_fires_the_store_and_send_alerts() {
 
     deployment.repair().await;
     monitor.until_resolved(&two_lost).await;
+    // The servers need the CPU to replay their hints.
+    drop(load);
     monitor.until("absent(ALERTS{window=''})").await;
 }

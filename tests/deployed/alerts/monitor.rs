@@ -13,8 +13,6 @@ use super::receiver::{Receiver, describe};
 
 /// The speedup at which a minute in the rules lasts a second.
 pub(super) const FAST: u64 = 60;
-/// The lower bound of a shortened duration, and therefore the scrape interval.
-const DURATION_MIN_MS: u64 = 1_000;
 
 /// Alerts are identified by patterns. A pattern is a list of label values, such as
 /// `HearthNodeDown eu-west`, and may include the receiver, `page` or `ticket`.
@@ -234,6 +232,8 @@ fn dashboard_queries() -> Vec<String> {
 fn shorten(text: &str, speedup: u64) -> String {
     const DELIMITERS: [char; 5] = [' ', '\n', '[', ']', ')'];
     const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
+    // The lower bound becomes the scrape interval, which is also the scrape timeout.
+    let min_ms = (60_000 / speedup).clamp(1_000, 3_000);
     let mut shortened = String::new();
     for piece in text.split_inclusive(DELIMITERS) {
         let (word, delimiter) = piece.split_at(piece.trim_end_matches(DELIMITERS).len());
@@ -241,7 +241,7 @@ fn shorten(text: &str, speedup: u64) -> String {
             Some(word.strip_suffix(*unit)?.parse::<u64>().ok()? * seconds)
         });
         let word = match seconds {
-            Some(seconds) => format!("{}ms", (seconds * 1_000 / speedup).max(DURATION_MIN_MS)),
+            Some(seconds) => format!("{}ms", (seconds * 1_000 / speedup).max(min_ms)),
             None if shortened.ends_with("* ") && ["60", "3600"].contains(&word) => {
                 format!("{word} / {speedup}")
             }
@@ -258,4 +258,5 @@ fn shortening_changes_durations_but_not_names_or_labels() {
         shorten("f(rate5m[5m] offset 1h) > 2 * 60\nfor: 15s\n{window: 1h} 3 * 86400", FAST),
         "f(rate5m[5000ms] offset 60000ms) > 2 * 60 / 60\nfor: 1000ms\n{window: 1h} 3 * 86400"
     );
+    assert_eq!(shorten("15s 5m", 20), "3000ms 15000ms");
 }
