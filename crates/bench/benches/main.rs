@@ -19,6 +19,7 @@
 //! | `consumers` | throughput with all services, against none |
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
 //! | `encryption` | throughput with encryption at rest, against without |
+//! | `traces` | throughput of unsampled messages with tracing, against without |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
 //! | `commit` | sends acknowledged per second by one core, and bytes stored per message |
@@ -56,6 +57,7 @@ mod repair;
 mod search;
 mod senders;
 mod tls;
+mod traces;
 mod wires;
 
 use std::path::Path;
@@ -76,6 +78,7 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("consumers", |_| consumers::run()),
     ("erasure", erasure::run),
     ("encryption", encryption::run),
+    ("traces", |_| traces::run()),
     ("channel", |_| channel::run()),
     ("deployed", |_| deployed::run()),
     ("commit", |args| commit::run(args).unwrap()),
