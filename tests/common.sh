@@ -64,7 +64,8 @@ build() {
 # Runs every Rust test that has no `#[ignore]`.
 rust_tests() {
     if has cargo-nextest; then
-        cargo nextest run "${cargo_args[@]}" --tests
+        # The `tidy` step parses the source tree once. Here each of its tests would parse it again.
+        cargo nextest run "${cargo_args[@]}" --tests --filterset 'not binary(=tidy)'
     else
         cargo test "${cargo_args[@]}" --tests --no-fail-fast --quiet
     fi
