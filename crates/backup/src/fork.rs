@@ -129,7 +129,8 @@ async fn read_missing(
 }
 
 /// Registers the repository as a mirror, and returns the entries that are missing or damaged there.
-/// In this order, no concurrent erasure is missed.
+/// In this order, no concurrent erasure is missed. Fails if an entry has no intact copy, because a
+/// restore without it would bring the erased data back.
 async fn register_mirror(
     zone: &ZoneAccess,
     repository: &Repository,
@@ -139,7 +140,7 @@ async fn register_mirror(
     let registration = Path::from(format!("{registry}/{}", checksum(url.as_bytes())));
     let tenants = zone.world.current_tenants().into_iter().filter(|it| it.zone == zone.zone.id);
     let directories: BTreeSet<String> = tenants.map(|it| ledger_mirror::entries(&it.id)).collect();
-    let mut handled = BTreeSet::<String>::new();
+    let (mut handled, mut damaged) = (BTreeSet::<String>::new(), BTreeSet::new());
     for ledger in &zone.ledgers {
         ledger.objects.put(&registration, url.clone().into()).await?;
         for object in ledger.list(&LEDGER.into()).await? {
@@ -153,11 +154,20 @@ async fn register_mirror(
             if !ledger_mirror::is_intact(&key, &mirrored) {
                 let entry = ledger.objects.get(&object.location).await?.bytes().await?;
                 // If this region's entry is damaged, that of another region is used.
-                let Some(entry) = ledger_mirror::to_mirrored(&key, &entry) else { continue };
+                let Some(entry) = ledger_mirror::to_mirrored(&key, &entry) else {
+                    damaged.insert(key);
+                    continue;
+                };
                 missing.push((key.clone(), entry));
             }
             handled.insert(key);
         }
+    }
+    if let Some(key) = damaged.difference(&handled).next() {
+        bail!(
+            "the erasure ledger entry {key} is damaged in every region; request that erasure \
+             again, then delete the damaged entry"
+        );
     }
     Ok(missing)
 }

@@ -261,6 +261,11 @@ async fn a_lost_or_damaged_erasure_is_detected_and_the_next_backup_repairs_it() 
     assert!(read_mirror(&backup).await.unwrap_err().to_string().contains("is damaged"));
     site.back_up().await;
     assert_eq!(read_mirror(&backup).await.unwrap().len(), 1);
+
+    fs::remove_file(path(&key)).unwrap();
+    site.zone.ledgers.pop();
+    let error = crate::fork::on_backup(&site.zone, &site.repository).await.unwrap_err();
+    assert!(error.to_string().contains("damaged in every region"), "{error}");
 }
 
 #[tokio::test]
