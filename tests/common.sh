@@ -166,6 +166,7 @@ install_servers() {
     install_prometheus || return
     debian_packages clamd=clamav-daemon curl=curl firefox-esr=firefox-esr ip=iproute2 \
         javac=default-jdk-headless mkfs.ext4=e2fsprogs mvn=maven nats-server=nats-server \
+        mosquitto_pub=mosquitto-clients,python3-paho-mqtt \
         nginx=nginx-light npm=nodejs,npm openssl=openssl python3=python3-venv \
         pkcs11-tool=opensc redis-server=redis-server softhsm2-util=softhsm2 valgrind=valgrind \
         "${HEARTH_CHROMIUM:-chromium}=chromium,fonts-noto-core,fonts-noto-color-emoji"

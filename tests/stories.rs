@@ -53,6 +53,8 @@ mod life;
 mod metrics;
 #[path = "stories/moves.rs"]
 mod moves;
+#[path = "stories/mqtt.rs"]
+mod mqtt;
 #[path = "stories/near.rs"]
 mod near;
 #[path = "stories/pages.rs"]

@@ -86,6 +86,24 @@ paths:
         "426": { $ref: "#/components/responses/Problem" }
         "429": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/mqtt:
+    get:
+      operationId: openMqtt
+      tags: [stream]
+      summary: Upgrade to MQTT over WebSocket
+      description: The client must offer the subprotocol `mqtt`. The token is the password of the CONNECT packet.
+      security:
+        - {}
+      parameters:
+        - name: Sec-WebSocket-Protocol
+          in: header
+          schema: { type: string }
+          example: mqtt
+      responses:
+        "101":
+          description: The connection was upgraded.
+        "426": { $ref: "#/components/responses/Problem" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/conversations:
     post:
       operationId: openConversation

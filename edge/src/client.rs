@@ -3,6 +3,7 @@
 pub(crate) mod backfill_queue;
 pub(crate) mod eras;
 pub(crate) mod history_access;
+pub(crate) mod mqtt;
 pub(crate) mod receipts;
 pub(crate) mod registry;
 mod send_queues;
@@ -72,6 +73,7 @@ pub(crate) struct Session {
     /// Whether every conversation in the user's own stream has been added to `attached`.
     pub(crate) is_listed: AtomicBool,
     pub(crate) history_access: HistoryAccess,
+    pub(crate) mqtt: mqtt::MqttState,
     pub(crate) backfill: BackfillQueue,
     pub(crate) eras: Mutex<eras::Eras>,
     /// Sends that wait for the media service, or are queued behind one that does.
@@ -123,6 +125,7 @@ impl Session {
             attached: Mutex::new(Some(Vec::new())),
             is_listed: AtomicBool::new(false),
             history_access: HistoryAccess::default(),
+            mqtt: mqtt::MqttState::default(),
             backfill: BackfillQueue::default(),
             eras: Mutex::default(),
             send_queues: SendQueues::default(),
@@ -338,6 +341,12 @@ impl Session {
         self.stalled_ms.store(0, Ordering::Relaxed);
     }
 
+    /// Returns the number of missed changes beyond which a `sync` sends `sync.reset` instead. An MQTT
+    /// client has no other way to read them.
+    pub(crate) fn sync_changes_max(&self) -> u64 {
+        if self.mqtt.timeout_ms().is_some() { u64::MAX } else { wire::limits::SYNC_CHANGES }
+    }
+
     /// Sends a ping or closes the session when a deadline has passed. Called about once a second.
     pub(crate) fn tick(&self, now_ms: u64, wall_ms: u64, limits: &Limits) {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -348,6 +357,11 @@ impl Session {
             self.outbox.close(TOKEN_EXPIRED);
         } else if stalled != 0 && now_ms.saturating_sub(stalled) >= millis(limits.stall) {
             self.outbox.close(TOO_SLOW);
+        } else if let Some(timeout_ms) = self.mqtt.timeout_ms() {
+            // An MQTT client sends the pings, and may not be read while its requests are pending.
+            if now_ms.saturating_sub(seen) >= timeout_ms && self.pending_requests() == 0 {
+                self.outbox.close(HEARTBEAT_MISSED);
+            }
         } else if now_ms.saturating_sub(pinged) >= heartbeat {
             if seen < pinged && now_ms.saturating_sub(seen) >= 2 * heartbeat {
                 self.outbox.close(HEARTBEAT_MISSED);

@@ -20,6 +20,9 @@ use crate::send_metrics::SendMetrics;
 /// balancer.
 pub type EdgeUrls = Arc<dyn Fn() -> Vec<(RegionId, String)> + Send + Sync>;
 
+/// Translates the URL of an edge into the `host:port` of its MQTT listener.
+pub type MqttAddress = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
+
 pub(crate) struct Env {
     pub(crate) node: NodeId,
     pub(crate) region_name: String,

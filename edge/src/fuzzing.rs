@@ -9,12 +9,16 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Request, StatusCode, Uri};
 use serde::de::DeserializeOwned;
 use wire::ErrorCode;
+use wire::client::close;
 
 use crate::admission::Endpoint;
 use crate::extract::{self, Parameters};
 use crate::listener::proxies::{self, Proxies};
 use crate::listener::tickets::Tickets;
 use crate::problem::Refused;
+use crate::transport::mqtt::packet::{Decoder, Packet};
+use crate::transport::mqtt::publishes::Publishes;
+use crate::transport::mqtt::topics::Topic;
 use crate::transport::websocket::handshake;
 use crate::transport::websocket::socket::{Incoming, Socket};
 
@@ -93,6 +97,7 @@ pub fn websocket(bytes: &[u8], mut on_text: impl FnMut(&str)) -> Option<u16> {
     loop {
         match socket.poll_read(&mut cx) {
             Poll::Ready(Incoming::Text(text)) => on_text(&text),
+            Poll::Ready(Incoming::Binary(_)) => return Some(close::UNSUPPORTED),
             Poll::Ready(Incoming::Heartbeat) => {}
             Poll::Ready(Incoming::Closed | Incoming::Disconnected) => return None,
             Poll::Ready(Incoming::Violation(close)) => return Some(close.code),
@@ -100,4 +105,28 @@ pub fn websocket(bytes: &[u8], mut on_text: impl FnMut(&str)) -> Option<u16> {
             Poll::Pending => assert!(socket.poll_write(&mut cx, || None).is_ready()),
         }
     }
+}
+
+/// Decodes an MQTT stream that arrives in `chunks`, including the topics and payloads of its packets.
+/// Returns the number of packets, and the reason code if the client violated the protocol.
+pub fn mqtt<'a>(chunks: impl Iterator<Item = &'a [u8]>) -> (usize, Option<u8>) {
+    let (mut decoder, mut count) = (Decoder::default(), 0);
+    for chunk in chunks {
+        decoder.push(Bytes::copy_from_slice(chunk));
+        loop {
+            match decoder.next() {
+                Ok(None) => break,
+                Ok(Some((Packet::Publish(publish), _))) => {
+                    Publishes::default().push(decoder.version(), &publish);
+                }
+                Ok(Some((Packet::Subscribe { filters, .. }, _))) => {
+                    filters.iter().for_each(|(filter, _)| _ = Topic::parse_filter(filter));
+                }
+                Ok(Some(_)) => {}
+                Err(reason) => return (count, Some(reason as u8)),
+            }
+            count += 1;
+        }
+    }
+    (count, None)
 }

@@ -10,7 +10,7 @@
 //! | `start`, `drain`, `maintenance` | assembly, graceful shutdown, periodic work |
 //! | `listener` | TCP, PROXY protocol, TLS, HTTP/1.1 and HTTP/2 with deadlines |
 //! | `api` | the HTTP API and the web client's files |
-//! | `transport` | WebSocket, server-sent events and long polling |
+//! | `transport` | WebSocket, MQTT, server-sent events and long polling |
 //! | `extract`, `shared` | request extractors and handler state for `api` and `transport` |
 //! | `session` | session lifecycle and client frames, independent of the transport |
 //! | `attachments`, `known_users` | checks that both `api` and `session` apply to commands |
@@ -69,13 +69,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use auth::issuers::{Document, Fetch, FetchError};
-pub use env::EdgeUrls;
+pub use env::{EdgeUrls, MqttAddress};
 pub use listener::proxies::{Proxies, ProxyHeader};
 pub use listener::tls::{Tls, TlsError};
 pub use options::Limits;
 pub use route::LinkStatus;
 pub use shared::Origins;
-pub use start::{EdgeContext, EdgeOptions};
+pub use start::{EdgeContext, EdgeOptions, MqttListener};
 
 use limits::overload::Work;
 use listener::Listener;

@@ -1,4 +1,5 @@
 //! Accepts connections and serves HTTP/1.1 or HTTP/2 on them until they are upgraded or closed.
+//! MQTT connections pass the same limits and TLS handshake, and then go to their transport.
 //!
 //! `axum::serve` is not used because it has no deadlines and no connection limit, so a few thousand
 //! silent connections could lock out all clients.
@@ -31,8 +32,10 @@ use crate::admission::Admission;
 use crate::admission::addresses::{AddressPermit, LimitExceeded, Unauthenticated};
 use crate::admission::connections::{Connection, Connections};
 use crate::admission::counted_stream::CountedStream;
-use crate::env::Env;
+use crate::env::{Env, MqttAddress};
 use crate::extract::authenticate::FromLoopback;
+use crate::shared::Shared;
+use crate::transport::mqtt;
 use deadlines::{DeadlineIo, Deadlines};
 use proxies::{Proxies, ProxyHeader};
 use service::RequestService;
@@ -48,9 +51,17 @@ const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
 const TARPIT_DELAY: Duration = Duration::from_secs(1);
 const TARPIT_CONNECTIONS: usize = 256;
 
+/// The protocol of a listening socket.
+#[derive(Clone)]
+pub(crate) enum Protocol {
+    Http(Router),
+    Mqtt(Arc<Shared>, MqttAddress),
+}
+
 pub(crate) struct Listener {
     env: Arc<Env>,
     admission: Arc<Admission>,
+    connections: Arc<Connections>,
     /// `None` if clients connect without TLS.
     tls: Option<TlsTerminator>,
     proxies: Arc<Proxies>,
@@ -74,7 +85,8 @@ impl Listener {
         let tarpit = Arc::new(Semaphore::new(TARPIT_CONNECTIONS));
         let (env, admission) = (env.clone(), admission.clone());
         let keep_alive = Arc::new(AtomicBool::new(true));
-        Arc::new(Self { env, admission, tls, proxies, is_blocked, keep_alive, tarpit })
+        let connections = Connections::new(env.limits.http_connections);
+        Arc::new(Self { env, admission, connections, tls, proxies, is_blocked, keep_alive, tarpit })
     }
 
     /// Closes a rejected connection after a delay, so that its client cannot reconnect in a tight
@@ -118,8 +130,8 @@ pub(crate) fn into_stream(upgraded: Upgraded) -> Result<(CountedStream, Bytes), 
 }
 
 /// Accepts connections until the edge stops.
-pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, router: Router) {
-    let connections = Connections::new(listener.env.limits.http_connections);
+pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, protocol: Protocol) {
+    let connections = &listener.connections;
     let mut accepts_before_yield = 0;
     loop {
         let (stream, from) = match socket.accept().await {
@@ -132,7 +144,11 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
                 continue;
             }
         };
-        let proxy = listener.proxies.header_of(from.ip());
+        let mut proxy = listener.proxies.header_of(from.ip());
+        if matches!(protocol, Protocol::Mqtt(..)) {
+            // MQTT has no headers in which a proxy could name the client.
+            proxy.take_if(|header| *header == ProxyHeader::ForwardedFor);
+        }
         let check = match proxy {
             Some(_) => Some(AddressCheck::default()),
             None => AddressCheck::run(&listener, from.ip()),
@@ -146,7 +162,7 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
             None => listener.blocked(connections.acquire()).await,
         };
         let accepted = Accepted { stream, from: from.ip(), proxy, check };
-        let task = serve(listener.clone(), router.clone(), connection, accepted);
+        let task = serve(listener.clone(), protocol.clone(), connection, accepted);
         listener.env.tasks.spawn_until_stop("connection", task);
         accepts_before_yield = if accepts_before_yield == 0 {
             yield_to_sessions().await
@@ -211,7 +227,7 @@ impl AddressCheck {
 /// Serves a connection until it is closed, upgraded or evicted.
 async fn serve(
     listener: Arc<Listener>,
-    router: Router,
+    protocol: Protocol,
     connection: Arc<Connection>,
     accepted: Accepted,
 ) {
@@ -220,11 +236,18 @@ async fn serve(
         .then(|| (accepted.from, listener.proxies.clone()));
     let peer = accepted.from;
     let negotiated = tokio::select! {
-        negotiated = Box::pin(negotiate(&listener, accepted)) => negotiated,
+        negotiated = Box::pin(negotiate(&listener, accepted, matches!(protocol, Protocol::Mqtt(..)))) => negotiated,
         () = connection.evicted() => return,
     };
     let Some((client, http, check)) = negotiated else { return };
     connection.set_unauthenticated(check.unauthenticated);
+    let router = match protocol {
+        Protocol::Http(router) => router,
+        Protocol::Mqtt(shared, address_of) => {
+            let serving = mqtt::serve(shared, client, connection, address_of, check.is_rejected);
+            return Box::pin(serving).await;
+        }
+    };
     let deadlines = Deadlines::new(&listener.env.limits);
     let pipelined_max = listener.env.limits.http_pipelined;
     let requests = RequestService {
@@ -274,6 +297,7 @@ async fn serve(
 async fn negotiate(
     listener: &Listener,
     accepted: Accepted,
+    is_mqtt: bool,
 ) -> Option<(CountedStream, HttpVersion, AddressCheck)> {
     let Accepted { mut stream, proxy, mut check, .. } = accepted;
     let timeout = listener.env.limits.http_head;
@@ -288,7 +312,7 @@ async fn negotiate(
         }
     }
     let (stream, http) = match &listener.tls {
-        Some(tls) => tls.accept(stream, timeout).await?,
+        Some(tls) => tls.accept(stream, timeout, is_mqtt).await?,
         None => (stream, HttpVersion::Http1),
     };
     Some((CountedStream::new(stream, check.permit.take()), http, check))

@@ -289,6 +289,19 @@ impl Outbox {
                 write(next);
             }
         });
+        self.on_taken(&mut state, bound);
+    }
+
+    /// Removes the next event, for a transport that takes responses separately.
+    pub(crate) fn take_event(&self, bound: Bound) -> Option<Encoded> {
+        let mut state = self.state.lock();
+        let event = self.update(&mut state, State::pop_event);
+        self.on_taken(&mut state, bound);
+        event
+    }
+
+    /// Frees memory, and wakes the backfill if there is room for it.
+    fn on_taken(&self, state: &mut State, bound: Bound) {
         state.shrink();
         if let Some(backfill_waker) = state.backfill_waker.take() {
             if state.events.is_half_empty(self.effective_bound(bound)) {
@@ -297,6 +310,14 @@ impl Outbox {
                 state.backfill_waker = Some(backfill_waker);
             }
         }
+    }
+
+    /// Removes the next response, for a transport that must hold events back.
+    pub(crate) fn take_response(&self) -> Option<Encoded> {
+        let mut state = self.state.lock();
+        let response = state.responses.pop_front();
+        state.shrink();
+        response
     }
 
     /// Returns true once if presence events were dropped and the queue has since drained, so that
@@ -342,9 +363,13 @@ impl State {
         if let Some(response) = self.responses.pop_front() {
             return Some(Outgoing::Frame(response));
         }
+        self.pop_event().map(Outgoing::Frame)
+    }
+
+    fn pop_event(&mut self) -> Option<Encoded> {
         let event = if self.settling.holds_events() { None } else { self.events.pop() };
         self.has_sent_event |= event.is_some();
-        event.map(|event| Outgoing::Frame(event.frame))
+        event.map(|event| event.frame)
     }
 
     fn peek_len(&self) -> Option<usize> {

@@ -14,7 +14,7 @@ pub(crate) struct Refused {
     pub(crate) detail: String,
     status: StatusCode,
     retry_after_ms: Option<u64>,
-    alternatives: Vec<String>,
+    pub(crate) alternatives: Vec<String>,
 }
 
 impl Refused {

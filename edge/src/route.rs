@@ -26,7 +26,7 @@ use shard_client::OwnerView;
 use tokio::sync::{oneshot, watch};
 use trace::{Kind, Span, Value};
 use wire::change::Home;
-use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, TableWrite, UserCommand};
 use wire::signal::Signal;
 use wire::stream::ToOwner;
 use wire::trace::TraceContext;
@@ -46,6 +46,8 @@ const LINK_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) enum OwnerRequest {
     /// A user's command, with its parent span if it is sampled.
     Command(Actor, UserCommand, Option<TraceContext>),
+    /// A write to the table in the user's own stream.
+    Write(Actor, TableWrite),
     /// A query on behalf of a user, or of the edge itself.
     Query(Option<Actor>, Query),
 }
@@ -57,7 +59,7 @@ impl OwnerRequest {
     /// Returns the user, or `None` for the edge's own requests.
     fn actor(&self) -> Option<&Actor> {
         match self {
-            Self::Command(actor, ..) => Some(actor),
+            Self::Command(actor, ..) | Self::Write(actor, _) => Some(actor),
             Self::Query(actor, _) => actor.as_ref(),
         }
     }
@@ -66,6 +68,10 @@ impl OwnerRequest {
         match self {
             Self::Command(actor, command, trace) => {
                 ToOwner::Command { rid, actor, conversation, command: command.into(), trace }
+            }
+            Self::Write(actor, write) => {
+                let command = MeshCommand::Write(write).into();
+                ToOwner::Command { rid, actor, conversation, command, trace: None }
             }
             Self::Query(actor, query) => ToOwner::Query { rid, actor, conversation, query },
         }
@@ -227,7 +233,7 @@ impl<F: Feed> Route<F> {
     ) -> Reply {
         let parent = match request {
             OwnerRequest::Command(.., parent) => parent,
-            OwnerRequest::Query(..) => &mut trace::current(),
+            OwnerRequest::Write(..) | OwnerRequest::Query(..) => &mut trace::current(),
         };
         if parent.is_none() {
             return reply;
@@ -289,7 +295,8 @@ impl<F: Feed> Route<F> {
         self.call(conversation, OwnerRequest::Query(actor, query)).await
     }
 
-    async fn call(
+    /// Sends a request and waits for the response.
+    pub(crate) async fn call(
         self: &Arc<Self>,
         conversation: ConversationId,
         request: OwnerRequest,

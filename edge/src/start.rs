@@ -19,10 +19,10 @@ use crate::client::registry::Registry;
 use crate::client::typing::HttpTyping;
 use crate::closed_streams::ClosedStreams;
 use crate::delivery::dispatcher::Dispatcher;
-use crate::env::{EdgeUrls, Env};
+use crate::env::{EdgeUrls, Env, MqttAddress};
 use crate::listener::proxies::Proxies;
 use crate::listener::tls::Tls;
-use crate::listener::{self, Listener};
+use crate::listener::{self, Listener, Protocol};
 use crate::options::Limits;
 use crate::presence::Presences;
 use crate::region::{self, Region};
@@ -41,8 +41,18 @@ pub struct EdgeContext {
     pub mesh: Mesh,
     /// The socket that clients connect to.
     pub listener: net::Listener,
+    /// The listener for MQTT over TCP or TLS. MQTT over WebSocket needs none.
+    pub mqtt: Option<MqttListener>,
     /// The edges that clients are redirected to when this one drains or may not serve them.
     pub edges: EdgeUrls,
+}
+
+/// The MQTT listener of an edge. It uses the same certificate and proxies as the HTTP listener.
+pub struct MqttListener {
+    /// The socket that clients connect to.
+    pub socket: net::Listener,
+    /// Finds the listeners of the edges that clients are redirected to.
+    pub address_of: MqttAddress,
 }
 
 /// The configuration of an edge.
@@ -72,7 +82,7 @@ pub struct EdgeOptions {
 
 /// The order of the spawns is part of every seed that the simulator has recorded.
 pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>, Arc<Listener>) {
-    let EdgeContext { node, world, mesh, listener: socket, edges } = context;
+    let EdgeContext { node, world, mesh, listener: socket, mqtt, edges } = context;
     let EdgeOptions {
         tls,
         proxies,
@@ -136,7 +146,17 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     tasks.spawn_until_stop("withdrawals", shared.auth.clone().end_withdrawn_sessions());
     tasks.spawn_until_stop("clocks", maintenance::run(shared.clone()));
     tasks.spawn_until_stop("region", region::run(shared.region.clone()));
-    tasks.spawn_until_stop("listener", listener::accept(listener.clone(), socket, router));
+    tasks.spawn_until_stop(
+        "listener",
+        listener::accept(listener.clone(), socket, Protocol::Http(router)),
+    );
     tasks.spawn_until_stop("erased users", erasure::run(shared.sessions.clone()));
+    if let Some(MqttListener { socket, address_of }) = mqtt {
+        let protocol = Protocol::Mqtt(shared.clone(), address_of);
+        tasks.spawn_until_stop(
+            "mqtt listener",
+            listener::accept(listener.clone(), socket, protocol),
+        );
+    }
     (shared, listener)
 }

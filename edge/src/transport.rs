@@ -2,7 +2,10 @@
 //! passes inbound frames to [`requests`](crate::session::requests) and writes out the
 //! [outbox](crate::outbox). It contains no protocol logic.
 
+mod flood;
 mod http;
+pub(crate) mod mqtt;
+mod reader;
 pub(crate) mod websocket;
 
 use std::sync::Arc;
@@ -22,6 +25,7 @@ pub(crate) fn routes(into_stream: IntoStream) -> Router<Arc<Shared>> {
             get(move |state, request| upgrade::stream(state, request, into_stream))
                 .layer(Extension(OpensSession::Upgraded)),
         )
+        .route("/v1/mqtt", get(move |state, request| mqtt::upgrade(state, request, into_stream)))
         .route("/v1/events", get(http::events::events).layer(Extension(OpensSession::OverHttp)))
         .route("/v1/poll", get(http::poll::poll).layer(Extension(OpensSession::OverHttp)))
 }

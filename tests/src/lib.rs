@@ -2,8 +2,8 @@
 //!
 //! - [`mesh`] and [`deployment`] run the real program in separate processes, as a local mesh or as
 //!   a production-like deployment.
-//! - [`http`], [`socket`] and [`events`] are raw protocol clients. They share no code with the SDK,
-//!   so that they can reveal its bugs.
+//! - [`http`], [`socket`], [`events`] and [`mqtt`] are raw protocol clients. They share no code with
+//!   the SDK, so that they can reveal its bugs.
 //! - [`load`] sends messages through the SDK while faults are injected.
 //! - [`replay`] replays and verifies real chat logs.
 //! - [`terminal`] runs a program in a pseudo-terminal.
@@ -34,6 +34,7 @@ pub mod load;
 pub mod markers;
 pub mod media;
 pub mod mesh;
+pub mod mqtt;
 pub mod opensearch;
 pub mod push;
 pub mod replay;

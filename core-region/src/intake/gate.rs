@@ -99,7 +99,10 @@ pub(crate) fn check(
                     check_user_command(world, conversation, actor, command)
                 }
                 Command::Mesh(command) => {
-                    reject_edges(peer.role)?;
+                    if !matches!(command, MeshCommand::Write(write) if is_mqtt_entry(conversation, &write.key))
+                    {
+                        reject_edges(peer.role)?;
+                    }
                     if peer.role == NodeRole::Worker
                         && matches!(
                             command,
@@ -118,7 +121,8 @@ pub(crate) fn check(
         }
         ToOwner::Query { actor, conversation, query, .. } => {
             check_shard(world, shard, conversation)?;
-            if matches!(query, Query::Entries { .. }) {
+            if matches!(query, Query::Entries { prefix, .. } if !is_mqtt_entry(conversation, prefix))
+            {
                 reject_edges(peer.role)?;
             }
             check_query(world, shard, conversation, actor.as_ref(), query)
@@ -243,6 +247,11 @@ fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
         NodeRole::Edge => Ok(()),
         NodeRole::Core | NodeRole::Worker => Err(refuse(ErrorCode::Forbidden, message)),
     }
+}
+
+/// Edges keep MQTT sessions in the user's own stream, and may access no other table entries.
+fn is_mqtt_entry(conversation: &ConversationId, key: &str) -> bool {
+    conversation.kind == ConversationKind::User && key.starts_with("mqtt/")
 }
 
 fn reject_edges(role: NodeRole) -> Result<(), Refusal> {
@@ -627,6 +636,32 @@ mod tests {
         }
         assert!(!is_allowed("r1/edge/1", &ToOwner::watch_from_now(1, table)));
         assert!(!is_allowed("r1/core/1", &write("other")));
+    }
+
+    #[test]
+    fn edges_can_access_only_the_mqtt_entries_of_a_users_own_stream() {
+        let (world, actor) = (world(), actor("closed"));
+        let own = world.user_stream_id(&actor.tenant, &actor.user).unwrap();
+        let other = world.user_stream_id(&actor.tenant, &UserId::new("eve").unwrap()).unwrap();
+        let registry = world.table_id(&actor.tenant, "hooks").unwrap();
+        let cases = [
+            (own, "mqtt/claim", true),
+            (own, "mqtt", false),
+            (own, "", false),
+            (other, "mqtt/claim", false),
+            (registry, "mqtt/claim", false),
+        ];
+        for (conversation, key, is_allowed) in cases {
+            let (table, key) = ("hooks".into(), key.into());
+            let write =
+                wire::command::TableWrite { table, key, value: None, etag: 1, if_match: None };
+            let query = Query::Entries { prefix: write.key.clone(), after: None, limit: 1 };
+            let read = ToOwner::Query { rid: 1, actor: Some(actor.clone()), conversation, query };
+            for frame in [read, command("closed", conversation, MeshCommand::Write(write))] {
+                let checked = check(&world, &conversation.shard, &node("r1/edge/1"), &frame);
+                assert_eq!(checked.is_ok(), is_allowed, "{frame:?}");
+            }
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
 //! | `encryption` | throughput with encryption at rest, against without |
 //! | `traces` | throughput of unsampled messages with tracing, against without |
+//! | `mqtt` | send to ack and memory per idle session over MQTT, against WebSocket |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
 //! | `commit` | sends acknowledged per second by one core, and bytes stored per message |
@@ -49,6 +50,7 @@ mod handshakes;
 mod inbox;
 mod media;
 mod memory;
+mod mqtt;
 mod people;
 mod presence;
 mod push;
@@ -79,6 +81,7 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("erasure", erasure::run),
     ("encryption", encryption::run),
     ("traces", |_| traces::run()),
+    ("mqtt", |_| mqtt::run()),
     ("channel", |_| channel::run()),
     ("deployed", |_| deployed::run()),
     ("commit", |args| commit::run(args).unwrap()),

@@ -192,6 +192,7 @@ mod tests {
     #[test]
     fn edges_come_in_rotated_order_with_the_zone_first() {
         let region = |name: &str| LocalRegion {
+            mqtt: String::new(),
             name: name.into(),
             zones: Vec::new(),
             edge: format!("http://{name}"),

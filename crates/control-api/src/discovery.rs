@@ -73,6 +73,9 @@ pub struct LocalRegion {
     /// The URLs of all its edges, the first one included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edges: Vec<String>,
+    /// The address of the MQTT listener of its first edge, such as `127.0.0.1:40002`.
+    #[serde(default)]
+    pub mqtt: String,
     /// The URL of its admin listener.
     pub admin: String,
 }
@@ -233,6 +236,7 @@ mod tests {
 
     fn mesh(pid: u32) -> LocalMesh {
         let region = LocalRegion {
+            mqtt: String::new(),
             name: "eu-west".into(),
             zones: vec!["eu".into()],
             edge: "http://e".into(),

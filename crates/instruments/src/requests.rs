@@ -34,6 +34,12 @@ pub static WEBSOCKET: EntryPoint = EntryPoint::new(
     "hearth_websocket_request_seconds",
     &["send", "amend", "typing", "receipt", "presence", "sync", "token", "ping", "other"],
 );
+/// MQTT packets of clients.
+pub static MQTT: EntryPoint = EntryPoint::new(
+    "hearth_mqtt_requests_total",
+    "hearth_mqtt_request_seconds",
+    &["connect", "send", "subscribe", "token", "other"],
+);
 /// Requests from other nodes to a core.
 pub static CORE: EntryPoint = EntryPoint::new(
     "hearth_core_requests_total",

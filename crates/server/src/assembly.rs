@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use control_api::ShardStatus;
 use core_region::{Core, CoreOptions, InboxNotifier};
-use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls};
+use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls, MqttAddress, MqttListener};
 use mesh::{Mesh, MeshOptions};
 use service::{ServiceContext, Worker};
 use store::Store;
@@ -53,6 +53,8 @@ pub(crate) struct CorePlan {
 /// The inputs for starting an edge.
 pub(crate) struct EdgePlan {
     pub(crate) bind: SocketAddr,
+    /// The address of the MQTT listener, and the lookup of those of other edges.
+    pub(crate) mqtt: Option<(SocketAddr, MqttAddress)>,
     /// Builds the lookup of live edges to which clients can be redirected.
     pub(crate) edges: Box<dyn FnOnce(&Mesh) -> EdgeUrls + Send>,
     pub(crate) options: EdgeOptions,
@@ -108,11 +110,21 @@ impl Node {
                     Some(service_context),
                 )
             }
-            ComponentPlan::Edge(EdgePlan { bind, edges, options }) => {
-                let listener =
-                    net.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
+            ComponentPlan::Edge(EdgePlan { bind, mqtt, edges, options }) => {
+                let net = &net;
+                let listen = |bind| async move {
+                    net.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))
+                };
+                let listener = listen(bind).await?;
+                let mqtt = match mqtt {
+                    Some((bind, address_of)) => {
+                        Some(MqttListener { socket: listen(bind).await?, address_of })
+                    }
+                    None => None,
+                };
                 let (node, edges) = (id.clone(), edges(&mesh));
-                let context = EdgeContext { node, world, mesh: mesh.clone(), listener, edges };
+                let context =
+                    EdgeContext { node, world, mesh: mesh.clone(), listener, mqtt, edges };
                 (Component::Edge(Edge::start(context, options)?), None)
             }
         };

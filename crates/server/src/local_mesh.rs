@@ -293,6 +293,7 @@ impl LocalWorld {
                 name: region.name.clone(),
                 zones: world.zones_of(region.id).map(|zone| zone.name.clone()).collect(),
                 edge: edges.first().cloned().unwrap_or_default(),
+                mqtt: edges.first().and_then(|url| resources.mqtt_address(url)).unwrap_or_default(),
                 edges,
                 admin: format!("http://{}", resources.ports.admin(&region.name)),
             };

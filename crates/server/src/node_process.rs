@@ -422,8 +422,16 @@ impl Process {
             dev_login: None,
             verifier: Arc::new(trust.verifier(&shared.context.world, &shared.context)?),
         };
+        let mqtt = config.edge.mqtt_bind.map(|bind| {
+            let port = config.edge.mqtt_public_port.unwrap_or(bind.port());
+            let address_of: edge::MqttAddress = Arc::new(move |url| {
+                Some(format!("{}:{port}", url::Url::parse(url).ok()?.host_str()?))
+            });
+            (bind, address_of)
+        });
         Ok(EdgePlan {
             bind: config.edge.bind,
+            mqtt,
             options,
             edges: Box::new(move |mesh| {
                 let (me, membership) = (mesh.node().clone(), mesh.membership());

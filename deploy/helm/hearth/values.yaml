@@ -123,6 +123,9 @@ edge:
         policies: [{ type: Pods, value: 1, periodSeconds: 120 }]
   # A kubernetes.io/tls Secret. If set, the edges terminate TLS.
   tlsSecret: ""
+  # The Service port for MQTT, such as 1883, or 8883 with `tlsSecret`. With 0, MQTT is available
+  # only over WebSocket.
+  mqttPort: 0
   # Also accepts `port` (443 with TLS, otherwise 80), `clusterIP`, `loadBalancerClass` and
   # `loadBalancerSourceRanges`.
   service:

@@ -4,7 +4,6 @@ use conversation::delivery::{ChangePosition, Progress};
 use tokio::time::Instant;
 use wire::client::request::SyncAfter;
 use wire::command::{Delivery, Query};
-use wire::limits::SYNC_CHANGES;
 
 use super::gap::Gap;
 use crate::client::history_access::Access;
@@ -29,6 +28,8 @@ pub(super) struct Job {
     pub(super) probed: bool,
     /// Whether the client's position has been compared with the head at the home.
     pub(super) is_verified: bool,
+    /// The client is reset if it is missing more changes than this.
+    pub(super) changes_max: u64,
     /// When the job started.
     pub(super) started_at: Instant,
 }
@@ -131,7 +132,7 @@ impl Job {
             }
             SyncAfter::Ver(after) => {
                 self.step = Step::Changes;
-                if position.ver.saturating_sub(after) > SYNC_CHANGES {
+                if position.ver.saturating_sub(after) > self.changes_max {
                     return Some(position);
                 }
                 if after < position.ver {

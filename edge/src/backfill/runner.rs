@@ -171,6 +171,7 @@ impl Runner {
             overflowed: false,
             probed: false,
             is_verified: false,
+            changes_max: self.session.sync_changes_max(),
             started_at: Instant::now(),
         }
     }

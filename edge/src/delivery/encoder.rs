@@ -171,6 +171,9 @@ impl EncodedEvent {
         if conversation.kind == ConversationKind::User && matches!(event, Event::Closed(_)) {
             effects.erased.push(session.clone());
         }
+        if let Event::Stored(stored) = event {
+            session.on_stored(stored);
+        }
         self.track_history_access(session);
         let Some(frame) = self.frame_for_session(session) else { return Pushed::Queued };
         let seq = event.message().map_or(0, |message| message.seq);

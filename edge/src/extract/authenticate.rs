@@ -40,13 +40,23 @@ pub(crate) async fn authenticate(
     headers: &HeaderMap,
     extensions: &Extensions,
 ) -> Result<auth::Claims, Refused> {
+    let token = token(headers, endpoint).unwrap_or_default();
+    authenticate_token(shared, endpoint, token, extensions).await
+}
+
+/// Like [`authenticate`], for a token that did not arrive in a header.
+pub(crate) async fn authenticate_token(
+    shared: &Arc<Shared>,
+    endpoint: Endpoint,
+    token: &str,
+    extensions: &Extensions,
+) -> Result<auth::Claims, Refused> {
     // On a proxy's shared connection, each request counts as a new unauthenticated client.
     let address = forwarded_for(extensions)?;
     let unauthenticated = address
         .map(|address| shared.admission.addresses.track_unauthenticated(address))
         .transpose();
     let unauthenticated = unauthenticated.map_err(|LimitExceeded| too_many_unauthenticated())?;
-    let token = token(headers, endpoint).unwrap_or_default();
     let check = match endpoint {
         Endpoint::Stream => auth::Verifier::verify_any,
         Endpoint::Api => auth::Verifier::verify_identity,

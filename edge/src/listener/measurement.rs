@@ -51,7 +51,7 @@ pub(super) fn operation<B>(request: &Request<B>) -> &'static str {
         "groups" | "invites" => "groups",
         "inbox" | "unread" => "inbox",
         "users" | "blocks" | "devices" | "presence" => "users",
-        "stream" | "events" | "ws" => "connect",
+        "stream" | "mqtt" | "events" | "ws" => "connect",
         "poll" => "poll",
         "search" => "search",
         "media" => "media",

@@ -32,6 +32,8 @@ pub(super) enum HttpVersion {
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ServerConfig>,
+    /// The same configuration with the ALPN protocol of MQTT.
+    mqtt: Arc<ServerConfig>,
     /// The earliest expiry in the certificate chain, in Unix seconds.
     expires_s: i64,
     lifetime_s: u64,
@@ -89,7 +91,9 @@ impl Tls {
         config.alpn_protocols = vec![HTTP_2.to_vec(), b"http/1.1".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = Arc::new(Tickets::new(&secrets).ok_or(TlsError::Randomness)?);
-        Ok(Self { config: Arc::new(config), expires_s, lifetime_s })
+        let mut mqtt = config.clone();
+        mqtt.alpn_protocols = vec![b"mqtt".to_vec()];
+        Ok(Self { config: Arc::new(config), mqtt: Arc::new(mqtt), expires_s, lifetime_s })
     }
 
     /// Returns the earliest expiry in the certificate chain, in Unix seconds.
@@ -147,8 +151,10 @@ impl TlsTerminator {
         &self,
         stream: net::Stream,
         timeout: Duration,
+        is_mqtt: bool,
     ) -> Option<(net::Stream, HttpVersion)> {
-        let config = self.0.read().config.clone();
+        let config =
+            if is_mqtt { self.0.read().mqtt.clone() } else { self.0.read().config.clone() };
         let accepting = TlsAcceptor::from(config)
             .accept_with(stream, |connection| connection.set_buffer_limit(Some(SEND_BYTES_MAX)));
         let (outcome, stream) = match tokio::time::timeout(timeout, accepting).await {

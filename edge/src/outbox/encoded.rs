@@ -55,6 +55,14 @@ fn frame<P: Serialize>(envelope: &Envelope<P>) -> (Vec<u8>, usize) {
     (out, start)
 }
 
+/// Builds a WebSocket frame with another first byte than that of a text frame.
+pub(crate) fn websocket_frame(first_byte: u8, payload: &[u8]) -> Bytes {
+    let mut out = [&[0; HEADROOM_BYTES], payload].concat();
+    let start = write_header(&mut out);
+    out[start] = first_byte;
+    Bytes::from(out).slice(start..)
+}
+
 /// Writes a text frame header directly before the payload, which starts at [`HEADROOM_BYTES`].
 /// Returns the offset of the header.
 fn write_header(out: &mut [u8]) -> usize {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
-use instruments::requests::{Outcome, Timer, WEBSOCKET};
+use instruments::requests::{EntryPoint, Outcome, Timer, WEBSOCKET};
 use instruments::sends::SendOutcome;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
@@ -48,7 +48,7 @@ pub(crate) enum Handled {
 /// Handles one text frame.
 pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &str) -> Handled {
     let is_first = session.is_first_frame();
-    let (Request { id, body }, parent) = match Request::parse_traced(text) {
+    let (request, parent) = match Request::parse_traced(text) {
         Ok(request) => request,
         Err(error) => {
             WEBSOCKET.start("other").finish(Outcome::Rejected);
@@ -59,7 +59,18 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             return reject(session, error);
         }
     };
-    let timer = WEBSOCKET.start(operation(&body));
+    handle_request(sessions, session, (request, parent), is_first, &WEBSOCKET)
+}
+
+/// Handles a parsed request, and counts it at `entry_point`.
+pub(crate) fn handle_request(
+    sessions: &Arc<Sessions>,
+    session: &Arc<Session>,
+    (Request { id, body }, parent): (Request, Option<TraceParent>),
+    is_first: bool,
+    entry_point: &'static EntryPoint,
+) -> Handled {
+    let timer = entry_point.start(operation(&body));
     // Amendments cost as much log space as messages, so they are charged as sends.
     let is_send = matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. });
     if !is_send

@@ -5,15 +5,27 @@
 //! each round has an allowance. A session that exceeds it is not read for the length of a round.
 //! If its backlog does not clear in [`STRIKES_MAX`] rounds, it is closed.
 
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::time::Sleep;
+use wire::client::close;
+
+use crate::admission::pacing::{LARGE_FRAME_BYTES, Paced};
 use crate::admission::rates::RETRY_MIN;
+use crate::client::Session;
+use crate::outbox::Close;
+use crate::shared::Shared;
 
 /// The length of a round and of a pause, which is the usual `retry_after_ms`.
-pub(super) const ROUND_MS: u64 = RETRY_MIN.as_millis() as u64;
+const ROUND_MS: u64 = RETRY_MIN.as_millis() as u64;
 /// The wasted frames per round that a session gets even if its user's other sessions flood.
-pub(super) const ALLOWANCE_MIN: u32 = 32;
+const ALLOWANCE_MIN: u32 = 32;
 /// The wasted frames per round that a session gets at the default rate limits.
-pub(super) const ALLOWANCE: u32 = 256;
+const ALLOWANCE: u32 = 256;
 const STRIKES_MAX: u32 = 10;
+
+const FLOOD: Close = Close { code: close::POLICY, reason: "too many frames over the rate limit" };
 
 #[derive(Default)]
 pub(super) struct Flood {
@@ -26,7 +38,7 @@ pub(super) struct Flood {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+enum Verdict {
     Read,
     Pause { strikes: u32 },
     Close,
@@ -38,13 +50,39 @@ impl Flood {
         self.has_drained = true;
     }
 
-    /// Counts wasted frames. `allowance` is only called beyond [`ALLOWANCE_MIN`].
-    pub(super) fn record(
+    /// Charges wasted frames, and closes the session if there are too many. Returns how long the
+    /// client must not be read.
+    pub(super) fn charge(
         &mut self,
-        frames: u32,
+        shared: &Shared,
+        session: &Session,
+        frames: usize,
         now_ms: u64,
-        allowance: impl FnOnce() -> u32,
-    ) -> Verdict {
+    ) -> Option<Duration> {
+        let mut delay = shared.admission.reserve(&session.actor, Paced::WastedFrames, frames);
+        let frames = u32::try_from(frames).unwrap_or(u32::MAX);
+        let allowance = || match shared.admission.rates.charge_wasted(&session.actor, frames) {
+            Some(sends_per_second) => ALLOWANCE.max(sends_per_second),
+            None => ALLOWANCE_MIN,
+        };
+        match self.record(frames, now_ms, allowance) {
+            Verdict::Read => {}
+            Verdict::Pause { strikes } => {
+                metrics::counter!("hearth_edge_read_pauses_total").increment(1);
+                delay = delay.max(Some(Duration::from_millis(ROUND_MS)));
+                // The retry delay grows, so that a client that obeys it lets its backlog clear.
+                if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
+                    let extended_ms = 2 * ROUND_MS * u64::from(strikes);
+                    session.refuse_sends(now_ms, wait_ms.max(extended_ms));
+                }
+            }
+            Verdict::Close => session.outbox.close(FLOOD),
+        }
+        delay
+    }
+
+    /// Counts wasted frames. `allowance` is only called beyond [`ALLOWANCE_MIN`].
+    fn record(&mut self, frames: u32, now_ms: u64, allowance: impl FnOnce() -> u32) -> Verdict {
         if self.has_drained && now_ms >= self.round_ends_ms {
             *self = Self { round_ends_ms: now_ms + ROUND_MS, ..Self::default() };
         }
@@ -56,6 +94,20 @@ impl Flood {
         *self = Self { round_ends_ms: now_ms + 2 * ROUND_MS, strikes, ..Self::default() };
         if strikes >= STRIKES_MAX { Verdict::Close } else { Verdict::Pause { strikes } }
     }
+}
+
+/// Charges a frame to the byte-rate limit, and returns a timer if the frame must wait.
+pub(super) fn throttle(
+    shared: &Shared,
+    session: &Session,
+    bytes: usize,
+    weight: usize,
+) -> Option<Pin<Box<Sleep>>> {
+    if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
+        return None;
+    }
+    let delay = shared.admission.reserve(&session.actor, Paced::FrameBytes, bytes * weight)?;
+    Some(Box::pin(tokio::time::sleep(delay)))
 }
 
 #[cfg(test)]

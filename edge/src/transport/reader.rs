@@ -1,20 +1,13 @@
-//! Sessions over plain HTTP, for networks that block WebSockets: [server-sent events](events) and
-//! [long polling](poll).
-//!
-//! These sessions only receive; clients send through the [API](crate::api). A session ends with its
-//! request, so each event carries a [cursor] from which the next request continues, at any edge.
-//! The outbox and the backfill are the same as for a WebSocket.
+//! Reads a session from a [cursor](conversation::delivery::cursor), and advances the cursor past each
+//! event. The HTTP transports give the cursor to the client, and MQTT stores it. The outbox and the
+//! backfill are the same as for a WebSocket.
 
-mod cursor;
-pub(crate) mod events;
 mod left;
 mod missing;
-pub(crate) mod poll;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conversation::delivery::Settling;
@@ -25,53 +18,105 @@ use serde::de::IgnoredAny;
 use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::client::event::SyncDonePayload;
-use wire::client::request::PresenceChoice;
-use wire::command::Refusal;
-use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode, UserId};
+use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode};
 
 use crate::auth::actor_of;
-use crate::client::{DEVICE_REMOVED, Session};
+use crate::client::Session;
 use crate::delivery::recipient::AttachProgress;
-use crate::extract::user_list;
 use crate::outbox::encoded::Encoded;
-use crate::outbox::frame::{self, Echo};
-use crate::outbox::{Bound, Close, Outgoing};
+use crate::outbox::{Close, frame};
 use crate::problem::Refused;
-use crate::session::requests::watch_presence;
 use crate::shared::Shared;
 
 /// A session that is missing a conversation because its home is down is closed after this time, so
 /// that the next request can try again.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Ends the response, so that the client reconnects with its cursor.
-const RECONNECT: Close = Close { code: close::GOING_AWAY, reason: "reconnect to continue" };
+/// Ends the session, so that the next one continues from its cursor.
+pub(super) const RECONNECT: Close =
+    Close { code: close::GOING_AWAY, reason: "reconnect to continue" };
 
-/// Reads a session on behalf of the request that opened it.
-struct Reader {
-    open: OpenSession,
-    tracker: Tracker,
+/// A cursor and the era of the history that it refers to.
+pub(super) type Position = (Cursor, Era);
+
+/// A session and the cursor after the events that have been read from it.
+pub(super) struct Reader {
+    pub(super) open: OpenSession,
+    pub(super) tracker: Tracker,
     /// The era of the cursor. After a restore, it rises once the client has caught up.
-    era: Era,
+    pub(super) era: Era,
     /// The latest epoch of each conversation in which the client is behind.
     epochs: BTreeMap<ConversationId, Epoch>,
     /// Whether the catch-up is still in progress.
-    is_behind: bool,
+    pub(super) is_behind: bool,
     /// Whether the client has been told that its device was removed.
-    is_removal_reported: bool,
+    pub(super) is_removal_reported: bool,
     /// Conversations that this request does not deliver. The cursor does not advance past their
     /// events.
     excluded: BTreeSet<ConversationId>,
 }
 
 /// Ends the session on drop, unless it was parked.
-struct OpenSession {
-    shared: Arc<Shared>,
-    session: Arc<Session>,
-    is_parked: bool,
+pub(super) struct OpenSession {
+    pub(super) shared: Arc<Shared>,
+    pub(super) session: Arc<Session>,
+    pub(super) is_parked: bool,
+}
+
+/// The user's conversations at the start of a session.
+pub(super) struct Attached {
+    started_ms: u64,
+    memberships: BTreeMap<ConversationId, Membership>,
+    /// The user's own stream and its head.
+    user_stream: (ConversationId, u64),
+}
+
+/// The part of the missed events that a client wants.
+pub(super) struct Scope<'a> {
+    /// Whether to catch up in a conversation.
+    pub(super) includes: &'a (dyn Fn(&ConversationId) -> bool + Sync),
+    /// The cursor expires if more conversations than this have changed.
+    pub(super) changed_max: usize,
+    /// Whether a `sync.done` that lists all conversations follows `hello`.
+    pub(super) list: bool,
 }
 
 impl OpenSession {
+    /// Admits and begins a session. Its events are held back until the caller settles the outbox.
+    pub(super) async fn begin(
+        shared: Arc<Shared>,
+        claims: auth::Claims,
+    ) -> Result<(Self, Attached), Refused> {
+        let starting = shared.sessions.admit(&actor_of(&claims)).await?;
+        let session = shared.sessions.create(claims, &starting);
+        let open = Self { shared, session, is_parked: false };
+        let started_ms = unix_ms();
+        let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
+        let recorded = progress.clone();
+        let on_progress = move |progress| {
+            let (memberships, user_stream) = &mut *recorded.lock();
+            match progress {
+                AttachProgress::Member { conversation, at_ver } => {
+                    memberships.entry(conversation).or_default().at_ver = at_ver;
+                }
+                AttachProgress::Head { conversation, head } => {
+                    memberships.entry(conversation).or_default().head = Some(head);
+                }
+                AttachProgress::Complete { stream, ver } => *user_stream = Some((stream, ver)),
+            }
+        };
+        open.shared.sessions.begin(&open.session, starting, Arc::new(on_progress)).await;
+        // Responses that arrive after this point are ignored.
+        let (memberships, user_stream) = std::mem::take(&mut *progress.lock());
+        let Some(user_stream) = user_stream else {
+            let actor = &open.session.actor;
+            open.shared.auth.check_erasure(&actor.tenant, Some(&actor.user)).await?;
+            let detail = "the user's home is not responding; retry later";
+            return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
+        };
+        Ok((open, Attached { started_ms, memberships, user_stream }))
+    }
+
     fn era(&self) -> Era {
         self.session.eras.lock().greeted.unwrap_or_default()
     }
@@ -86,7 +131,7 @@ impl Drop for OpenSession {
 }
 
 /// The next item to send to the client.
-enum Next {
+pub(super) enum Next {
     Ping,
     /// The missed events have been returned. The client is not notified.
     CaughtUp,
@@ -95,6 +140,8 @@ enum Next {
         kind: String,
         /// The complete envelope.
         json: String,
+        /// The position of the event, if it is a change of a conversation.
+        change: Option<(ConversationId, ChangeAt)>,
     },
 }
 
@@ -125,46 +172,13 @@ struct Membership {
 }
 
 impl Reader {
-    /// Opens a session that continues from the cursor, or from now if there is none. If `list` is
-    /// set, a `sync.done` that lists all conversations follows `hello`.
-    async fn begin(
-        shared: Arc<Shared>,
-        claims: auth::Claims,
-        (device, presence): (Option<String>, Option<PresenceChoice>),
-        from: Option<cursor::Position>,
-        list: bool,
+    /// Continues a session from the cursor, or from now if there is none.
+    pub(super) async fn start(
+        open: OpenSession,
+        Attached { started_ms, mut memberships, user_stream }: Attached,
+        from: Option<Position>,
+        scope: Scope<'_>,
     ) -> Result<Self, Refused> {
-        let claims = bind_device(claims, device)?;
-        let starting = shared.sessions.admit(&actor_of(&claims)).await?;
-        let session = shared.sessions.create(claims, &starting);
-        let open = OpenSession { shared, session, is_parked: false };
-        let started_ms = unix_ms();
-        let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
-        let recorded = progress.clone();
-        let on_progress = move |progress| {
-            let (memberships, user_stream) = &mut *recorded.lock();
-            match progress {
-                AttachProgress::Member { conversation, at_ver } => {
-                    memberships.entry(conversation).or_default().at_ver = at_ver;
-                }
-                AttachProgress::Head { conversation, head } => {
-                    memberships.entry(conversation).or_default().head = Some(head);
-                }
-                AttachProgress::Complete { stream, ver } => *user_stream = Some((stream, ver)),
-            }
-        };
-        open.shared.sessions.begin(&open.session, starting, Arc::new(on_progress)).await;
-        if let Some(choice) = presence {
-            open.shared.presences.set(&open.session, choice.into());
-        }
-        // Responses that arrive after this point are ignored.
-        let (memberships, user_stream) = std::mem::take(&mut *progress.lock());
-        let Some(user_stream) = user_stream else {
-            let actor = &open.session.actor;
-            open.shared.auth.check_erasure(&actor.tenant, Some(&actor.user)).await?;
-            let detail = "the user's home is not responding; retry later";
-            return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
-        };
         let (from, era) = from.unzip();
         let era = era.unwrap_or_else(|| open.era());
         let since_ms =
@@ -176,6 +190,7 @@ impl Reader {
         let tracker =
             Tracker::begin(started_ms, heads.clone().chain(leave_positions), from.clone());
         let epochs = heads.map(|(id, head)| (id, head.epoch.max(open.era().floor()))).collect();
+        memberships.retain(|id, _| (scope.includes)(id));
         let unanswered = memberships.iter().filter(|(_, it)| it.head.is_none());
         let excluded = unanswered.map(|(id, _)| *id).collect();
         let mut reader = Self {
@@ -191,14 +206,14 @@ impl Reader {
             match leave {
                 // The tracker drops the event if the client already has it.
                 Some((_, frame)) => reader.open.session.outbox.respond(frame),
-                None => drop(reader.excluded.insert(id)),
+                None => reader.excluded.extend(Some(id).filter(scope.includes)),
             }
         }
-        if list {
+        if scope.list {
             reader.list(&memberships);
         }
-        reader.catch_up(&memberships, from).await?;
-        if !reader.excluded.is_empty() {
+        reader.catch_up(&memberships, from, scope.changed_max).await?;
+        if !reader.is_complete() {
             reader.close_soon();
         }
         Ok(reader)
@@ -213,20 +228,12 @@ impl Reader {
         session.outbox.respond(frame::notice("sync.done", None, done));
     }
 
-    /// Subscribes the session to the presence of users, as `presence.watch` does.
-    fn watch(&self, users: Vec<UserId>) -> Result<(), Refused> {
-        let OpenSession { shared, session, .. } = &self.open;
-        if !users.is_empty() {
-            watch_presence(&shared.sessions, session, users)?;
-        }
-        Ok(())
-    }
-
     /// Starts sending the client the events that it missed, followed by live events.
     async fn catch_up(
         &mut self,
         memberships: &BTreeMap<ConversationId, Membership>,
         from: Option<Cursor>,
+        changed_max: usize,
     ) -> Result<(), Refused> {
         let OpenSession { shared, session, .. } = &self.open;
         let Some(from) = from else {
@@ -234,11 +241,20 @@ impl Reader {
             session.outbox.settle(Settling::stop_waiting);
             return Ok(());
         };
-        let mut after =
-            missing::sync_positions(shared, memberships, &from, &mut self.excluded).await?;
+        let mut after = missing::sync_positions(
+            &self.open,
+            memberships,
+            &from,
+            changed_max,
+            &mut self.excluded,
+        )
+        .await?;
         if self.era < self.open.era() {
+            if memberships.len() > changed_max {
+                return Err(expired("the data was restored from a backup"));
+            }
             after.extend(
-                Box::pin(missing::abandoned(&self.open, memberships, &from, self.era)).await?,
+                Box::pin(missing::abandoned(&self.open, memberships, &from, self.era)).await,
             );
         }
         self.epochs.retain(|conversation, _| after.contains_key(conversation));
@@ -256,49 +272,13 @@ impl Reader {
         });
     }
 
-    /// Returns the cursor after the events sent so far.
-    fn cursor(&self, poll: cursor::PollState) -> String {
-        cursor::encode(
-            &self.open.session.actor,
-            &(self.tracker.cursor(), self.era),
-            poll,
-            unix_ms(),
-        )
-    }
-
-    /// Returns the next item, or `None` when the session has ended.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Next>> {
-        loop {
-            let OpenSession { shared, session, .. } = &self.open;
-            session.outbox.register(cx);
-            let closing = session.outbox.closing();
-            if closing == Some(DEVICE_REMOVED) && !self.is_removal_reported {
-                // HTTP has no close code, and without a reason the client would reconnect.
-                self.is_removal_reported = true;
-                let refusal = Refusal::new(ErrorCode::Forbidden, DEVICE_REMOVED.reason);
-                session.outbox.respond(frame::error(Echo::default(), refusal));
-            }
-            if closing.is_some() && session.outbox.responses() == 0 {
-                return Poll::Ready(None);
-            }
-            let mut taken = None;
-            session.outbox.take(Bound::new(&shared.env.limits), 0, |next| taken = Some(next));
-            let Some(taken) = taken else { return Poll::Pending };
-            // Polling the session counts as activity.
-            session.mark_alive(shared.env.now_ms());
-            match taken {
-                Outgoing::Ping => return Poll::Ready(Some(Next::Ping)),
-                Outgoing::Frame(frame) => {
-                    if let Some(event) = self.process_frame(&frame) {
-                        return Poll::Ready(Some(event));
-                    }
-                }
-            }
-        }
+    /// Returns whether every conversation is being delivered.
+    pub(super) fn is_complete(&self) -> bool {
+        self.excluded.is_empty()
     }
 
     /// Advances the cursor past a frame, and returns the event unless the client should not get it.
-    fn process_frame(&mut self, frame: &Encoded) -> Option<Next> {
+    pub(super) fn process_frame(&mut self, frame: &Encoded) -> Option<Next> {
         let json = frame.json();
         let text = std::str::from_utf8(&json).ok()?;
         let EventHead { kind, conversation_id, payload } = match serde_json::from_str(text) {
@@ -309,6 +289,7 @@ impl Reader {
             }
         };
         let Payload { ver, epoch, ts_ms, code, listing } = payload;
+        let mut position = None;
         if let Some(conversation) = conversation_id {
             if self.excluded.contains(&conversation) {
                 return None;
@@ -327,31 +308,35 @@ impl Reader {
                 if !self.tracker.send(&conversation, change) {
                     return None;
                 }
+                position = Some((conversation, change));
             }
         }
         if kind == "sync.done" && listing.is_none() {
             self.is_behind = false;
             // The client sent no `sync`, so it does not get this frame.
-            if self.excluded.is_empty() {
+            if self.is_complete() {
                 self.tracker.caught_up();
                 self.era = self.era.max(self.open.era());
             }
             return Some(Next::CaughtUp);
         }
-        if self.tracker.is_full() {
-            self.open.session.outbox.close(RECONNECT);
-        }
-        Some(Next::Event { kind: kind.into_owned(), json: text.to_owned() })
+        Some(Next::Event { kind: kind.into_owned(), json: text.to_owned(), change: position })
     }
 }
 
-/// Parses the `watch` parameter, which may be empty.
-fn watch_list(list: Option<&str>) -> Result<Vec<UserId>, Refused> {
-    list.filter(|list| !list.is_empty()).map_or(Ok(Vec::new()), |list| user_list("watch", list))
+/// Returns the error that makes a client reload its inbox and continue without a cursor.
+pub(super) fn expired(reason: &str) -> Refused {
+    Refused::new(
+        ErrorCode::CursorExpired,
+        format!("{reason}; reload the inbox and reconnect without a cursor"),
+    )
 }
 
 /// Binds the claims to the requested device.
-fn bind_device(claims: auth::Claims, device: Option<String>) -> Result<auth::Claims, Refused> {
+pub(super) fn bind_device(
+    claims: auth::Claims,
+    device: Option<String>,
+) -> Result<auth::Claims, Refused> {
     let device = device.map(DeviceId::new).transpose();
     let device = device.map_err(|error| Refused::bad_request(error.to_string()))?;
     match (&claims.device, device) {

@@ -1,7 +1,6 @@
 //! The WebSocket transport.
 
-mod flood;
-mod framing;
+pub(super) mod framing;
 pub(crate) mod handshake;
 mod pump;
 pub(crate) mod socket;

@@ -149,6 +149,7 @@ async fn start(
         world: world.clone(),
         mesh: mesh.clone(),
         listener,
+        mqtt: None,
         edges: Arc::new(|| {
             vec![(RegionId(2), "http://there".into()), (RegionId(1), "http://here-2".into())]
         }),

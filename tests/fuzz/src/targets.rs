@@ -27,6 +27,7 @@ mod log_frames;
 mod mesh_frames;
 mod mesh_openings;
 mod mesh_streams;
+mod mqtt_packets;
 mod proxy_headers;
 mod revocations;
 mod rows;
@@ -53,6 +54,7 @@ pub const TARGETS: &[Target] = &[
     mesh_frames::TARGET,
     mesh_openings::TARGET,
     mesh_streams::TARGET,
+    mqtt_packets::TARGET,
     proxy_headers::TARGET,
     revocations::TARGET,
     rows::TARGET,

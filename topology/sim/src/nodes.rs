@@ -221,8 +221,14 @@ async fn assemble(
             resources.urls().insert(node.clone(), public_url.clone());
             let lookup = Arc::clone(resources);
             let edges = Arc::new(move || lookup.advertised_edges());
-            let context =
-                EdgeContext { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
+            let context = EdgeContext {
+                node: node.clone(),
+                world,
+                mesh: mesh.clone(),
+                listener,
+                mqtt: None,
+                edges,
+            };
             let options = EdgeOptions {
                 fetch: None,
                 web: Default::default(),

@@ -1,7 +1,7 @@
 //! The catalogue of all metrics. Every combination of label values is registered at startup.
 //! `tests/tidy` checks this list against the code and generates `docs/reference/metrics.md` from it.
 
-use instruments::requests::{ADMIN, CORE, HTTP, SERVICE, STORE, WEBSOCKET};
+use instruments::requests::{ADMIN, CORE, HTTP, MQTT, SERVICE, STORE, WEBSOCKET};
 
 use super::labels::Values::{
     self, AllZones, Edges, Fixed, Operations, OwnRegions, Regions, Shards, Startup, Tenants,
@@ -131,6 +131,8 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_moderation_unchecked_total", Counter, Core, &[("why", Fixed(&["refused", "classifier", "shed", "timeout"]))], "Messages that passed without a complete check against their tenant's rules, by reason"),
     ("hearth_moderation_verdicts_total", Counter, Core, &[("verdict", Fixed(&["flag", "hold", "delete"]))], "Messages flagged, held or deleted by an automatic rule"),
     ("hearth_moves_total", Counter, Core, &[], "Conversations moved to another home"),
+    ("hearth_mqtt_request_seconds", Histogram, Edge, &[("operation", Operations(&MQTT))], "Time to handle MQTT packets from clients"),
+    ("hearth_mqtt_requests_total", Counter, Edge, &[("operation", Operations(&MQTT)), ("outcome", Fixed(OUTCOMES))], "MQTT packets from clients, other than acknowledgements and pings"),
     ("hearth_notes_refused_total", Counter, Core, &[], "User notifications dropped because a directory was full"),
     ("hearth_peers", Gauge, All, &[], "Other nodes that this node considers alive"),
     ("hearth_peers_missing", Gauge, All, &[], "Configured nodes that this node does not consider alive"),

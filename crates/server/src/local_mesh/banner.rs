@@ -39,16 +39,17 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
         dir.display()
     ))?;
     out::line(format_args!(
-        "  {:<12} {:<28} {:<28} {:<16} cores, edges",
-        "region", "edge", "admin", "zones"
+        "  {:<12} {:<24} {:<16} {:<23} {:<12} cores, edges",
+        "region", "edge", "mqtt", "admin", "zones"
     ))?;
     for region in &mesh.regions {
         let info = &region.info;
         let counts = world.region(region.id).map_or((0, 0), |region| (region.cores, region.edges));
         out::line(format_args!(
-            "  {:<12} {:<28} {:<28} {:<16} {}, {}",
+            "  {:<12} {:<24} {:<16} {:<23} {:<12} {}, {}",
             info.name,
             info.edge,
+            info.mqtt,
             info.admin,
             info.zones.join(" "),
             counts.0,

@@ -154,6 +154,10 @@ impl Data {
                 }
             }
         }
+        // These come last, so that they cannot take the ports of a release that had none.
+        for key in ports.edge.keys() {
+            ports.mqtt.insert(key.clone(), reserved.assign(last.mqtt.get(key)).await?);
+        }
         auth::private::replace(&path, &serde_json::to_vec_pretty(&ports)?)
             .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(ports)
@@ -213,6 +217,8 @@ pub(super) struct Ports {
     admin: BTreeMap<String, u16>,
     mesh: BTreeMap<String, u16>,
     edge: BTreeMap<String, u16>,
+    #[serde(default)]
+    mqtt: BTreeMap<String, u16>,
 }
 
 impl Ports {
@@ -230,6 +236,10 @@ impl Ports {
 
     pub(super) fn edge(&self, node: &NodeId) -> SocketAddr {
         loopback(self.edge.get(&node.to_string()).copied().unwrap_or_default())
+    }
+
+    pub(super) fn mqtt(&self, node: &NodeId) -> SocketAddr {
+        loopback(self.mqtt.get(&node.to_string()).copied().unwrap_or_default())
     }
 }
 
@@ -311,8 +321,8 @@ mod tests {
         let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [mut first, mut second] = dirs.each_ref().map(|dir| Data::open(dir.path()).unwrap());
         let world = World::default_world();
-        let all = |Ports { control, admin, mesh, edge }: Ports| -> BTreeSet<u16> {
-            [admin, mesh, edge]
+        let all = |Ports { control, admin, mesh, edge, mqtt }: Ports| -> BTreeSet<u16> {
+            [admin, mesh, edge, mqtt]
                 .into_iter()
                 .flat_map(BTreeMap::into_values)
                 .chain([control])

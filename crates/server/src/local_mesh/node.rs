@@ -172,7 +172,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
             anyhow::bail!("a local mesh has no workers: its cores run the services")
         }
         NodeRole::Edge => {
-            let lookup = Arc::clone(resources);
+            let (lookup, ports) = (Arc::clone(resources), Arc::clone(resources));
             let options = edge::EdgeOptions {
                 tls: resources.certificates.as_ref().map(|certificates| certificates.tls.clone()),
                 proxies: edge::Proxies::default(),
@@ -187,6 +187,10 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
             };
             ComponentPlan::Edge(EdgePlan {
                 bind: resources.ports.edge(id),
+                mqtt: Some((
+                    resources.ports.mqtt(id),
+                    Arc::new(move |url| ports.mqtt_address(url)),
+                )),
                 edges: Box::new(move |_| Arc::new(move || lookup.edges_open())),
                 options,
             })

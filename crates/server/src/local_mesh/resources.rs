@@ -18,7 +18,7 @@ use region_cache::{RedisOptions, RegionCache};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
 use topology::World;
-use wire::{NodeId, RegionId, ZoneId};
+use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
@@ -199,6 +199,12 @@ impl Resources {
     pub(super) fn edge_url(&self, node: &NodeId) -> String {
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.ports.edge(node))
+    }
+
+    /// Returns the address of the MQTT listener of the edge with this URL.
+    pub(super) fn mqtt_address(&self, url: &str) -> Option<String> {
+        let mut edges = self.identities.keys().filter(|node| node.role == NodeRole::Edge);
+        edges.find(|edge| self.edge_url(edge) == url).map(|edge| self.ports.mqtt(edge).to_string())
     }
 
     /// Returns the edges that currently accept clients.

@@ -194,6 +194,12 @@ section! {
     pub(crate) struct EdgeSection {
         /// TCP listen address. This node's `url` in nodes.toml must lead here.
         bind: SocketAddr = default(r#""0.0.0.0:8080""#),
+        /// TCP listen address for MQTT, with TLS if `tls_cert` is set. If unset, MQTT is available
+        /// only over WebSocket, at /v1/mqtt.
+        mqtt_bind: Option<SocketAddr> = optional(r#""0.0.0.0:1883""#),
+        /// The port at which MQTT clients reach the edges, at the hosts of their URLs. Clients are
+        /// redirected to it. Defaults to the port of `mqtt_bind`.
+        mqtt_public_port: Option<u16> = optional("8883"),
         /// Server certificate chain (PEM, leaf first). If unset, clients connect without TLS.
         tls_cert: Option<PathBuf> = optional(r#""edge.pem""#),
         /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.

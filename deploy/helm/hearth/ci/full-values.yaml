@@ -25,6 +25,7 @@ core:
   podLabels: { team: chat }
   podAnnotations: { example.org/owner: chat }
 edge:
+  mqttPort: 8883
   config: { edge: { proxies: [10.0.0.0/8] } }
   autoscaling: { enabled: false }
   tlsSecret: chat-tls

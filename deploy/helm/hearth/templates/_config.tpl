@@ -50,6 +50,10 @@ shutdown: { drain_seconds: 30, stop_seconds: 5 }
 auth: { keys: /etc/hearth/keys }
 edge:
   shutdown_delay_seconds: 10
+  {{- with $values.edge.mqttPort }}
+  mqtt_bind: 0.0.0.0:1883
+  mqtt_public_port: {{ . }}
+  {{- end }}
   {{- if $values.edge.tlsSecret }}
   tls_cert: /etc/hearth/tls/tls.crt
   tls_key: /etc/hearth/tls/tls.key

@@ -28,6 +28,9 @@ spec:
   selector: {{- include "hearth.roleSelector" (list . "edge") | nindent 4 }}
   ports:
     - { name: clients, port: {{ include "hearth.edgePort" . }}, targetPort: clients, protocol: TCP }
+    {{- with $edge.mqttPort }}
+    - { name: mqtt, port: {{ . }}, targetPort: 1883, protocol: TCP }
+    {{- end }}
 {{- if $edge.autoscaling.enabled }}
 ---
 apiVersion: autoscaling/v2

@@ -27,7 +27,7 @@ spec:
       from: {{ toJson . }}
     {{- end }}
     {{- if eq . "edge" }}
-    - ports: [{ port: 8080, protocol: TCP }]
+    - ports: [{ port: 8080, protocol: TCP }, { port: 1883, protocol: TCP }]
       {{- with $policy.clientsFrom }}
       from: {{ toJson . }}
       {{- end }}

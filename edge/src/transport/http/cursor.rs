@@ -7,16 +7,14 @@ use conversation::delivery::cursor::Cursor;
 use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
+use wire::codec;
 use wire::command::Actor;
-use wire::{Era, ErrorCode, codec};
 
 use crate::problem::Refused;
+use crate::transport::reader::{Position, expired};
 
 const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 const DIGEST_BYTES: usize = 8;
-
-/// A cursor and the era of the history that it refers to.
-pub(super) type Position = (Cursor, Era);
 
 pub(super) type Digest = [u8; DIGEST_BYTES];
 
@@ -65,14 +63,6 @@ pub(super) fn decode(
     Ok(((cursor, era), poll))
 }
 
-/// Returns the error that makes a client reload its inbox and continue without a cursor.
-pub(super) fn expired(reason: &str) -> Refused {
-    Refused::new(
-        ErrorCode::CursorExpired,
-        format!("{reason}; reload the inbox and reconnect without a cursor"),
-    )
-}
-
 pub(super) fn digest(actor: &Actor, fields: &[u8]) -> Digest {
     let mut context = Context::new(&SHA256);
     for part in [actor.tenant.as_str().as_bytes(), &[0], actor.user.as_str().as_bytes(), &[0]] {
@@ -87,7 +77,7 @@ pub(super) fn digest(actor: &Actor, fields: &[u8]) -> Digest {
 #[cfg(test)]
 mod tests {
     use conversation::delivery::cursor::Tracker;
-    use wire::{TenantId, UserId};
+    use wire::{Era, ErrorCode, TenantId, UserId};
 
     use super::*;
 

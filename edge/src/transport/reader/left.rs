@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use wire::change::Event;
 use wire::client::event::LeftPayload;
 use wire::command::{Delivery, Refusal};
-use wire::limits::HISTORY_PAGE_MAX;
+use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
 use wire::{ConversationId, UserId};
 
 use super::missing::{changes, search};
@@ -29,7 +29,8 @@ pub(super) async fn since(
     (stream, head_ver): (ConversationId, u64),
     since_ms: u64,
 ) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
-    let mut ver = search(shared, stream, head_ver, ReceivedUpTo::Until { ts_ms: since_ms }).await?;
+    let received = ReceivedUpTo::Until { ts_ms: since_ms };
+    let mut ver = search(shared, stream, head_ver, received, SYNC_CHANGES).await?;
     let mut leaves = BTreeMap::new();
     while ver < head_ver {
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;

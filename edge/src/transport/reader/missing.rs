@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use conversation::delivery::cursor::{ChangeAt, Cursor, LISTED_MAX, Missing, ReceivedUpTo};
+use conversation::delivery::cursor::{ChangeAt, Cursor, Missing, ReceivedUpTo};
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::client::request::SyncAfter;
 use wire::command::{Answer, Delivery, Query, Refusal};
-use wire::limits::SYNC_CHANGES;
 use wire::{ConversationId, Era};
 
-use super::cursor::expired;
-use super::{Membership, OpenSession};
+use super::{Membership, OpenSession, expired};
 use crate::backfill::restored::ABANDONED;
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -27,11 +25,12 @@ const PAGE: u16 = 32;
 /// whose home does not respond are added to `excluded`.
 ///
 /// # Errors
-/// `cursor_expired` if too many conversations have changed.
+/// `cursor_expired` if more than `changed_max` conversations have changed.
 pub(super) async fn sync_positions(
-    shared: &Arc<Shared>,
+    OpenSession { shared, session, .. }: &OpenSession,
     memberships: &BTreeMap<ConversationId, Membership>,
     from: &Cursor,
+    changed_max: usize,
     excluded: &mut BTreeSet<ConversationId>,
 ) -> Result<BTreeMap<ConversationId, SyncAfter>, Refused> {
     let missing_in = |(id, membership): (&ConversationId, &Membership)| {
@@ -44,14 +43,16 @@ pub(super) async fn sync_positions(
     let is_at_head =
         |id, missing| memberships[id].head.is_some_and(|head| missing == Missing::After(head.ver));
     let changed = behind.iter().filter(|(id, missing, _)| !is_at_head(id, *missing));
-    if changed.count() > 2 * LISTED_MAX {
+    if changed.count() > changed_max {
         return Err(expired("too many conversations have changed"));
     }
     let searches = behind.into_iter().map(|(id, missing, joined_after)| async move {
         let ver = match missing {
             Missing::Nothing => return (id, None),
             Missing::After(ver) => Ok(ver),
-            Missing::Search { up_to, received: has } => search(shared, id, up_to, has).await,
+            Missing::Search { up_to, received } => {
+                search(shared, id, up_to, received, session.sync_changes_max()).await
+            }
         };
         (id, ver.ok().map(|ver| SyncAfter::Ver(ver.max(joined_after))))
     });
@@ -68,18 +69,12 @@ pub(super) async fn sync_positions(
 
 /// Returns the conversations that must be reset for a cursor from before a restore. These include
 /// all that the cursor does not list, because the client may have any of their lost changes.
-///
-/// # Errors
-/// `cursor_expired` if a cursor could not list them all.
 pub(super) async fn abandoned(
     open: &OpenSession,
     memberships: &BTreeMap<ConversationId, Membership>,
     from: &Cursor,
     era: Era,
-) -> Result<Vec<(ConversationId, SyncAfter)>, Refused> {
-    if memberships.len() > 2 * LISTED_MAX {
-        return Err(expired("the data was restored from a backup"));
-    }
+) -> Vec<(ConversationId, SyncAfter)> {
     let check = |id: ConversationId| async move {
         let is_shared = match from.last_in(&id) {
             // An earlier request was interrupted after it had handled this conversation.
@@ -96,20 +91,23 @@ pub(super) async fn abandoned(
     let ids: Vec<_> = memberships.iter().filter_map(|(id, it)| it.head.map(|_| *id)).collect();
     let checked: Vec<_> =
         stream::iter(ids).map(check).buffer_unordered(SEARCHES_MAX).collect().await;
-    Ok(checked.into_iter().flatten().collect())
+    checked.into_iter().flatten().collect()
 }
 
-/// Finds the last change up to `up_to` that the client has. Searches backwards, at most as far as a
-/// `sync` can catch up.
+/// Finds the last change up to `up_to` that the client has. Searches backwards in growing steps, and
+/// then by bisection. Gives up once more than `depth` changes are known to be missing.
 pub(super) async fn search(
     shared: &Arc<Shared>,
     conversation: ConversationId,
     up_to: u64,
     received: ReceivedUpTo,
+    depth: u64,
 ) -> Result<u64, Refusal> {
     let (mut last_seen, mut first_missing) = (0, up_to + 1);
-    while last_seen + 1 < first_missing && up_to + 1 - first_missing <= SYNC_CHANGES {
-        let after_ver = last_seen.max(first_missing.saturating_sub(1 + u64::from(PAGE)));
+    while last_seen + 1 < first_missing && up_to + 1 - first_missing <= depth {
+        let missing = up_to + 1 - first_missing;
+        let step = missing.min(depth - missing).min((first_missing - last_seen) / 2);
+        let after_ver = last_seen.max(first_missing.saturating_sub(1 + step.max(PAGE.into())));
         let changes = changes(shared, conversation, after_ver, PAGE).await?;
         let mut has_progressed = false;
         for change in changes.iter().map(|delivery| &delivery.change) {

@@ -2,12 +2,20 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::outbox::encoded;
+
+const BINARY: u8 = 0x82;
 const CLOSE: u8 = 0x88;
 /// Maximum size of a close reason. A control frame carries 125 bytes, of which the code takes 2.
 const REASON_BYTES_MAX: usize = 123;
 
 /// A ping without payload.
 pub(super) const PING: Bytes = Bytes::from_static(&[0x89, 0]);
+
+/// Builds a binary frame.
+pub(crate) fn binary(payload: &[u8]) -> Bytes {
+    encoded::websocket_frame(BINARY, payload)
+}
 
 /// Builds a close frame.
 pub(super) fn close(code: u16, reason: &str) -> Bytes {

@@ -13,14 +13,14 @@ use tokio::time::Sleep;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use wire::client::close;
 
-use super::flood::{self, Flood, Verdict};
 use super::framing::{self, Batch};
 use super::socket::{Incoming, Socket};
-use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES, Paced};
+use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES};
 use crate::client::Session;
 use crate::outbox::{Bound, Close, Outgoing};
 use crate::session::requests::{self, Handled};
 use crate::shared::Shared;
+use crate::transport::flood::{Flood, throttle};
 
 /// Maximum number of frames handled before yielding to other tasks.
 const FRAMES_PER_POLL: usize = 64;
@@ -28,8 +28,6 @@ const FRAMES_PER_POLL: usize = 64;
 const COALESCE_BYTES: usize = 16 * 1024;
 /// The number of queued responses at which reading from the client pauses.
 const RESPONSES_MAX: usize = 128;
-/// Fragment headers of this total size cost about as much as a rejected frame.
-const OVERHEAD_BYTES_PER_FRAME: usize = 64;
 
 /// Why a session ended.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,20 +63,6 @@ impl BadFrameCounter {
 struct Throttled<T> {
     throttle: Pin<Box<Sleep>>,
     frame: T,
-}
-
-/// Charges a frame to the byte-rate limit, and returns a timer if the frame must wait.
-fn throttle(
-    shared: &Shared,
-    session: &Session,
-    bytes: usize,
-    weight: usize,
-) -> Option<Pin<Box<Sleep>>> {
-    if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
-        return None;
-    }
-    let delay = shared.admission.reserve(&session.actor, Paced::FrameBytes, bytes * weight)?;
-    Some(Box::pin(tokio::time::sleep(delay)))
 }
 
 struct Pump<'a, S> {
@@ -284,7 +268,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 } else {
                     self.settle();
                 }
-                let mut wasted = self.socket.take_overhead() / OVERHEAD_BYTES_PER_FRAME;
+                let mut wasted = self.socket.take_overhead();
                 if matches!(handled, Handled::Wasted | Handled::Malformed) {
                     wasted += 1 + text.len() / LARGE_FRAME_BYTES;
                 }
@@ -303,6 +287,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 self.count_wasted(1, now_ms);
                 None
             }
+            Incoming::Binary(_) => Some(End::Close(UNSUPPORTED)),
             Incoming::Closed => Some(End::ClientClosed),
             Incoming::Disconnected => Some(End::Disconnected),
             Incoming::Violation(close) => Some(End::Close(close)),
@@ -315,26 +300,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             return;
         }
         self.must_yield = true;
-        let (rates, session) = (&self.shared.admission.rates, self.session);
-        let mut delay = self.shared.admission.reserve(&session.actor, Paced::WastedFrames, frames);
-        let frames = u32::try_from(frames).unwrap_or(u32::MAX);
-        let allowance = || match rates.charge_wasted(&session.actor, frames) {
-            Some(sends_per_second) => flood::ALLOWANCE.max(sends_per_second),
-            None => flood::ALLOWANCE_MIN,
-        };
-        match self.flood.record(frames, now_ms, allowance) {
-            Verdict::Read => {}
-            Verdict::Pause { strikes } => {
-                metrics::counter!("hearth_edge_read_pauses_total").increment(1);
-                delay = delay.max(Some(Duration::from_millis(flood::ROUND_MS)));
-                // The retry delay grows, so that a client that obeys it lets its backlog clear.
-                if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
-                    let extended_ms = 2 * flood::ROUND_MS * u64::from(strikes);
-                    session.refuse_sends(now_ms, wait_ms.max(extended_ms));
-                }
-            }
-            Verdict::Close => session.outbox.close(FLOOD),
-        }
+        let delay = self.flood.charge(self.shared, self.session, frames, now_ms);
         self.pause = delay.map(|delay| Box::pin(tokio::time::sleep(delay)));
     }
 
@@ -346,7 +312,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
 }
 
 const ABUSE: Close = Close { code: close::POLICY, reason: "too many bad frames" };
-const FLOOD: Close = Close { code: close::POLICY, reason: "too many frames over the rate limit" };
+const UNSUPPORTED: Close =
+    Close { code: close::UNSUPPORTED, reason: "only text frames are supported" };
 
 #[cfg(test)]
 mod tests {

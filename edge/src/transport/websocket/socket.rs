@@ -29,6 +29,8 @@ const CONTROL_BYTES_MAX: usize = 2 * 1024;
 /// Maximum size of a message on the wire. The parser reads fragments in a loop, and empty ones would
 /// never reach the size limit.
 const WIRE_BYTES_MAX: usize = 2 * limits::FRAME_BYTES;
+/// Fragment headers of this total size cost about as much as a rejected frame.
+const OVERHEAD_BYTES_PER_FRAME: usize = 64;
 /// The size of a masked frame header without an extended length.
 const HEADER_BYTES: usize = 6;
 /// Maximum number of bytes that are read and discarded after sending a close, so that a TCP reset
@@ -48,7 +50,7 @@ pub(crate) struct Socket<S> {
     progressed: bool,
     /// Whether input has arrived since the last [`Self::take_received`].
     received: bool,
-    /// The bytes given to the parser since the last text message, without control frames.
+    /// The bytes given to the parser since the last message, without control frames.
     wire_bytes: usize,
     /// See [`Self::take_overhead`].
     overhead: usize,
@@ -58,6 +60,7 @@ pub(crate) struct Socket<S> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Incoming {
     Text(tokio_tungstenite::tungstenite::Utf8Bytes),
+    Binary(Bytes),
     /// A ping or a pong.
     Heartbeat,
     /// The client sent a close frame, which is echoed.
@@ -110,14 +113,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             *parser_io.wire_bytes =
                 parser_io.wire_bytes.saturating_sub(HEADER_BYTES + payload.len());
         }
+        if let Ok(data @ (Message::Text(_) | Message::Binary(_))) = &message {
+            // The parser reads ahead by up to one buffer.
+            let expected = data.len() + 2 * READ_BUFFER_BYTES;
+            *overhead = std::mem::take(parser_io.wire_bytes).saturating_sub(expected);
+        }
         Poll::Ready(match message {
-            Ok(Message::Text(text)) => {
-                // The parser reads ahead by up to one buffer.
-                let expected = text.len() + 2 * READ_BUFFER_BYTES;
-                *overhead = std::mem::take(parser_io.wire_bytes).saturating_sub(expected);
-                Incoming::Text(text)
-            }
-            Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
+            Ok(Message::Text(text)) => Incoming::Text(text),
+            Ok(Message::Binary(bytes)) => Incoming::Binary(bytes),
             Ok(Message::Ping(_)) => {
                 // This only buffers the pong, so it never blocks.
                 let _ = parser.flush(&mut parser_io);
@@ -183,9 +186,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         std::mem::take(&mut self.received)
     }
 
-    /// Returns the bytes that the last message took beyond its text and ordinary framing.
+    /// Returns the number of wasted frames that the fragments of the last message count as.
     pub(crate) fn take_overhead(&mut self) -> usize {
-        std::mem::take(&mut self.overhead)
+        std::mem::take(&mut self.overhead) / OVERHEAD_BYTES_PER_FRAME
     }
 
     /// Finishes the current write and sends a close frame: `close`, or else the buffered echo of the
@@ -213,9 +216,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Ok(())
     }
 }
-
-const UNSUPPORTED: Close =
-    Close { code: close::UNSUPPORTED, reason: "only text frames are supported" };
 
 const FRAGMENTED: Close = Close { code: close::POLICY, reason: "too many fragments" };
 

@@ -81,7 +81,10 @@ pub(crate) async fn stream(
 }
 
 /// Counts the session against its forwarded address. Direct connections are already counted.
-fn count_forwarded(shared: &Shared, extensions: &Extensions) -> Result<AddressPermit, Refused> {
+pub(crate) fn count_forwarded(
+    shared: &Shared,
+    extensions: &Extensions,
+) -> Result<AddressPermit, Refused> {
     forwarded_for(extensions)?.map_or(Ok(None), |address| shared.admission.acquire_address(address))
 }
 
@@ -96,12 +99,18 @@ async fn admit_stream(
     if resume > 1 {
         return Err(Refused::bad_request("resume must be 0 or 1"));
     }
+    check_origin(shared, headers)?;
+    Ok((claims, resume == 1))
+}
+
+/// Rejects an upgrade from a web page whose origin is not allowed.
+pub(crate) fn check_origin(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused> {
     match headers.get(ORIGIN) {
         Some(origin) if !allows_origin(&shared.origins, origin) => {
             let detail = "this origin is not allowed";
             Err(Refused::new(ErrorCode::Forbidden, detail))
         }
-        _ => Ok((claims, resume == 1)),
+        _ => Ok(()),
     }
 }
 

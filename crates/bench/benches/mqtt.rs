@@ -1,0 +1,89 @@
+//! Compares MQTT with WebSocket: the time from a send to its acknowledgement, and the memory of an
+//! idle session.
+
+use std::any::Any;
+use std::time::{Duration, Instant};
+
+use hearth_bench::samples::Samples;
+use hearth_stories::mesh::Mesh;
+use hearth_stories::mqtt::{Connect, Mqtt};
+use hearth_stories::socket::Socket;
+
+use crate::people;
+
+const SENDS: usize = 3_000;
+const SESSIONS: usize = 4_000;
+/// The sessions that are opened before the first reading, so that it includes the edge's caches.
+const WARM_UP_SESSIONS: usize = 1_000;
+/// The time for the allocator to return freed memory.
+const SETTLE: Duration = Duration::from_secs(5);
+
+pub(crate) fn run() {
+    println!("mqtt: {SENDS} sends and {SESSIONS} idle sessions; {}", crate::machine());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(latency());
+    let websocket = runtime.block_on(memory(None));
+    println!("  WebSocket: {websocket:.1} KiB per idle session");
+    for (name, is_persistent) in [("clean", false), ("persistent", true)] {
+        let mqtt = runtime.block_on(memory(Some(is_persistent)));
+        println!("  MQTT, {name}: {mqtt:.1} KiB per idle session, ratio {:.2}", mqtt / websocket);
+    }
+}
+
+fn start() -> (Mesh, String, String) {
+    let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let edge = mesh.edge(&mesh.regions()[0]);
+    let address = mesh.ready["regions"][0]["mqtt"].as_str().unwrap().to_owned();
+    (mesh, edge, address)
+}
+
+/// The transports take turns, and each client also receives its own messages.
+async fn latency() {
+    let (mesh, edge, address) = start();
+    let [ann, bob] = ["ann", "bob"].map(|user| people::token(mesh.dir(), user));
+    let [by_websocket, by_mqtt] = [&ann, &bob].map(|token| people::group(&edge, token, &[]));
+    let mut socket = Socket::session(&edge, &ann).await;
+    let (mut client, _) = Mqtt::session(&address, &Connect::new(5, "sensor", &bob)).await;
+    let (topic, body) = (format!("c/{by_mqtt}"), "x".repeat(256));
+    client.subscribe(&[(&topic, 0)]).await;
+    let (mut websocket, mut mqtt) = (Samples::default(), Samples::default());
+    for n in 0..SENDS {
+        let started = Instant::now();
+        socket.send_message(&by_websocket, &format!("m{n}"), &body).await.unwrap();
+        socket.next_of("message.ack").await;
+        websocket.record(started.elapsed());
+        let started = Instant::now();
+        assert_eq!(client.send(&topic, &[], body.as_bytes()).await.reason, 0);
+        mqtt.record(started.elapsed());
+        client.receive().await;
+    }
+    for (name, of) in [("p50", Samples::p50 as fn(&_) -> _), ("p99", Samples::p99)] {
+        let [websocket, mqtt] = [&websocket, &mqtt].map(|samples| of(samples).unwrap());
+        let ratio = mqtt / websocket;
+        println!("  send to ack, {name}: {mqtt:.3} ms against {websocket:.3} ms, ratio {ratio:.2}");
+    }
+}
+
+/// Returns the growth of a fresh mesh in KiB per session, including its core and store. `mqtt` is
+/// `None` for WebSocket, and otherwise whether the sessions are persistent.
+async fn memory(mqtt: Option<bool>) -> f64 {
+    let (mesh, edge, address) = start();
+    let (mut sessions, mut before) = (Vec::<Box<dyn Any>>::new(), 0);
+    for n in 0..WARM_UP_SESSIONS + SESSIONS {
+        if n == WARM_UP_SESSIONS {
+            tokio::time::sleep(SETTLE).await;
+            before = mesh.memory_bytes();
+        }
+        let token = people::token(mesh.dir(), &format!("user-{}", n % WARM_UP_SESSIONS));
+        let Some(is_persistent) = mqtt else {
+            sessions.push(Box::new(Socket::session(&edge, &token).await));
+            continue;
+        };
+        let connect = Connect { is_persistent, ..Connect::new(5, &format!("d{n}"), &token) };
+        let (mut client, _) = Mqtt::session(&address, &connect).await;
+        client.subscribe(&[("c/+", 1)]).await;
+        sessions.push(Box::new(client));
+    }
+    tokio::time::sleep(SETTLE).await;
+    mesh.memory_bytes().saturating_sub(before) as f64 / 1_024.0 / SESSIONS as f64
+}

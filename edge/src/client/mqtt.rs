@@ -1,0 +1,52 @@
+//! The state of an MQTT session that other tasks act on: its keep-alive and its client ID.
+//!
+//! Every MQTT connection claims its client ID by writing it to [`CLAIM_KEY`] in the user's own
+//! stream. All sessions of the user follow that stream, so they see the claims in one order in
+//! every region. A session ends at the first claim of its client ID that follows its own.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use wire::change::Stored;
+
+use super::{RESUMED_ELSEWHERE, Session};
+
+pub(crate) const CLAIM_KEY: &str = "mqtt/claim";
+
+#[derive(Default)]
+pub(crate) struct MqttState {
+    /// 0 for the other transports.
+    timeout_ms: AtomicU32,
+    /// Whether the session has seen its own claim.
+    has_claimed: AtomicBool,
+}
+
+impl MqttState {
+    /// Closes the session if the client is silent for one and a half times `keep_alive_s`.
+    pub(crate) fn set_keep_alive(&self, keep_alive_s: u16) {
+        self.timeout_ms.store(u32::from(keep_alive_s) * 1_500, Ordering::Relaxed);
+    }
+
+    pub(super) fn timeout_ms(&self) -> Option<u64> {
+        Some(self.timeout_ms.load(Ordering::Relaxed).into()).filter(|timeout_ms| *timeout_ms > 0)
+    }
+}
+
+impl Session {
+    /// Returns the etag that identifies this session's claim.
+    pub(crate) fn claim_etag(&self) -> u64 {
+        self.ticket as u64 | 1
+    }
+
+    /// Handles a table write in the user's own stream.
+    pub(crate) fn on_stored(&self, stored: &Stored) {
+        let client_id = self.actor.device.as_ref().map(|device| device.as_str().as_bytes());
+        if stored.key != CLAIM_KEY || stored.value.as_deref() != client_id {
+            return;
+        }
+        if stored.etag == self.claim_etag() {
+            self.mqtt.has_claimed.store(true, Ordering::Relaxed);
+        } else if self.mqtt.has_claimed.load(Ordering::Relaxed) {
+            self.outbox.close(RESUMED_ELSEWHERE);
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! Publishes a session's events to its subscriptions, and tracks their acknowledgement.
+//!
+//! A persistent session has two cursors: its reader's advances when an event is sent, and the stored
+//! one when the event and all earlier ones are acknowledged.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+
+use conversation::delivery::cursor::{ChangeAt, Tracker};
+use mqtt_protocol_core::mqtt::packet::{ContentType, CorrelationData};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use wire::client::event::ReceiptKind;
+use wire::command::Actor;
+use wire::{ConversationId, Era};
+
+use super::packet::Version;
+use super::packet::encode::Properties;
+use super::topics::{Options, Subscriptions, Topic};
+use crate::outbox::encoded::Encoded;
+use crate::transport::reader::{Next, OpenSession, Position, Reader};
+
+/// Maximum number of unacknowledged deliveries, unless the client asks for fewer.
+const WINDOW: u16 = 64;
+/// Maximum number of events that wait for an earlier one to be acknowledged.
+const UNSETTLED_MAX: usize = 256;
+
+pub(super) enum Source {
+    /// A session that ends with its connection.
+    Live(OpenSession),
+    Persistent(Box<Cursors>),
+}
+
+pub(super) struct Cursors {
+    reader: Reader,
+    acknowledged: Tracker,
+    era: Era,
+}
+
+impl Source {
+    pub(super) fn persistent(reader: Reader) -> Self {
+        let (acknowledged, era) = (reader.tracker.clone(), reader.era);
+        Self::Persistent(Box::new(Cursors { reader, acknowledged, era }))
+    }
+}
+
+pub(super) struct Deliveries {
+    source: Source,
+    pub(super) subscriptions: Subscriptions,
+    unsettled: VecDeque<Unsettled>,
+    /// How many more deliveries may be unacknowledged.
+    quota: u16,
+    last_packet_id: u16,
+    packet_bytes_max: u32,
+}
+
+/// An event that the stored cursor has not passed yet.
+struct Unsettled {
+    /// `None` once it is acknowledged, or if it needs no acknowledgement.
+    packet_id: Option<u16>,
+    step: Option<Step>,
+    is_published: bool,
+    /// The message for which the acknowledgement counts as a delivery receipt.
+    receipt: Option<(ConversationId, u64)>,
+}
+
+/// How an event advances the cursor.
+enum Step {
+    Change(ConversationId, ChangeAt),
+    CaughtUp(Era),
+}
+
+/// A frame from the outbox.
+#[derive(Deserialize)]
+pub(super) struct Frame<'a> {
+    #[serde(borrow, rename = "type")]
+    pub(super) kind: Cow<'a, str>,
+    conversation_id: Option<ConversationId>,
+    #[serde(borrow)]
+    pub(super) re: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    pub(super) payload: &'a RawValue,
+}
+
+/// The fields of an event's payload.
+struct Fields<'a>(BTreeMap<&'a str, &'a RawValue>);
+
+impl Fields<'_> {
+    /// Returns the value of a string, or else the field's JSON.
+    fn text(&self, name: &str) -> Option<String> {
+        let json = self.0.get(name)?.get();
+        Some(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
+    }
+
+    fn is(&self, name: &str, value: &str) -> bool {
+        self.text(name).is_some_and(|text| text == value)
+    }
+}
+
+impl Deliveries {
+    pub(super) fn new(
+        source: Source,
+        subscriptions: Subscriptions,
+        (receive_max, packet_bytes_max): (Option<u16>, Option<u32>),
+    ) -> Self {
+        Self {
+            source,
+            subscriptions,
+            unsettled: VecDeque::new(),
+            quota: receive_max.map_or(WINDOW, |max| max.min(WINDOW)),
+            // A late PUBACK from the previous connection should match no new delivery.
+            last_packet_id: rand::random(),
+            packet_bytes_max: packet_bytes_max.unwrap_or(u32::MAX),
+        }
+    }
+
+    pub(super) fn open(&self) -> &OpenSession {
+        match &self.source {
+            Source::Live(open) => open,
+            Source::Persistent(cursors) => &cursors.reader.open,
+        }
+    }
+
+    /// Returns the position up to which the client of a persistent session has everything.
+    pub(super) fn position(&self) -> Option<Position> {
+        let Source::Persistent(cursors) = &self.source else { return None };
+        Some((cursors.acknowledged.cursor(), cursors.era))
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.quota > 0 && self.unsettled.len() < UNSETTLED_MAX
+    }
+
+    /// Returns the PUBLISH for an event, unless the client does not get it.
+    pub(super) fn deliver(&mut self, version: Version, frame: &Encoded) -> Option<Vec<u8>> {
+        let step = match &mut self.source {
+            Source::Live(_) => None,
+            Source::Persistent(cursors) => match cursors.reader.process_frame(frame)? {
+                Next::Event { change, .. } => change.map(|(id, at)| Step::Change(id, at)),
+                Next::CaughtUp if cursors.reader.is_complete() => {
+                    Some(Step::CaughtUp(cursors.reader.era))
+                }
+                Next::CaughtUp | Next::Ping => None,
+            },
+        };
+        let mut event = Unsettled { packet_id: None, step, is_published: false, receipt: None };
+        let packet = self.publish(version, &frame.json(), &mut event);
+        if event.packet_id.is_some() || event.step.is_some() {
+            self.unsettled.push_back(event);
+        }
+        packet
+    }
+
+    fn publish(&mut self, version: Version, json: &[u8], event: &mut Unsettled) -> Option<Vec<u8>> {
+        let frame: Frame<'_> = serde_json::from_slice(json).ok()?;
+        let fields = Fields(serde_json::from_str(frame.payload.get()).ok()?);
+        let (topic, options) = self.route(&frame, &fields)?;
+        let packet_id = options.is_acknowledged.then(|| self.next_packet_id());
+        let packet = match version {
+            Version::V3 => version.publish((&topic, packet_id), json, Properties::default()),
+            Version::V5 => {
+                let (body, properties) = describe(&frame.kind, &fields);
+                let payload = body.as_ref().map_or(json, String::as_bytes);
+                version.publish((&topic, packet_id), payload, properties)
+            }
+        };
+        // The standard has the server discard a packet that is too large (section 3.1.2.11.4).
+        if packet.len() > self.packet_bytes_max as usize {
+            return None;
+        }
+        (event.packet_id, event.is_published) = (packet_id, true);
+        self.quota -= u16::from(packet_id.is_some());
+        if frame.kind == "message.new" {
+            let seq = fields.text("seq").and_then(|seq| seq.parse().ok());
+            event.receipt = frame.conversation_id.zip(seq).filter(|_| packet_id.is_some());
+        }
+        Some(packet)
+    }
+
+    /// Returns the topic of an event and the subscription that matches it.
+    fn route(&self, frame: &Frame<'_>, fields: &Fields<'_>) -> Option<(String, Options)> {
+        let Actor { user, device, .. } = &self.open().session.actor;
+        let of_user = || Some(("u".to_owned(), self.subscriptions.get(Topic::User)?));
+        let of_conversation = || {
+            let id = frame.conversation_id?;
+            Some((format!("c/{id}"), self.subscriptions.of_conversation(id)?))
+        };
+        let is_local = || {
+            let is_device = device.as_ref().is_some_and(|it| fields.is("device_id", it.as_str()));
+            is_device && fields.is("sender", user.as_str())
+        };
+        match &*frame.kind {
+            "hello" | "goaway" | "behind" | "sync.done" | "error" | "typing" | "presence" => None,
+            // Every acknowledged message would echo as a receipt.
+            "receipt" if fields.is("user_id", user.as_str()) && fields.is("kind", "delivered") => {
+                None
+            }
+            "conversation.joined" | "conversation.left" => of_user().or_else(of_conversation),
+            "conversation.settings" => of_user(),
+            _ if frame.conversation_id.is_none() => of_user(),
+            _ => of_conversation().filter(|(_, options)| !(options.no_local && is_local())),
+        }
+    }
+
+    fn next_packet_id(&mut self) -> u16 {
+        loop {
+            self.last_packet_id = self.last_packet_id.wrapping_add(1).max(1);
+            if self.unsettled.iter().all(|it| it.packet_id != Some(self.last_packet_id)) {
+                return self.last_packet_id;
+            }
+        }
+    }
+
+    /// Handles a PUBACK. Returns whether it belongs to a delivery.
+    pub(super) fn acknowledge(&mut self, packet_id: u16) -> bool {
+        let event = self.unsettled.iter_mut().find(|it| it.packet_id == Some(packet_id));
+        let Some(event) = event else { return false };
+        event.packet_id = None;
+        self.quota += 1;
+        true
+    }
+
+    /// Advances the stored cursor past the acknowledged events, and sends their receipts. Returns
+    /// whether the new position needs a checkpoint.
+    pub(super) fn settle(&mut self) -> bool {
+        let mut is_dirty = false;
+        while self.unsettled.front().is_some_and(|first| first.packet_id.is_none())
+            && let Some(Unsettled { step, is_published, receipt, .. }) = self.unsettled.pop_front()
+        {
+            if let Some((id, seq)) = receipt {
+                let OpenSession { shared, session, .. } = self.open();
+                shared.dispatcher.send_receipt(session, id, (ReceiptKind::Delivered, seq));
+            }
+            let (Source::Persistent(cursors), Some(step)) = (&mut self.source, step) else {
+                continue;
+            };
+            match step {
+                Step::Change(id, change) => {
+                    cursors.acknowledged.send(&id, change);
+                    is_dirty |= is_published;
+                }
+                Step::CaughtUp(era) => {
+                    cursors.acknowledged.caught_up();
+                    cursors.era = era;
+                }
+            }
+        }
+        if self.unsettled.is_empty() {
+            // An idle session holds no memory.
+            self.unsettled = VecDeque::new();
+        }
+        is_dirty
+    }
+}
+
+/// Returns the payload and properties of an event in version 5. An event without a text has no
+/// payload of its own, and is sent as its JSON envelope.
+fn describe(kind: &str, fields: &Fields<'_>) -> (Option<String>, Properties) {
+    let body = fields.text("body").filter(|_| !fields.0.contains_key("ciphertext"));
+    let mut properties = Properties::default();
+    properties.add_user("type", kind);
+    for name in fields.0.keys().copied() {
+        let is_position = matches!(name, "seq" | "ver" | "epoch" | "sender");
+        if (is_position || (body.is_some() && name != "body"))
+            && let Some(value) = fields.text(name)
+        {
+            properties.add_user(name, &value);
+        }
+    }
+    if let Some(id) = fields.text("client_msg_id") {
+        properties.add(CorrelationData::new(id.into_bytes()));
+    }
+    if body.is_none() {
+        properties.add(ContentType::new("application/json"));
+    }
+    (body, properties)
+}

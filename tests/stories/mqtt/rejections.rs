@@ -1,0 +1,147 @@
+//! Tests the reason codes for unauthorised, unsupported and malformed packets.
+
+use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::mqtt::{self, AUTH, Connect, DISCONNECT, Mqtt, VERSIONS, packet, string};
+use serde_json::Value;
+
+use super::{Chat, address, correlation};
+use crate::user::User;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_are_rejected_with_the_standard_codes_and_redirected() {
+    let mesh = Mesh::in_world(&small_world());
+    let (token, pinned) = (mesh.token("bob"), mesh.tenant_token("demo-eu", "bob"));
+    let outside = address(&mesh, 1);
+    for version in VERSIONS {
+        let valid = Connect::new(version, "sensor", &token);
+        let will = |topic: &str| Connect { will_topic: Some(topic.into()), ..valid.clone() };
+        let cases = [
+            (Connect::new(version, "sensor", "wrong"), [5, 0x87]),
+            (Connect::new(version, "sensor", &pinned), [3, 0x9c]),
+            (Connect::new(version, &"x".repeat(129), &token), [2, 0x85]),
+            (will("c/anything"), [5, 0x90]),
+            (will("status/sensor"), [0, 0]),
+        ];
+        for (connect, reasons) in cases {
+            let (_, connack) = Mqtt::open(&outside, &connect).await;
+            assert_eq!(connack.reason, reasons[usize::from(version == 5)], "{connack:?}");
+            if connack.reason == 0x9c {
+                assert_eq!(connack.properties["0x1c"], address(&mesh, 0));
+            }
+        }
+    }
+    assert_eq!(Mqtt::open(&outside, &Connect::new(3, "old", &token)).await.1.reason, 1);
+
+    let (mut bob, _) = Mqtt::session(&outside, &Connect::new(5, "sensor", &token)).await;
+    mesh.run_ok(&["region", "drain", &mesh.regions()[1]]);
+    let goodbye = bob.next_of(DISCONNECT).await;
+    assert_eq!(goodbye.reason, 0x9c);
+    assert!(goodbye.properties["0x1c"].contains(&address(&mesh, 0)), "{goodbye:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_messages_and_subscriptions_have_reason_codes() {
+    let mesh = Mesh::for_load("one-region");
+    let (chat, foreign) = (Chat::new(&mesh).await, Chat::with(&mesh, "cy").await);
+    for version in VERSIONS {
+        let connect = Connect::new(version, "sensor", &chat.bob);
+        let open = async || Mqtt::session(&address(&mesh, 0), &connect).await.0;
+        let filters = [&*foreign.topic, "#", "$share/g/c/+", "c/nonsense", &chat.topic];
+        let reasons = open().await.subscribe(&filters.map(|filter| (filter, 1))).await;
+        let v5 = [0x87, 0xa2, 0x9e, 0x8f, 1];
+        assert_eq!(reasons, if version == 5 { v5 } else { [0x80, 0x80, 0x80, 0x80, 1] });
+
+        let cases: [(&str, &[u8], u8); 4] = [
+            (&foreign.topic, b"intruder", 0x87),
+            ("sensors/1", b"lost", 0x90),
+            (&chat.topic, b"\xff\xfe", 0x99),
+            (&chat.topic, b"", 0x83),
+        ];
+        for (topic, payload, reason) in cases {
+            let mut bob = open().await;
+            if version == 5 {
+                assert_eq!(bob.send(topic, &[], payload).await.reason, reason);
+                bob.ping().await;
+            } else {
+                bob.publish(topic, &[], payload).await;
+                assert!(bob.until_closed().await.is_empty(), "3.1.1 has no negative PUBACK");
+            }
+        }
+
+        let publish =
+            |flags, body: &[u8]| mqtt::publish((version, flags, 1), &chat.topic, &[], body);
+        let fatal = [
+            (publish(0x04, b"QoS 2"), 0x9b),
+            (publish(0x06, b"QoS 3"), 0x81),
+            (publish(0x02, &[b'x'; 16_385]), 0x95),
+            (vec![0x32, 0xff, 0xff, 0xff, 0x7f], 0x95),
+            (vec![0x32, 0xff, 0xff, 0xff, 0xff, 0xff], 0x81),
+            (mqtt::publish((version, 0x02, 0), &chat.topic, &[], b"identifier 0"), 0x81),
+            (packet(0x80, b"\0\x01\0\0\x01u\x01"), 0x81),
+            (connect.encode(), 0x82),
+        ];
+        for (bytes, reason) in fatal {
+            let mut bob = open().await;
+            bob.write(&bytes).await;
+            assert_eq!(bob.disconnect_reason().await, (version == 5).then_some(reason));
+        }
+        let mut bob = open().await;
+        bob.write(&publish(0x03, b"retained")).await;
+        if version == 5 {
+            assert_eq!(bob.disconnect_reason().await, Some(0x9a));
+            let ack = open().await.send(&chat.topic, &correlation("not valid!"), b"x").await;
+            assert_eq!((ack.reason, ack.properties["code"].as_str()), (0x83, "bad_request"));
+        } else {
+            bob.next_of(mqtt::PUBACK).await;
+        }
+    }
+    assert_eq!(chat.bodies(1).await, ["retained"]);
+    assert!(foreign.bodies(0).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silence_floods_and_device_removal_end_a_session() {
+    let (_, world) = topology::world::SHIPPED.iter().find(|it| it.0 == "one-region").unwrap();
+    let mesh = Mesh::in_world(world);
+    let (address, bob) = (address(&mesh, 0), User::new(&mesh, 0, "bob"));
+    let mut stranger = Mqtt::dial(&address, 4).await;
+    stranger.write(b"GET / HTTP/1.1\r\n\r\n".repeat(8).as_slice()).await;
+    assert!(stranger.until_closed().await.is_empty());
+
+    let connect = |client_id| Connect::new(5, client_id, &bob.token);
+    let brief = Connect { keep_alive_s: 1, ..connect("silent") };
+    let (mut silent, _) = Mqtt::session(&address, &brief).await;
+    let (mut flooder, connack) = Mqtt::session(&address, &connect("flooder")).await;
+    assert_eq!(connack.properties["0x13"], "1200");
+    flooder.write(&[0xc0, 0].repeat(20_000)).await;
+    let packets = flooder.until_closed().await;
+    assert!(packets.len() < 5_000, "{} pings were answered", packets.len());
+    assert_eq!(packets.last().map(|last| last.reason), Some(0x96));
+    assert_eq!(silent.disconnect_reason().await, Some(0x8d));
+
+    let (mut removed, _) = Mqtt::session(&address, &connect("lost")).await;
+    bob.ok("DELETE", "/v1/devices/lost", Value::Null).await;
+    assert_eq!(removed.disconnect_reason().await, Some(0x98));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_can_be_given_and_renewed_by_enhanced_authentication() {
+    let mesh = Mesh::for_load("one-region");
+    let auth =
+        |method, token: &str| [vec![0x15], string(method), vec![0x16], string(token)].concat();
+    let connect = |method| Connect {
+        properties: auth(method, &mesh.token("bob")),
+        ..Connect::new(5, "sensor", "")
+    };
+    assert_eq!(Mqtt::open(&address(&mesh, 0), &connect("SCRAM-SHA-1")).await.1.reason, 0x8c);
+    let (mut bob, connack) = Mqtt::session(&address(&mesh, 0), &connect("hearth-jwt")).await;
+    assert_eq!(connack.properties["0x15"], "hearth-jwt");
+    let renewal = |user| {
+        let with_length = packet(0x19, &auth("hearth-jwt", &mesh.token(user)));
+        packet(0xf0, &with_length)
+    };
+    bob.write(&renewal("bob")).await;
+    assert_eq!(bob.next_of(AUTH).await.reason, 0);
+    bob.write(&renewal("eve")).await;
+    assert_eq!(bob.disconnect_reason().await, Some(0x87));
+}
