@@ -344,7 +344,7 @@ impl Session {
     /// Returns the number of missed changes beyond which a `sync` sends `sync.reset` instead. An MQTT
     /// client has no other way to read them.
     pub(crate) fn sync_changes_max(&self) -> u64 {
-        if self.mqtt.timeout_ms().is_some() { u64::MAX } else { wire::limits::SYNC_CHANGES }
+        if self.mqtt.is_used() { u64::MAX } else { wire::limits::SYNC_CHANGES }
     }
 
     /// Sends a ping or closes the session when a deadline has passed. Called about once a second.

@@ -26,6 +26,11 @@ impl MqttState {
         self.timeout_ms.store(u32::from(keep_alive_s) * 1_500, Ordering::Relaxed);
     }
 
+    /// Returns whether the session's transport is MQTT.
+    pub(crate) fn is_used(&self) -> bool {
+        self.timeout_ms().is_some()
+    }
+
     pub(super) fn timeout_ms(&self) -> Option<u64> {
         Some(self.timeout_ms.load(Ordering::Relaxed).into()).filter(|timeout_ms| *timeout_ms > 0)
     }

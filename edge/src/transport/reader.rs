@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use conversation::delivery::Settling;
 use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Tracker};
+use futures_util::future::select_all;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -31,6 +32,9 @@ use crate::shared::Shared;
 /// A session that is missing a conversation because its home is down is closed after this time, so
 /// that the next request can try again.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of excluded conversations whose homes are probed.
+const PROBES_MAX: usize = 16;
 
 /// Ends the session, so that the next one continues from its cursor.
 pub(super) const RECONNECT: Close =
@@ -263,11 +267,20 @@ impl Reader {
         Ok(())
     }
 
-    /// Closes the session after [`INCOMPLETE_TIMEOUT`].
+    /// Closes the session after [`INCOMPLETE_TIMEOUT`]. A disconnect is an error to an MQTT client, so
+    /// its session stays open until the home of an excluded conversation responds.
     fn close_soon(&self) {
-        let session = self.open.session.clone();
+        let (shared, session) = (self.open.shared.clone(), self.open.session.clone());
+        let probed: Vec<_> = self.excluded.iter().copied().take(PROBES_MAX).collect();
         self.open.shared.env.tasks.spawn_until_stop("incomplete session", async move {
             tokio::time::sleep(INCOMPLETE_TIMEOUT).await;
+            while session.mqtt.is_used() && !session.outbox.is_closed() {
+                let probes = probed.iter().map(|id| Box::pin(missing::changes(&shared, *id, 0, 1)));
+                if !select_all(probes).await.0.is_err_and(|refusal| refusal.code.is_retryable()) {
+                    break;
+                }
+                tokio::time::sleep(INCOMPLETE_TIMEOUT).await;
+            }
             session.outbox.close(RECONNECT);
         });
     }

@@ -49,6 +49,24 @@ async fn a_persistent_session_continues_at_any_edge_with_what_was_not_acknowledg
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_of_two_racing_connections_keeps_the_session() {
+    let mesh = Mesh::for_load("one-region");
+    let (address, connect) = (address(&mesh, 0), Connect::new(5, "racer", &mesh.token("bob")));
+    let connect = connect.persistent();
+    Mqtt::session(&address, &connect).await.0.disconnect().await;
+    for _ in 0..10 {
+        let race = || async { Mqtt::open(&address, &connect).await.0 };
+        let (mut one, mut other) = tokio::join!(race(), race());
+        let mut winner = tokio::select! {
+            _ = one.until_closed() => other,
+            _ = other.until_closed() => one,
+        };
+        assert_eq!(winner.subscribe(&[("u", 1)]).await, [1]);
+        winner.disconnect().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_long_backlog_arrives_in_order_within_the_receive_maximum() {
     // A WebSocket client would get `sync.reset` beyond 1,000 changes.
     const COUNT: u64 = 1_200;

@@ -231,7 +231,7 @@ async fn start(
     let record = record.filter(|_| !connect.clean_start);
     if record.is_none() && connect.expiry_s == 0 {
         if entry.exists() {
-            entry.store(None, false).await?;
+            entry.store(None).await?;
         }
         return Ok((live(open), false));
     }
@@ -251,6 +251,6 @@ async fn start(
     let deliveries = Deliveries::new(source, subscriptions, window);
     let mut checkpoints = Box::new(Checkpoints::new(entry, connect.expiry_s));
     let record = pump::record(&deliveries, &publishes, &checkpoints, true);
-    checkpoints.begin(record, is_resumed).await?;
+    checkpoints.begin(record).await?;
     Ok((State { deliveries, publishes, checkpoints: Some(checkpoints), is_terse }, is_resumed))
 }

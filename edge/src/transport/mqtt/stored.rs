@@ -88,13 +88,11 @@ impl Entry {
         let client_id = Bytes::copy_from_slice(entry.client_id().as_bytes());
         let claim = write(CLAIM_KEY, Some(client_id), None);
         entry.send(TableWrite { etag: session.claim_etag(), ..claim }).await?;
-        let (key, deadline, mut backoff) = (entry.key(), Instant::now() + HANDOVER_WAIT, BACKOFF);
+        let (deadline, mut backoff) = (Instant::now() + HANDOVER_WAIT, BACKOFF);
         loop {
-            let stored = entry.read(&key, None, 1).await?.0.pop().filter(|it| it.key == key);
-            let record = stored.as_ref().and_then(Record::decode);
+            let record = entry.load().await?;
             let is_open = record.as_ref().is_some_and(|record| record.is_open);
             if !waits || !is_open || Instant::now() >= deadline {
-                entry.etag = stored.map_or(0, |stored| stored.etag);
                 return Ok((entry, record));
             }
             backoff.pause().await;
@@ -105,18 +103,34 @@ impl Entry {
         self.etag != 0
     }
 
-    /// Writes the entry, or deletes it. With `is_fenced`, that fails with `conflict` if another
-    /// connection has written it since.
-    pub(super) async fn store(
-        &mut self,
-        record: Option<&Record>,
-        is_fenced: bool,
-    ) -> Result<(), Refusal> {
-        let write = write(&self.key(), record.map(Record::encode), is_fenced.then_some(self.etag));
-        let etag = if record.is_some() { write.etag } else { 0 };
-        self.send(write).await?;
-        self.etag = etag;
-        Ok(())
+    /// Writes the entry, or deletes it.
+    ///
+    /// # Errors
+    /// `conflict` if a connection that replaces this one has written it. A write by an earlier
+    /// connection is overwritten, so the later of two racing connections always survives.
+    pub(super) async fn store(&mut self, record: Option<&Record>) -> Result<(), Refusal> {
+        loop {
+            let write = write(&self.key(), record.map(Record::encode), Some(self.etag));
+            let etag = if record.is_some() { write.etag } else { 0 };
+            let Err(refusal) = self.send(write).await else {
+                self.etag = etag;
+                return Ok(());
+            };
+            if refusal.code != ErrorCode::Conflict {
+                return Err(refusal);
+            }
+            self.load().await?;
+            if self.session.outbox.closing().is_some() {
+                return Err(refusal);
+            }
+        }
+    }
+
+    async fn load(&mut self) -> Result<Option<Record>, Refusal> {
+        let key = self.key();
+        let stored = self.read(&key, None, 1).await?.0.pop().filter(|it| it.key == key);
+        self.etag = stored.as_ref().map_or(0, |stored| stored.etag);
+        Ok(stored.as_ref().and_then(Record::decode))
     }
 
     /// Deletes the user's expired sessions, and if there is still no room for another one, the
@@ -209,9 +223,9 @@ impl Checkpoints {
         self.expiry_s = expiry_s.min(EXPIRY_MAX_S);
     }
 
-    /// Stores the first state of a connection. See [`Entry::store`] for `is_fenced`.
-    pub(super) async fn begin(&mut self, record: Record, is_fenced: bool) -> Result<(), Refusal> {
-        self.entry.store(Some(&record), is_fenced).await
+    /// Stores the first state of a connection.
+    pub(super) async fn begin(&mut self, record: Record) -> Result<(), Refusal> {
+        self.entry.store(Some(&record)).await
     }
 
     pub(super) fn request(&mut self, is_urgent: bool) {
@@ -255,7 +269,7 @@ impl Checkpoints {
             }
             (self.delay, self.is_dirty, self.is_urgent) = (None, false, false);
             let (mut entry, record) = (self.entry.clone(), record(self));
-            let writing = async move { entry.store(Some(&record), true).await.map(|()| entry) };
+            let writing = async move { entry.store(Some(&record)).await.map(|()| entry) };
             self.writing = Some(writing.boxed());
         }
     }
@@ -265,6 +279,6 @@ impl Checkpoints {
         if let Some(writing) = self.writing.take() {
             self.entry = writing.await?;
         }
-        self.entry.store(Some(&record).filter(|_| self.expiry_s > 0), true).await
+        self.entry.store(Some(&record).filter(|_| self.expiry_s > 0)).await
     }
 }
